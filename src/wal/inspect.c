@@ -265,6 +265,7 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
     *ret_entry = (struct wal_inspect_entry){
         .entry = inspect->replay.entry.entry,
         .is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0,
+        .is_compressed = (view.flags & WAL_ENTRY_COMPRESSED) != 0,
         .position = inspect->replay.entry.position,
     };
     return true;

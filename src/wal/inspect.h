@@ -46,6 +46,7 @@ struct wal_inspect_file {
 struct wal_inspect_entry {
     struct wal_entry entry;
     bool is_repeat;
+    bool is_compressed; /* The file has the payload of `entry` only in compressed form. */
     uint64_t position;
 };
 

@@ -101,8 +101,8 @@ static enum pyr_err directories_compare(struct cli_session *session,
                                         struct offline directories[COMPARE_SIDES],
                                         struct pyr_error *reterr)
 {
-    TRY(offline_open_batches(session->args.operands[0], &directories[0], reterr));
-    TRY(offline_open_batches(session->args.operands[1], &directories[1], reterr));
+    TRY(offline_open_batches(NULL, session->args.operands[0], &directories[0], reterr));
+    TRY(offline_open_batches(NULL, session->args.operands[1], &directories[1], reterr));
 
     struct compare_printer printer = {.json = cli_json(session)};
     const struct reporter reporter = {.ctx = &printer, .on_result = print_comparison};

@@ -420,7 +420,7 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
 static enum pyr_err dump_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct offline offline;
-    TRY(offline_open_batches(session->args.operands[0], &offline, reterr));
+    TRY(offline_open_batches(NULL, session->args.operands[0], &offline, reterr));
     struct dump dump = {.options = session->options,
                         .offline = &offline,
                         .batch = malloc(BATCH_BYTES_MAX)};

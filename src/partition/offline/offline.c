@@ -419,11 +419,12 @@ enum pyr_err offline_open(const char *path, struct offline *ret_offline, struct 
     return offline_open_in(NULL, path, ret_offline, reterr);
 }
 
-enum pyr_err offline_open_batches(const char *path,
+enum pyr_err offline_open_batches(struct io *io,
+                                  const char *path,
                                   struct offline *ret_offline,
                                   struct pyr_error *reterr)
 {
-    *ret_offline = (struct offline){.keeps_batches = true};
+    *ret_offline = (struct offline){.io = io, .keeps_batches = true};
     return open_directory(ret_offline, path, reterr);
 }
 

@@ -89,7 +89,7 @@ struct offline_log {
     size_t batch_count;
     size_t batch_capacity;
     /* A copy of those batches of this log that are not in the WAL: they are stored in the
-     * checkpoint, or were written directly to a segment. */
+     * checkpoint, were written directly to a segment, or are compressed in the WAL. */
     struct bytes_mut copied_batches;
     size_t copied_capacity;
 };
@@ -135,14 +135,15 @@ MUST_CHECK enum pyr_err offline_open(const char *path,
                                      struct offline *ret_offline,
                                      struct pyr_error *reterr);
 
-/** Open like offline_open, and also record where each batch lies in the WAL files and in the
+/** Open like offline_open_in, and also record where each batch lies in the WAL files and in the
  * checkpoint files (a shard's saved state, which can include batches), so that those batches can be
  * read later. */
-MUST_CHECK enum pyr_err offline_open_batches(const char *path,
+MUST_CHECK enum pyr_err offline_open_batches(struct io *io,
+                                             const char *path,
                                              struct offline *ret_offline,
                                              struct pyr_error *reterr);
 
-/** Open like offline_open, using @io, which must outlive @ret_offline. */
+/** Open like offline_open, using @io, which must outlive @ret_offline, or else is NULL. */
 MUST_CHECK enum pyr_err offline_open_in(struct io *io,
                                         const char *path,
                                         struct offline *ret_offline,

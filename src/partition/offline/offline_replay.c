@@ -108,8 +108,7 @@ static enum pyr_err apply_batch(struct offline_log *log,
     return batch_keep(log, place, reterr);
 }
 
-/* Replay @batches into @log. They come from the checkpoint, or were written directly to a segment
- * instead of the WAL. */
+/* Replay @batches into @log. They cannot be read again from a position in the WAL. */
 static enum pyr_err apply_batches(struct offline_log *log,
                                   struct bytes batches,
                                   struct pyr_error *reterr)
@@ -268,6 +267,9 @@ enum pyr_err offline_log_apply(const struct offline *offline,
     case REPLAY_KEEP:
         break;
     case REPLAY_APPEND: {
+        if (view->is_compressed) {
+            return apply_batches(log, entry->parts[0], reterr);
+        }
         struct batch_header header;
         TRY(batch_header_read(entry->parts[0], &header, reterr));
         const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,

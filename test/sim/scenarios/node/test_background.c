@@ -2,6 +2,7 @@
 /*
  * Tests work that a serving shard leaves to jobs. The simulator aborts if a shard blocks instead.
  */
+#include "admin/inspect/cursor.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
@@ -98,6 +99,42 @@ TEST(background, deletion_and_restore_survive_a_checkpoint_and_a_restart)
         CHECK(strcmp(text, "ab") == 0);
         cluster_sim_destroy(cluster);
     }
+}
+
+TEST(background, offline_tools_read_a_batch_that_the_wal_has_compressed)
+{
+    char value[1000] = "";
+    struct log_id log;
+    struct cluster_sim *cluster = start_with_topic(1, &log);
+    struct shard *shard = cluster_sim_broker(cluster, 0, 0)->shard;
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    shard->options.dir->scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX; /* A slow disk. */
+    struct wal_counters before;
+    struct wal_counters after;
+    wal_counters(shard->wal, &before);
+    memset(value, 'x', sizeof value - 1);
+    CHECK_INT(ask_produce(cluster, 0, &log, value).offset, 1);
+    wal_counters(shard->wal, &after);
+    CHECK(after.bytes_saved > before.bytes_saved);
+    cluster_sim_crash(cluster, 0);
+
+    struct sim *sim = sim_create(&(struct sim_options){.disk = cluster_sim_disk(cluster, 0)});
+    struct offline offline;
+    struct cursor cursor;
+    struct cursor_batch batch = {0};
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    cursor_open(&offline, offline_log_find(&offline, NULL, &log), &cursor);
+    bool is_found = false;
+    while (cursor_next(&cursor, &batch)) {
+        is_found = is_found || memmem(batch.data.data, batch.data.count, value, strlen(value));
+    }
+
+    CHECK_TEXT(cursor.fault, "");
+    CHECK(is_found);
+    cursor_close(&cursor);
+    offline_close(&offline);
+    sim_destroy(sim);
+    cluster_sim_destroy(cluster);
 }
 
 TEST(background, compresses_a_large_batch)
