@@ -65,7 +65,7 @@ struct pyr_kv_index {
  *
  * With is_cache, a full table evicts its oldest keys, except those that were read since they were
  * written or last considered for eviction. A cache cannot have indexes, and a value is limited to
- * 1/32 of the cache's memory. Memory that a reader still references or has pinned cannot be reused:
+ * 1/32 of the cache's memory. Memory that a reader has pinned cannot be reused:
  * a write waits up to one second for it and then fails. A cache that is reopened with a lower
  * memory limit may start empty.
  */
@@ -495,8 +495,8 @@ PYR_API void pyr_kv_unpin(struct pyr_kv_reader *reader);
 /**
  * Release all entries that @reader has returned, and end its scan, if any.
  *
- * Call this before a reader goes idle. Memory that the reader might still reference cannot be
- * reused, so a table that is being written to would eventually fill up.
+ * An idle reader keeps the results of its last lookup and of its scan in memory, and an unfinished
+ * index scan keeps its snapshot. This call frees them.
  */
 PYR_API void pyr_kv_release(struct pyr_kv_reader *reader);
 

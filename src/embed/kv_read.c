@@ -212,7 +212,7 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
     }
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
-    uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
+    uint64_t epoch = kv_table_read_begin(reader->table, reader->slot, count);
     for (size_t first = 0; first < count; first += KV_GROUP) {
         size_t group = MIN(count - first, KV_GROUP);
         for (size_t index = 0; index < group; index++) {
@@ -223,7 +223,7 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
             export_or_null(entries[index], &ret_entries[first + index]);
         }
     }
-    kv_table_read_end(reader->slot, epoch);
+    kv_table_read_end(reader->table, reader->slot, epoch);
     return reader->kv->is_larger_than_memory ? load_values(reader, ret_entries, count, reterr)
                                              : PYR_OK;
 }

@@ -51,7 +51,7 @@ void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads)
             continue; /* The scan never advanced. */
         }
         if (!span->is_finished && span->is_backward) {
-            seen.first = span->last_key;
+            seen.first = keep(txn, span->last_key);
         } else if (!span->is_finished) {
             seen.end = key_after(txn, span->last_key);
         }

@@ -114,6 +114,9 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     } else {
         txn->version = pyr_kv_pin(reader);
     }
+    if (!txn->copies_entries) {
+        kv_table_keep_results(kv->table, reader->slot);
+    }
     /* With a known seed, chosen keys could turn the skip lists into linear lists. */
     uint64_t seed = io_random_seed(io);
     kv_map_init(&txn->lookups, io, seed, UINT64_MAX); /* charge() enforces the limit. */
@@ -186,7 +189,8 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
     enum pyr_err err = PYR_OK;
     if (txn->failed.code != PYR_OK) {
         err = pyr_kv_txn_error(txn, reterr);
-    } else if (writes) { /* Reads of a snapshot need no validation. */
+    } else if (writes) {             /* Reads of a snapshot need no validation. */
+        pyr_kv_release(txn->reader); /* The write may need the memory that the reader keeps. */
         err = kv_write_checked(txn->kv, &call, ret_receipt, reterr);
     } else if (ret_receipt) {
         *ret_receipt = (struct pyr_receipt){0};

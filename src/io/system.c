@@ -2,6 +2,7 @@
 #include "io/system.h"
 
 #include <errno.h>
+#include <linux/membarrier.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
@@ -93,6 +94,16 @@ int kernel_epoll_wait_until(int fd, struct epoll_event *events, int count_max, u
     /* Older C libraries have no wrapper. */
     return (int)syscall(SYS_epoll_pwait2, fd, events, count_max,
                         until_ns == IO_TIME_NEVER ? NULL : left, NULL, 0);
+}
+
+bool kernel_barrier_all_threads(void)
+{
+    if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) == 0) {
+        return true;
+    }
+    /* A process must register before its first barrier. */
+    return syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) == 0 &&
+           syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) == 0;
 }
 
 void kernel_sleep_until(uint64_t until_ns)

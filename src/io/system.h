@@ -42,6 +42,10 @@ static inline struct kernel *kernel_of(struct io *io)
     return container_of(io, struct kernel, base);
 }
 
+/** Make every other running thread of this process execute a full memory barrier before this call
+ * returns. Returns false if the kernel does not allow that. */
+MUST_CHECK bool kernel_barrier_all_threads(void);
+
 /** Start a thread named @name that runs @run(@ctx). The thread blocks all signals but SIGPROF, so
  * that it never receives one meant for the application. Return 0 or an errno value. */
 MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,

@@ -90,13 +90,15 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
 /** Do the common case of kv_table_get without a function call, so that the CPU can overlap
  * consecutive lookups (see kv/bucket.h): @key is short and is found at the first try, its entry is
  * plain and visible, and the reader has already published the current epoch. Return the entry and
- * store its version in @ret_version. In any other case, return NULL. */
+ * store its version in @ret_version. In any other case, return NULL; the caller must then call
+ * kv_table_get_slow. */
 static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get_fast(
     const struct kv_table *table,
-    const struct kv_reader_slot *slot,
+    struct kv_reader_slot *slot,
     struct bytes key,
     int64_t *ret_version)
 {
+    kv_epochs_set_reading(slot);
     if (!kv_is_short(key) || !kv_epochs_is_current(&table->epochs, slot)) {
         return NULL;
     }
@@ -109,7 +111,11 @@ static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get
     *ret_version = kv_entry_version(entry);
     bool is_found = kv_entry_is_plain(entry, key.count) && kv_entry_short_key_equals(entry, key) &&
                     *ret_version < limit;
-    return is_found ? entry : NULL;
+    if (!is_found) {
+        return NULL;
+    }
+    kv_epochs_set_result(slot, entry);
+    return entry;
 }
 
 /** Like kv_table_get, for a lookup that kv_table_get_fast could not do. */

@@ -27,6 +27,10 @@
 #define KV_RETIRED_ROUND 64
 #define KV_RETIRED_BYTES ((uint64_t)(64 * KIB))
 
+/* Once this much memory waits for the same reader, the writer frees all but that reader's results.
+ * That takes a system call of a few microseconds. */
+#define KV_STALLED_BYTES ((uint64_t)(128 * KIB))
+
 /* Log2 of the maximum number of subtables in a hash index; enough for about 300 million keys. */
 #define KV_INDEX_DEPTH_MAX 16
 

@@ -51,7 +51,7 @@ struct kv_order {
 struct kv_cursor {
     const struct kv_order_node *leaf;
     uint32_t row;
-    const struct kv_entry *entry; /* Newest entry of the key; NULL past either end. */
+    const struct kv_entry *entry; /* An entry of the key; NULL past either end. */
 };
 
 /* Which entry a seek finds, relative to the search key. */

@@ -1,12 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/reclaim.h"
 
+#include <stdlib.h>
+
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/grow.h"
+#include "io/system.h"
 
 /* Allocations are 16-byte aligned, so the low bit of a pointer that awaits freeing is used as a
  * tag. If the bit is set, the allocation must be freed with kv_pages_free. */
 enum { PAGED_TAG = 1 };
+
+/* The bit that marks a hazard pointer as the address of a struct kv_hazard_list. */
+enum { LIST_TAG = 2 };
+
+/* The results of a batched lookup. */
+struct kv_hazard_list {
+    /* The list that this one has replaced. The writer may still be reading it, so it is kept. */
+    struct kv_hazard_list *smaller;
+    size_t capacity;
+    bool is_too_small; /* For the current read, because a larger list could not be allocated. */
+    _Atomic size_t count;
+    _Atomic uintptr_t results[];
+};
+
+/* The writer's copy of the hazard pointers of all readers. */
+struct hazard_set {
+    uintptr_t *addresses;
+    size_t count;
+    size_t capacity;
+};
+
+ASSERT_STATIC(sizeof(struct kv_reader_slot) == KV_CACHE_LINE, "a slot must be one cache line");
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
 {
@@ -14,6 +40,19 @@ void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pa
     epochs->retired = (struct kv_queue){.pool = pool};
     atomic_init(&epochs->now, 1);
 }
+
+void kv_epochs_deinit(struct kv_epochs *epochs)
+{
+    for (uint32_t index = 0; index < KV_READERS_MAX; index++) {
+        while (epochs->lists[index]) {
+            struct kv_hazard_list *list = epochs->lists[index];
+            epochs->lists[index] = list->smaller;
+            io_free(epochs->retired.pool->io, list);
+        }
+    }
+}
+
+/* -- Readers -- */
 
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
 {
@@ -52,8 +91,74 @@ uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slo
     }
 }
 
+void kv_epochs_keep_results(const struct kv_epochs *epochs, struct kv_reader_slot *slot)
+{
+    uint64_t epoch = kv_epochs_read_begin(epochs, slot);
+    atomic_store_explicit(&slot->epoch, epoch | KV_EPOCH_KEPT, memory_order_release);
+}
+
+static struct kv_hazard_list **list_of(const struct kv_epochs *epochs,
+                                       const struct kv_reader_slot *slot)
+{
+    return bytes_unconst(&epochs->lists[slot - epochs->slots]);
+}
+
+uint64_t kv_epochs_list_begin(const struct kv_epochs *epochs,
+                              struct kv_reader_slot *slot,
+                              size_t count)
+{
+    uint64_t epoch = kv_epochs_read_begin(epochs, slot);
+    struct kv_hazard_list *list = *list_of(epochs, slot);
+    if (!list || list->capacity < count) {
+        size_t bytes = sizeof *list + (2 * count * sizeof list->results[0]);
+        struct kv_hazard_list *larger =
+            io_alloc(epochs->retired.pool->io, bytes, _Alignof(struct kv_hazard_list));
+        if (larger) {
+            larger->smaller = list;
+            larger->capacity = 2 * count;
+            list = larger;
+            *list_of(epochs, slot) = list;
+        }
+    }
+    if (list) {
+        list->is_too_small = list->capacity < count;
+        atomic_store_explicit(&list->count, 0, memory_order_release);
+    }
+    return epoch;
+}
+
+void kv_epochs_list_add(const struct kv_epochs *epochs,
+                        const struct kv_reader_slot *slot,
+                        const struct kv_entry *const *results,
+                        size_t count)
+{
+    struct kv_hazard_list *list = *list_of(epochs, slot);
+    if (!list || list->is_too_small) {
+        return;
+    }
+    size_t first = atomic_load_explicit(&list->count, memory_order_relaxed);
+    ASSERT(first + count <= list->capacity);
+    for (size_t index = 0; index < count; index++) {
+        atomic_store_explicit(&list->results[first + index], (uintptr_t)results[index],
+                              memory_order_release);
+    }
+    atomic_store_explicit(&list->count, first + count, memory_order_release);
+}
+
+void kv_epochs_list_end(const struct kv_epochs *epochs, struct kv_reader_slot *slot, uint64_t epoch)
+{
+    const struct kv_hazard_list *list = *list_of(epochs, slot);
+    if (list &&
+        !list->is_too_small) { /* Otherwise the reader's older epoch protects the results. */
+        kv_epochs_read_end(slot, epoch, (const uint8_t *)list + LIST_TAG);
+    }
+}
+
+/* -- The writer -- */
+
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count)
 {
+    epochs->reserved = count;
     return kv_queue_reserve(&epochs->retired, count);
 }
 
@@ -61,7 +166,7 @@ void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes)
 {
     uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
     kv_queue_push(&epochs->retired, memory, (int64_t)now);
-    epochs->retired_bytes += bytes;
+    epochs->retired_bytes += sizeof(struct kv_queue_item) + bytes;
 }
 
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes)
@@ -78,15 +183,110 @@ static void free_retired(struct kv_epochs *epochs, uint8_t *memory)
     }
 }
 
+/* Return the epoch from which @slot protects all retired memory. */
+static uint64_t protected_epoch(const struct kv_reader_slot *slot)
+{
+    uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_seq_cst);
+    return epoch < KV_EPOCH_IDLE ? epoch & ~KV_EPOCH_KEPT : epoch;
+}
+
 /* Return the oldest reclamation epoch that any reader is still in. */
 static uint64_t oldest_reader_epoch(const struct kv_epochs *epochs)
 {
-    uint64_t held = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    uint64_t oldest = atomic_load_explicit(&epochs->now, memory_order_relaxed);
     for (uint32_t index = 0; index < epochs->slots_used; index++) {
-        uint64_t epoch = atomic_load_explicit(&epochs->slots[index].epoch, memory_order_seq_cst);
-        held = MIN(epoch, held);
+        uint64_t epoch = protected_epoch(&epochs->slots[index]);
+        oldest = MIN(epoch, oldest);
     }
-    return held;
+    return oldest;
+}
+
+static int compare_addresses(const void *left, const void *right)
+{
+    uintptr_t first = *(const uintptr_t *)left;
+    uintptr_t second = *(const uintptr_t *)right;
+    return (first > second) - (first < second);
+}
+
+static bool is_hazard(const struct hazard_set *set, const void *memory)
+{
+    uintptr_t address = (uintptr_t)memory & ~(uintptr_t)PAGED_TAG;
+    return set->count > 0 && !MUTANT(kv_ignores_hazards) &&
+           bsearch(&address, set->addresses, set->count, sizeof address, compare_addresses);
+}
+
+/* Free the memory that was retired before the epoch @oldest. What is in @hazards is retired again,
+ * in the current epoch. */
+static void free_before(struct kv_epochs *epochs, uint64_t oldest, const struct hazard_set *hazards)
+{
+    uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
+    while (item && (uint64_t)item->number < oldest) { /* KV-6 */
+        void *memory = item->pointer;
+        if (!is_hazard(hazards, memory)) {
+            free_retired(epochs, memory);
+        } else if (kv_queue_reserve(&epochs->retired, epochs->reserved + 1)) {
+            kv_queue_push(&epochs->retired, memory, (int64_t)now);
+        } else {
+            break;
+        }
+        kv_queue_pop(&epochs->retired);
+        item = kv_queue_first(&epochs->retired);
+    }
+    epochs->retired_before = epochs->retired.count;
+}
+
+/* Add the hazard pointers of @slot to @set. Returns false if they do not cover all that its reader
+ * references, or if out of memory. */
+static bool copy_hazards(const struct kv_epochs *epochs,
+                         const struct kv_reader_slot *slot,
+                         struct hazard_set *set)
+{
+    uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_acquire);
+    uintptr_t hazard = atomic_load_explicit(&slot->hazard, memory_order_acquire);
+    if (hazard == KV_HAZARD_READING ||
+        epoch >= atomic_load_explicit(&epochs->now, memory_order_relaxed)) {
+        return false;
+    }
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): a hazard pointer is a tagged address. */
+    const struct kv_hazard_list *list = hazard & LIST_TAG ? (void *)(hazard - LIST_TAG) : NULL;
+    size_t count = list ? atomic_load_explicit(&list->count, memory_order_acquire) : 1;
+    if (!IO_RESERVE(epochs->retired.pool->io, &set->addresses, &set->capacity,
+                    set->count + count)) {
+        return false;
+    }
+    for (size_t index = 0; index < count; index++) {
+        set->addresses[set->count++] =
+            list ? atomic_load_explicit(&list->results[index], memory_order_acquire) : hazard;
+    }
+    /* A read that has overwritten the list is either in progress, or has published a new epoch. */
+    return atomic_load_explicit(&slot->hazard, memory_order_acquire) == hazard &&
+           atomic_load_explicit(&slot->epoch, memory_order_acquire) == epoch;
+}
+
+/* KV-19: free what only the epochs of readers that are between calls protect. The current epoch
+ * must have just begun. */
+static void free_past_stalled_readers(struct kv_epochs *epochs)
+{
+    epochs->stalled_bytes = 0;
+    if (epochs->retired.count == 0 || !kernel_barrier_all_threads()) {
+        return;
+    }
+    struct hazard_set hazards = {.count = 0};
+    uint64_t oldest = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    for (uint32_t index = 0; index < epochs->slots_used; index++) {
+        const struct kv_reader_slot *slot = &epochs->slots[index];
+        uint64_t epoch = protected_epoch(slot);
+        if (epoch < oldest && !copy_hazards(epochs, slot, &hazards)) {
+            oldest = epoch;
+        }
+    }
+    if (hazards.count > 0) {
+        qsort(hazards.addresses, hazards.count, sizeof *hazards.addresses, compare_addresses);
+    }
+    free_before(epochs, oldest, &hazards);
+    epochs->hazard_count = hazards.count;
+    io_free(epochs->retired.pool->io, hazards.addresses);
 }
 
 void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced)
@@ -97,14 +297,21 @@ void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced)
         return;
     }
     (void)atomic_fetch_add_explicit(&epochs->now, 1, memory_order_seq_cst);
-    uint64_t held = MUTANT(kv_forgets_readers) ? KV_EPOCH_IDLE : oldest_reader_epoch(epochs);
-    const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
-    while (item && (uint64_t)item->number < held) { /* KV-6 */
-        void *memory = item->pointer;
-        kv_queue_pop(&epochs->retired);
-        free_retired(epochs, memory);
-        item = kv_queue_first(&epochs->retired);
-    }
-    epochs->retired_before = epochs->retired.count;
+    uint64_t oldest = MUTANT(kv_forgets_readers) ? KV_EPOCH_IDLE : oldest_reader_epoch(epochs);
+    free_before(epochs, oldest, &(struct hazard_set){.count = 0});
+
+    bool is_stalled = oldest == epochs->oldest;
+    epochs->stalled_bytes = is_stalled ? epochs->stalled_bytes + epochs->retired_bytes : 0;
+    epochs->oldest = oldest;
     epochs->retired_bytes = 0;
+    /* Sorting many hazard pointers takes long, so it must free as much more. */
+    if (epochs->stalled_bytes >= KV_STALLED_BYTES + (epochs->hazard_count * KV_CACHE_LINE)) {
+        free_past_stalled_readers(epochs);
+    }
+}
+
+void kv_epochs_collect_all(struct kv_epochs *epochs)
+{
+    kv_epochs_collect(epochs, true);
+    free_past_stalled_readers(epochs);
 }

@@ -18,8 +18,12 @@ static const struct kv_entry *skip_to_visible(const struct kv_table *table,
 {
     while (cursor->entry) {
         const struct kv_entry *visible = kv_table_visible_version(table, cursor->entry, limit);
-        if (visible || slot->skips_left == 0) {
+        if (visible) {
+            cursor->entry = visible; /* One hazard pointer then protects both. */
             return visible;
+        }
+        if (slot->skips_left == 0) {
+            return NULL;
         }
         slot->skips_left--;
         kv_order_step(&table->order, cursor, is_backward);
@@ -39,7 +43,7 @@ const struct kv_entry *kv_table_seek(const struct kv_table *table,
     kv_order_seek(&table->order, key, mode, ret_cursor);
     const struct kv_entry *entry =
         skip_to_visible(table, slot, limit, ret_cursor, mode == KV_SEEK_BEFORE);
-    kv_epochs_read_end(slot, epoch);
+    kv_epochs_read_end(slot, epoch, ret_cursor->entry);
     return entry;
 }
 
@@ -52,7 +56,7 @@ const struct kv_entry *kv_table_last(const struct kv_table *table,
     int64_t limit = kv_table_limit(table, slot);
     kv_order_last(&table->order, ret_cursor);
     const struct kv_entry *entry = skip_to_visible(table, slot, limit, ret_cursor, true);
-    kv_epochs_read_end(slot, epoch);
+    kv_epochs_read_end(slot, epoch, ret_cursor->entry);
     return entry;
 }
 
@@ -64,8 +68,13 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
     ASSERT(table->is_ordered);
     uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
     int64_t limit = kv_table_limit(table, slot);
-    kv_order_step(&table->order, cursor, is_backward);
+    if (kv_epochs_is_current(&table->epochs, slot)) {
+        kv_order_step(&table->order, cursor, is_backward);
+    } else { /* KV-19: the cursor's leaf may have been freed. */
+        kv_order_seek(&table->order, kv_entry_key(cursor->entry),
+                      is_backward ? KV_SEEK_BEFORE : KV_SEEK_AFTER, cursor);
+    }
     const struct kv_entry *entry = skip_to_visible(table, slot, limit, cursor, is_backward);
-    kv_epochs_read_end(slot, epoch);
+    kv_epochs_read_end(slot, epoch, cursor->entry);
     return entry;
 }

@@ -63,6 +63,7 @@ void kv_table_destroy(struct kv_table *table)
         kv_expiry_deinit(&table->expiry);
         io_free(table->io, table->removed);
         io_free(table->io, table->values);
+        kv_epochs_deinit(&table->epochs);
         kv_pages_deinit(&table->pages);
         kv_pool_deinit(&table->pool);
         io_free(table->io, table);
@@ -282,6 +283,27 @@ static struct kv_entry *stage(struct kv_table *table, const struct kv_change *ch
     return entry;
 }
 
+/* Report that the primary @table is full, and name a snapshot that keeps old values in it. */
+static enum pyr_err fail_full(const struct kv_table *table, struct pyr_error *reterr)
+{
+    uint64_t bytes = table->pool.bytes + table->pool.bytes_children;
+    int64_t visible_end = kv_table_visible_end(table);
+    int64_t horizon = kv_table_horizon(table);
+    if (horizon < visible_end) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "the table is full: it uses %" PRIu64 " of %" PRIu64
+                       " bytes, and a snapshot at version %" PRId64
+                       " keeps the values that %" PRId64
+                       " later changes have replaced; unpin its reader, or end its transaction or "
+                       "index scan",
+                       bytes, table->pool.bytes_max, horizon, visible_end - horizon);
+    }
+    return err_set(reterr, PYR_ERR_NO_MEMORY,
+                   "the table is full, or the system is out of memory: the table uses %" PRIu64
+                   " of %" PRIu64 " bytes",
+                   bytes, table->pool.bytes_max);
+}
+
 enum pyr_err kv_table_stage(struct kv_table *table,
                             const struct kv_change *change,
                             struct kv_entry **ret_entry,
@@ -292,16 +314,12 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     struct kv_entry *entry = stage(table, change);
     if (!entry) {
         /* Retry: readers may have finished with memory that is waiting to be freed. */
-        kv_epochs_collect(&table->epochs, true);
+        kv_epochs_collect_all(&table->epochs);
         kv_pages_trim(table->primary ? &table->primary->pages : &table->pages);
         entry = stage(table, change);
     }
     if (!entry) {
-        const struct kv_pool *pool = table->primary ? &table->primary->pool : &table->pool;
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "the table is full, or the system is out of memory: the table uses %" PRIu64
-                       " of %" PRIu64 " bytes",
-                       pool->bytes + pool->bytes_children, pool->bytes_max);
+        return fail_full(table->primary ? table->primary : table, reterr);
     }
     table->staged++;
     *ret_entry = entry;
@@ -565,10 +583,10 @@ __attribute__((noinline)) const struct kv_entry *kv_table_get_slow(const struct 
     int64_t limit = kv_table_limit(table, slot);
     const struct kv_entry *newest = kv_index_search(&table->index, hash, key);
     const struct kv_entry *entry = kv_table_visible_version(table, newest, limit);
-    kv_epochs_read_end(slot, epoch);
     if (table->pages.pool) {
         kv_table_count_use(table, slot, hash, newest, entry);
     }
+    kv_epochs_read_end(slot, epoch, entry);
     return entry;
 }
 
@@ -611,18 +629,26 @@ size_t kv_table_get_group(const struct kv_table *table,
             kv_table_count_use(table, slot, hashes[index], entry, ret_entries[index]);
         }
     }
+    kv_epochs_list_add(&table->epochs, slot, ret_entries, count);
     return found;
 }
 
-uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot)
+uint64_t kv_table_read_begin(const struct kv_table *table,
+                             struct kv_reader_slot *slot,
+                             size_t count)
 {
-    return kv_epochs_read_begin(&table->epochs, slot);
+    return kv_epochs_list_begin(&table->epochs, slot, count);
 }
 
-void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch)
+void kv_table_read_end(const struct kv_table *table, struct kv_reader_slot *slot, uint64_t epoch)
 {
     ASSERT(epoch < KV_EPOCH_IDLE);
-    kv_epochs_read_end(slot, epoch);
+    kv_epochs_list_end(&table->epochs, slot, epoch);
+}
+
+void kv_table_keep_results(const struct kv_table *table, struct kv_reader_slot *slot)
+{
+    kv_epochs_keep_results(&table->epochs, slot);
 }
 
 void kv_table_release(struct kv_reader_slot *slot)

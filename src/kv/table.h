@@ -226,9 +226,11 @@ const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key);
 
-/** Begin a series of kv_table_get_group calls whose results are protected by epoch-based
- * reclamation. Return the epoch to pass to kv_table_read_end. */
-uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot);
+/** Begin a series of kv_table_get_group calls for @count keys in all, whose results are protected
+ * by epoch-based reclamation. Return the epoch to pass to kv_table_read_end. */
+uint64_t kv_table_read_begin(const struct kv_table *table,
+                             struct kv_reader_slot *slot,
+                             size_t count);
 
 /** Look up at most KV_GROUP @keys, store each entry or NULL in @ret_entries, and return the number
  * found. Call this between kv_table_read_begin and kv_table_read_end. */
@@ -241,7 +243,11 @@ size_t kv_table_get_group(const struct kv_table *table,
 /** End a lock-free read. @slot is this reader's state, and @epoch is the value that
  * kv_table_read_begin returned. The entries found by this read stay valid for now, but those from
  * the reader's previous reads may be freed. */
-void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
+void kv_table_read_end(const struct kv_table *table, struct kv_reader_slot *slot, uint64_t epoch);
+
+/** Keep every entry that any reader of @table gets from now on valid, until @slot is released. The
+ * table frees no memory meanwhile. */
+void kv_table_keep_results(const struct kv_table *table, struct kv_reader_slot *slot);
 
 /**
  * Return the visible entry nearest to @key in the direction that @mode selects, or NULL, and store

@@ -48,12 +48,12 @@ static inline size_t kv_table_get_many(const struct kv_table *table,
                                        size_t count,
                                        const struct kv_entry **ret_entries)
 {
-    uint64_t epoch = kv_table_read_begin(table, slot);
+    uint64_t epoch = kv_table_read_begin(table, slot, count);
     size_t found = 0;
     for (size_t first = 0; first < count; first += KV_GROUP) {
         size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
         found += kv_table_get_group(table, slot, keys + first, group, ret_entries + first);
     }
-    kv_table_read_end(slot, epoch);
+    kv_table_read_end(table, slot, epoch);
     return found;
 }

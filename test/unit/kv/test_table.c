@@ -508,6 +508,72 @@ TEST(kv_table, frees_entries_only_after_readers_release_them)
     io_destroy(io);
 }
 
+static bool is_first_version(const struct kv_entry *entry, uint64_t key)
+{
+    return kv_entry_version(entry) == (int64_t)key && kv_load64(entry->data) == key;
+}
+
+/* KV-19. */
+TEST(kv_table, idle_readers_keep_only_their_results)
+{
+    enum { MANY = 40, CHANGES = 20000 };
+
+    struct io *io = case_io();
+    struct kv_table *table = make_table(io, (uint64_t)2 << 20);
+    uint64_t numbers[MANY];
+    struct bytes keys[MANY];
+    for (uint64_t key = 0; key < MANY; key++) {
+        CHECK_INT(put(table, key, 1000, (int64_t)key), PYR_OK);
+        numbers[key] = key;
+        keys[key] = (struct bytes){(const uint8_t *)&numbers[key], sizeof key};
+    }
+    const struct kv_entry *one = get(table, kv_table_add_reader(table), MANY - 1);
+    const struct kv_entry *many[MANY / 2];
+    CHECK_INT(kv_table_get_many(table, kv_table_add_reader(table), keys, MANY / 2, many), MANY / 2);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
+    struct kv_cursor cursor;
+    const struct kv_entry *scanned = kv_table_seek(table, slot, keys[25], KV_SEEK_AFTER, &cursor);
+
+    for (int64_t version = MANY; version < CHANGES; version++) {
+        uint64_t key = (uint64_t)version % 256;
+        CHECK_INT(put(table, key, 1000, version), PYR_OK);
+    }
+
+    CHECK(is_first_version(one, MANY - 1));
+    CHECK(is_first_version(scanned, 26));
+    for (uint64_t key = 0; key < MANY / 2; key++) {
+        CHECK(is_first_version(many[key], key));
+    }
+    CHECK_INT(kv_load64(kv_table_step(table, slot, &cursor, false)->data) % 256, 27);
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
+TEST(kv_table, names_the_snapshot_that_fills_it)
+{
+    struct io *io = case_io();
+    struct kv_table *table = make_table(io, (uint64_t)1 << 20);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
+    int64_t version = 0;
+    CHECK_INT(put(table, 1, 1000, version++), PYR_OK);
+    CHECK_INT(kv_table_pin(table, slot), 1);
+    while (put(table, 1, 1000, version) == PYR_OK) {
+        version++;
+    }
+
+    static const uint8_t value[5000];
+    const struct kv_change change = {.value = {value, sizeof value}};
+    struct kv_entry *entry = NULL;
+    struct pyr_error error;
+    CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_ERR_NO_MEMORY);
+    CHECK(strstr(error.message, "a snapshot at version 1 keeps"));
+    kv_table_unpin(table, slot);
+    kv_table_prune(table);
+    CHECK_INT(put(table, 1, 1000, version), PYR_OK);
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
 /* If the hash index accepts an entry but the ordered index runs out of memory, a reader may have
  * seen the entry. It must be retired rather than freed (KV-6). */
 TEST(kv_table, retires_a_partially_inserted_entry)
@@ -515,7 +581,7 @@ TEST(kv_table, retires_a_partially_inserted_entry)
     struct io *io = case_io();
     struct kv_table *table = make_table(io, (uint64_t)1 << 20);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
-    CHECK(!get(table, slot, 0)); /* An active reader also keeps replaced nodes alive. */
+    kv_table_keep_results(table, slot); /* This also keeps replaced nodes alive. */
     struct kv_table_stat before;
     struct kv_table_stat stat;
     int64_t version = 0;
