@@ -26,7 +26,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 INCLUDE = ROOT / "include"
 WORK = ROOT / "build" / "python-package"
 SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer"))
-MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY")
+MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY", "PYR_KV_KEEP_TTL")
 
 
 def run(*command, stdin=""):

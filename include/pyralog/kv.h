@@ -118,13 +118,17 @@ enum pyr_kv_condition {
     PYR_KV_IF_VERSION = 3, /* The key must exist and have the given version. */
 };
 
+/* As the TTL of a put: keep the key's expiry time. If the key has none or does not exist, the new
+ * value never expires. Nodes of version 0.4.0 reject such a put with PYR_ERR_INVALID. */
+#define PYR_KV_KEEP_TTL INT64_MIN
+
 /* One put, delete or event for pyr_kv_write. */
 struct pyr_kv_write {
     const void *key;
     size_t key_bytes;
     const void *value; /* NULL deletes the key. */
     size_t value_bytes;
-    int64_t ttl_ms; /* Time to live; 0 means that the key never expires. */
+    int64_t ttl_ms; /* Time to live, or PYR_KV_KEEP_TTL; 0 means that the key never expires. */
     enum pyr_kv_condition condition;
     int64_t version; /* The expected version, for PYR_KV_IF_VERSION. */
     bool is_event;   /* Write an event, which has no key. See pyr_kv_txn_event. */
@@ -321,7 +325,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_write(struct pyr_kv *kv,
                                                  struct pyr_receipt *ret_receipt,
                                                  struct pyr_error *reterr);
 
-/** Set @key to @value. Equivalent to pyr_kv_write with one change. */
+/** Set @key to @value, and remove any TTL. Equivalent to pyr_kv_write with one change. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                                                const void *key,
                                                size_t key_bytes,
@@ -414,6 +418,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
                                                size_t key_bytes,
                                                struct pyr_kv_entry *ret_entry,
                                                struct pyr_error *reterr);
+
+/** Like pyr_kv_get, and store in @ret_ttl_ms how long the key has left to live: at least 1, or 0 if
+ * it never expires. Returns PYR_ERR_UNSUPPORTED if a node of version 0.4.0 responds. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
+                                                   const void *key,
+                                                   size_t key_bytes,
+                                                   struct pyr_kv_entry *ret_entry,
+                                                   int64_t *ret_ttl_ms,
+                                                   struct pyr_error *reterr);
 
 /**
  * Look up @count @keys, which is faster than separate pyr_kv_get calls. The keys may be in
@@ -687,6 +700,14 @@ PYR_API bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                             size_t key_bytes,
                             struct pyr_kv_entry *ret_entry);
 
+/** Like pyr_kv_txn_get, with @ret_ttl_ms as for pyr_kv_get_ttl. If a key that @txn has read expires
+ * before the commit, that is a conflict. */
+PYR_API bool pyr_kv_txn_get_ttl(struct pyr_kv_txn *txn,
+                                const void *key,
+                                size_t key_bytes,
+                                struct pyr_kv_entry *ret_entry,
+                                int64_t *ret_ttl_ms);
+
 /** Start a scan of @range, like pyr_kv_scan, over the transaction's snapshot and its own writes. A
  * concurrent insert or delete within the scanned part of the range counts as a conflict. */
 PYR_API void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range);
@@ -699,12 +720,21 @@ PYR_API bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_en
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn,
                                                      struct pyr_error *reterr);
 
-/** Set @key to @value when @txn commits. Both are copied. */
+/** Set @key to @value when @txn commits. Both are copied. Like pyr_kv_put, this removes any TTL; to
+ * keep it, call pyr_kv_txn_put_ttl. */
 PYR_API void pyr_kv_txn_put(struct pyr_kv_txn *txn,
                             const void *key,
                             size_t key_bytes,
                             const void *value,
                             size_t value_bytes);
+
+/** Like pyr_kv_txn_put, with @ttl_ms as in struct pyr_kv_write. The TTL counts from the commit. */
+PYR_API void pyr_kv_txn_put_ttl(struct pyr_kv_txn *txn,
+                                const void *key,
+                                size_t key_bytes,
+                                const void *value,
+                                size_t value_bytes,
+                                int64_t ttl_ms);
 
 /** Delete @key, if it exists, when @txn commits. */
 PYR_API void pyr_kv_txn_delete(struct pyr_kv_txn *txn, const void *key, size_t key_bytes);

@@ -201,6 +201,31 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
     return PYR_OK;
 }
 
+enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
+                            const void *key,
+                            size_t key_bytes,
+                            struct pyr_kv_entry *ret_entry,
+                            int64_t *ret_ttl_ms,
+                            struct pyr_error *reterr)
+{
+    struct pyr_kv_entry found = {.key = key, .key_bytes = key_bytes};
+    if (reader->served) {
+        TRY(pyr_kv_get(reader, key, key_bytes, &found, reterr));
+        TRY(served_found_ttl(reader->served, ret_ttl_ms, reterr));
+    } else {
+        const struct kv_entry *entry = NULL;
+        do { /* A read from the log can end up with a newer value than that of the entry. */
+            TRY(pyr_kv_get(reader, found.key, key_bytes, &found, reterr));
+            entry = container_of(bytes_unconst(found.key), struct kv_entry, data);
+        } while (kv_entry_offset(entry) != found.version);
+        *ret_ttl_ms = kv_table_ttl_ms(reader->table, entry);
+    }
+    if (ret_entry) {
+        *ret_entry = found;
+    }
+    return PYR_OK;
+}
+
 enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
                              const struct pyr_kv_key *keys,
                              size_t count,

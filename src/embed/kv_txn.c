@@ -158,6 +158,7 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *wr
             .key_bytes = view.key.count,
             .value = buffered->is_deletion ? NULL : buffered->value,
             .value_bytes = buffered->bytes,
+            .ttl_ms = buffered->ttl_ms,
         };
     }
     ASSERT(count == txn->writes.count);
@@ -226,18 +227,22 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
 
 /* -- Reads and writes -- */
 
-/* Look up @key in the table, and add it to the read set unless @is_known. Leaves @entry unchanged
- * if the key does not exist. On error, fails @txn and returns false. */
+/* Look up @key in the table, and add it to the read set unless @is_known. Leaves @entry and
+ * @ret_ttl_ms, which may be NULL, unchanged if the key does not exist. On error, fails @txn and
+ * returns false. */
 static bool look_up(struct pyr_kv_txn *txn,
                     struct bytes key,
                     bool is_known,
-                    struct pyr_kv_entry *entry)
+                    struct pyr_kv_entry *entry,
+                    int64_t *ret_ttl_ms)
 {
     struct pyr_error error;
     if (!kv_txn_may_read(txn, (int32_t)pyr_kv_partition(txn->kv, key.data, key.count))) {
         return false;
     }
-    enum pyr_err err = pyr_kv_get(txn->reader, key.data, key.count, entry, &error);
+    enum pyr_err err =
+        ret_ttl_ms ? pyr_kv_get_ttl(txn->reader, key.data, key.count, entry, ret_ttl_ms, &error)
+                   : pyr_kv_get(txn->reader, key.data, key.count, entry, &error);
     struct bytes value = {entry->value, txn->copies_entries ? entry->value_bytes : 0};
     err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     if (err == PYR_OK && !is_known && charge(txn, 0)) {
@@ -249,30 +254,20 @@ static bool look_up(struct pyr_kv_txn *txn,
     return err == PYR_OK && charge(txn, 0);
 }
 
-bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
-                    const void *key,
-                    size_t key_bytes,
-                    struct pyr_kv_entry *ret_entry)
+/* Like pyr_kv_txn_get_ttl, but ignore the writes of @txn. @ret_ttl_ms may be NULL. */
+static bool get_from_table(struct pyr_kv_txn *txn,
+                           struct bytes key,
+                           struct pyr_kv_entry *ret_entry,
+                           int64_t *ret_ttl_ms)
 {
-    struct bytes wanted = {key, key_bytes};
     struct kv_view view;
-    if (kv_map_get(&txn->writes, wanted, &view)) {
-        const struct kv_txn_write *buffered = kv_txn_write_of(&view);
-        if (ret_entry) {
-            *ret_entry = (struct pyr_kv_entry){.key = view.key.data,
-                                               .key_bytes = view.key.count,
-                                               .value = buffered->value,
-                                               .value_bytes = buffered->bytes,
-                                               .version = -1};
-        }
-        return !buffered->is_deletion;
-    }
     struct pyr_kv_entry entry = {.version = -1};
-    bool is_known = kv_map_get(&txn->lookups, wanted, &view);
-    if ((!is_known || !txn->copies_entries) && !look_up(txn, wanted, is_known, &entry)) {
+    bool is_known = kv_map_get(&txn->lookups, key, &view);
+    bool can_use_copy = is_known && txn->copies_entries && !ret_ttl_ms;
+    if (!can_use_copy && (!look_up(txn, key, is_known, &entry, ret_ttl_ms) || entry.version < 0)) {
         return false;
     }
-    if (txn->copies_entries && kv_map_get(&txn->lookups, wanted, &view)) {
+    if (txn->copies_entries && kv_map_get(&txn->lookups, key, &view)) {
         entry = (struct pyr_kv_entry){view.key.data, view.key.count, view.value.data,
                                       view.value.count, view.version};
     }
@@ -282,19 +277,59 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
     return entry.version >= 0;
 }
 
+bool pyr_kv_txn_get_ttl(struct pyr_kv_txn *txn,
+                        const void *key,
+                        size_t key_bytes,
+                        struct pyr_kv_entry *ret_entry,
+                        int64_t *ret_ttl_ms)
+{
+    struct bytes wanted = {key, key_bytes};
+    struct kv_view view;
+    if (!kv_map_get(&txn->writes, wanted, &view)) {
+        return get_from_table(txn, wanted, ret_entry, ret_ttl_ms);
+    }
+    const struct kv_txn_write *buffered = kv_txn_write_of(&view);
+    if (buffered->is_deletion) {
+        return false;
+    }
+    if (ret_entry) {
+        *ret_entry = (struct pyr_kv_entry){.key = view.key.data,
+                                           .key_bytes = view.key.count,
+                                           .value = buffered->value,
+                                           .value_bytes = buffered->bytes,
+                                           .version = -1};
+    }
+    if (ret_ttl_ms && buffered->ttl_ms != PYR_KV_KEEP_TTL) {
+        *ret_ttl_ms = buffered->ttl_ms;
+    } else if (ret_ttl_ms && !get_from_table(txn, wanted, NULL, ret_ttl_ms)) {
+        *ret_ttl_ms = 0;
+    }
+    return true;
+}
+
+bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
+                    const void *key,
+                    size_t key_bytes,
+                    struct pyr_kv_entry *ret_entry)
+{
+    return pyr_kv_txn_get_ttl(txn, key, key_bytes, ret_entry, NULL);
+}
+
 static void buffer_write(struct pyr_kv_txn *txn,
                          struct bytes key,
                          struct bytes value,
-                         bool is_deletion)
+                         bool is_deletion,
+                         int64_t ttl_ms)
 {
     struct kv_txn_write *buffered = copy_value(txn, value);
     if (!buffered) {
         return;
     }
-    buffered->is_deletion = is_deletion;
     struct kv_view view;
     struct kv_txn_write *older =
         kv_map_get(&txn->writes, key, &view) ? kv_txn_write_of(&view) : NULL;
+    buffered->is_deletion = is_deletion;
+    buffered->ttl_ms = older && ttl_ms == PYR_KV_KEEP_TTL ? older->ttl_ms : ttl_ms;
     struct bytes pointer = {(const uint8_t *)&buffered, sizeof(void *)};
     if (kv_map_put(&txn->writes, key, pointer, 0, kv_txn_reterr(txn)) != PYR_OK) {
         older = buffered;
@@ -324,10 +359,21 @@ void pyr_kv_txn_put(struct pyr_kv_txn *txn,
                     const void *value,
                     size_t value_bytes)
 {
-    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){value, value_bytes}, false);
+    pyr_kv_txn_put_ttl(txn, key, key_bytes, value, value_bytes, 0);
+}
+
+void pyr_kv_txn_put_ttl(struct pyr_kv_txn *txn,
+                        const void *key,
+                        size_t key_bytes,
+                        const void *value,
+                        size_t value_bytes,
+                        int64_t ttl_ms)
+{
+    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){value, value_bytes}, false,
+                 ttl_ms);
 }
 
 void pyr_kv_txn_delete(struct pyr_kv_txn *txn, const void *key, size_t key_bytes)
 {
-    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){NULL, 0}, true);
+    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){NULL, 0}, true, 0);
 }

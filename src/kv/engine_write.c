@@ -160,6 +160,22 @@ void kv_engine_rollback(struct kv_engine *engine)
 
 /* -- Conditions and read sets -- */
 
+/* Return the time of the current write on the expiry clock. The clock is read only once, so that no
+ * key expires between the check of a read set or condition and the changes that rely on it. */
+static int64_t ttl_start_ms(struct kv_engine *engine)
+{
+    if (engine->write.ttl_start_ms == 0) {
+        engine->write.ttl_start_ms = expiry_clock_now_ms(engine->io);
+    }
+    return engine->write.ttl_start_ms;
+}
+
+/* Return how long the live @entry has left, or 0 if it never expires or is NULL. */
+static int64_t ttl_left_ms(struct kv_engine *engine, const struct kv_entry *entry)
+{
+    return entry && entry->has_expiry ? kv_entry_expiry_ms(entry) - ttl_start_ms(engine) : 0;
+}
+
 /* Note that the outcome of the write depends on @newest, the newest entry of a key or NULL. Return
  * the entry if it is live, and otherwise NULL. */
 static const struct kv_entry *observe(struct kv_engine *engine, const struct kv_entry *newest)
@@ -168,7 +184,11 @@ static const struct kv_entry *observe(struct kv_engine *engine, const struct kv_
     if (version != KV_VERSION_NONE && version >= engine->write.depends_on_end) {
         engine->write.depends_on_end = version + 1;
     }
-    return kv_table_is_live(engine->table, newest) ? newest : NULL;
+    if (!newest || newest->is_deleted) {
+        return NULL;
+    }
+    bool has_expired = newest->has_expiry && kv_entry_expiry_ms(newest) <= ttl_start_ms(engine);
+    return has_expired ? NULL : newest;
 }
 
 /* Return how many bytes of @key an error message shows. */
@@ -249,7 +269,7 @@ enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_er
     if ((!change->key && change->key_bytes > 0) || (!change->value && change->value_bytes > 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "a key or value is NULL, but its length is not 0");
     }
-    if (change->ttl_ms < 0) {
+    if (change->ttl_ms < 0 && change->ttl_ms != PYR_KV_KEEP_TTL) {
         return err_set(reterr, PYR_ERR_INVALID, "a write's ttl_ms must not be negative");
     }
     if (change->condition > PYR_KV_IF_VERSION) {
@@ -339,15 +359,6 @@ static struct pyr_record *append_record(struct kv_engine_write *write,
     return record;
 }
 
-/* Return the time from which the TTLs of the current write count. */
-static int64_t ttl_start_ms(struct kv_engine *engine)
-{
-    if (engine->write.ttl_start_ms == 0) {
-        engine->write.ttl_start_ms = expiry_clock_now_ms(engine->io);
-    }
-    return engine->write.ttl_start_ms;
-}
-
 /* Give @record a TTL, with headers that are stored in @staged. */
 static void set_record_ttl(struct kv_engine *engine,
                            struct pyr_record *record,
@@ -409,6 +420,11 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
     if (!change->value && (!newest || newest->is_deleted)) {
         return PYR_OK;
     }
+    if (change->ttl_ms == PYR_KV_KEEP_TTL) {
+        struct pyr_kv_write put = *change;
+        put.ttl_ms = ttl_left_ms(engine, live);
+        return stage_record(engine, &put, reterr);
+    }
     return stage_record(engine, change, reterr);
 }
 
@@ -454,12 +470,8 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     put_be64(counter, (uint64_t)sum);
     put.value = counter;
     put.value_bytes = sizeof(int64_t);
-    if (live && live->has_expiry) {
-        /* The counter may have expired since it was looked up. */
-        int64_t left_ms = kv_entry_expiry_ms(live) - ttl_start_ms(engine);
-        put.ttl_ms = left_ms > 0 ? left_ms : 1;
-    } else if (live) {
-        put.ttl_ms = 0;
+    if (live || put.ttl_ms == PYR_KV_KEEP_TTL) {
+        put.ttl_ms = ttl_left_ms(engine, live);
     }
     TRY(stage_record(engine, &put, reterr));
     *ret_sum = sum;

@@ -554,6 +554,15 @@ bool kv_table_is_live(const struct kv_table *table, const struct kv_entry *entry
            (!entry->has_expiry || expiry_clock_now_ms(table->io) < kv_entry_expiry_ms(entry));
 }
 
+int64_t kv_table_ttl_ms(const struct kv_table *table, const struct kv_entry *entry)
+{
+    if (!entry->has_expiry) {
+        return 0;
+    }
+    int64_t ttl_ms = kv_entry_expiry_ms(entry) - expiry_clock_now_ms(table->io);
+    return MAX(ttl_ms, 1);
+}
+
 const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 const struct kv_entry *entry,
                                                 int64_t limit)

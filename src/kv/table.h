@@ -129,6 +129,10 @@ void kv_table_prefetch(const struct kv_table *table, struct bytes key);
  * Thread-safe. */
 bool kv_table_is_live(const struct kv_table *table, const struct kv_entry *entry);
 
+/** Return how long @entry, which a read has found, has left to live: at least 1 ms, or 0 if it
+ * never expires. Thread-safe. */
+int64_t kv_table_ttl_ms(const struct kv_table *table, const struct kv_entry *entry);
+
 /**
  * Stage @change as the newest version of its key, invisible to readers. The key and value are
  * copied.

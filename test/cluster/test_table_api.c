@@ -516,12 +516,65 @@ static void check_compaction(struct fixture *fixture)
     }
 }
 
+enum { HOUR_MS = 3600000 };
+
+/* Return the TTL of @key in hours, rounded up, as @txn sees it or else the reader. */
+static int64_t ttl_hours(struct fixture *fixture, struct pyr_kv_txn *txn, const char *key)
+{
+    int64_t ttl_ms = -1;
+    if (txn) {
+        CHECK(pyr_kv_txn_get_ttl(txn, key, strlen(key), NULL, &ttl_ms));
+    } else {
+        OK(pyr_kv_get_ttl(fixture->reader, key, strlen(key), NULL, &ttl_ms, &fixture->error));
+    }
+    CHECK(ttl_ms >= 0);
+    return (ttl_ms + HOUR_MS - 1) / HOUR_MS;
+}
+
+static void check_ttls(struct fixture *fixture)
+{
+    static const char *const keys[] = {"{l}a", "{l}b", "{l}c", "{l}d", "{l}e", "{l}f"};
+    static const int64_t hours[] = {1, 2, 0, 3, 0, 0};
+    struct pyr_kv_txn *txn = NULL;
+    for (size_t index = 0; index < 5; index++) {
+        struct pyr_kv_write write = write_of(keys[index], "old");
+        write.ttl_ms = HOUR_MS;
+        OK(pyr_kv_write(fixture->kv, &write, 1, NULL, &fixture->error));
+    }
+    OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
+    CHECK(pyr_kv_txn_get(txn, "{l}b", 4, NULL));
+    CHECK_INT(ttl_hours(fixture, txn, "{l}b"), 1);
+    pyr_kv_txn_put_ttl(txn, "{l}a", 4, "new", 3, PYR_KV_KEEP_TTL);
+    pyr_kv_txn_put_ttl(txn, "{l}b", 4, "new", 3, 2 * HOUR_MS);
+    pyr_kv_txn_put(txn, "{l}c", 4, "new", 3);
+    pyr_kv_txn_put_ttl(txn, "{l}d", 4, "own", 3, 3 * HOUR_MS);
+    pyr_kv_txn_delete(txn, "{l}e", 4);
+    for (size_t index = 3; index < 6; index++) {
+        pyr_kv_txn_put_ttl(txn, keys[index], 4, "new", 3, PYR_KV_KEEP_TTL);
+    }
+    for (size_t index = 0; index < 6; index++) {
+        CHECK_INT(ttl_hours(fixture, txn, keys[index]), hours[index]);
+    }
+    OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+    for (size_t index = 0; index < 6; index++) {
+        CHECK_INT(ttl_hours(fixture, NULL, keys[index]), hours[index]);
+        expect(fixture, keys[index], "new");
+        put(fixture, keys[index], NULL);
+    }
+    CHECK_INT(pyr_kv_get_ttl(fixture->reader, "{l}a", 4, NULL, &(int64_t){0}, NULL),
+              PYR_ERR_NOT_FOUND);
+    OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
+    pyr_kv_txn_put_ttl(txn, "{l}a", 4, "", 0, -1);
+    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_INVALID);
+}
+
 static void check_scenarios(struct fixture *fixture)
 {
     OK(pyr_kv_reader_open(fixture->kv, &fixture->reader, &fixture->error));
     check_conditions(fixture);
     check_reads(fixture);
     check_transactions(fixture);
+    check_ttls(fixture);
     check_watches(fixture);
     check_pins(fixture);
     /* The tombstone of this expired key must not appear between the writes of later checks. */

@@ -40,6 +40,20 @@ def _range_to_c(prefix: Data, first: Data, end: Data, keep: list[object], **fiel
     return ffi.new("struct pyr_kv_range *", bounds | fields)
 
 
+def _ttl_to_c(ttl: float | None, keep_ttl: bool) -> int:
+    if ttl is None:
+        return int(lib.PYR_KV_KEEP_TTL) if keep_ttl else 0
+    if keep_ttl:
+        raise InvalidError("ttl and keep_ttl cannot be used together")
+    if ttl <= 0:
+        raise InvalidError(f"ttl is {ttl}; it must be positive, or None for a key that never expires")
+    return math.ceil(1000 * ttl)
+
+
+def _ttl_from_c(ttl_ms: int) -> float | None:
+    return ttl_ms / 1000 if ttl_ms else None
+
+
 class Scan(Resource, Iterator[Entry]):
     """The iterator of Table.scan. Until it ends or is closed, the table cannot reuse the memory of old values."""
 
@@ -101,6 +115,21 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         c_key, entry = _key_to_c(key, keep), ffi.new("struct pyr_kv_entry *")
         return self._run(lambda txn: _entry_from_c(entry) if lib.pyr_kv_txn_get(txn, *c_key, entry) else None)
 
+    def ttl(self, key: Data) -> float | None:
+        """Like Table.ttl. If the key expires before the commit, that is a conflict."""
+        keep: list[object] = []
+        c_key, ttl_ms = _key_to_c(key, keep), ffi.new("int64_t *")
+        if not self._run(lambda txn: lib.pyr_kv_txn_get_ttl(txn, *c_key, ffi.NULL, ttl_ms)):
+            raise KeyError(key)
+        return _ttl_from_c(ttl_ms[0])
+
+    def put(self, key: Data, value: Data, *, ttl: float | None = None, keep_ttl: bool = False) -> None:
+        """Set `key`, with a TTL as for Table.put. It counts from the commit."""
+        if value is None:
+            raise TypeError("a value must be bytes or str; use `del transaction[key]` to delete a key")
+        keep: list[object] = []
+        self._write(lib.pyr_kv_txn_put_ttl, *_key_to_c(key, keep), *to_c(value, keep), _ttl_to_c(ttl, keep_ttl))
+
     def scan(
         self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False, limit: int = 0, keys_only: bool = False
     ) -> list[Entry]:
@@ -152,10 +181,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         return entry.value
 
     def __setitem__(self, key: Data, value: Data) -> None:
-        if value is None:
-            raise TypeError("a value must be bytes or str; use `del transaction[key]` to delete a key")
-        keep: list[object] = []
-        self._write(lib.pyr_kv_txn_put, *_key_to_c(key, keep), *to_c(value, keep))
+        self.put(key, value)
 
     def __delitem__(self, key: Data) -> None:
         if self.entry(key) is None:
@@ -204,16 +230,35 @@ class Table(Resource, MutableMapping[bytes, bytes]):
 
         return self._handle.run(get)
 
-    def put(self, key: Data, value: Data, *, ttl: float | None = None, if_absent: bool = False, if_version: int | None = None) -> int:
-        """Set `key`, for `ttl` seconds if given, and return its version. Raises ConditionError if a condition fails."""
+    def ttl(self, key: Data) -> float | None:
+        """Return the seconds that `key` has left to live, or None if it never expires. Raises KeyError if it does not exist."""
+        keep: list[object] = []
+        c_key, ttl_ms = _key_to_c(key, keep), ffi.new("int64_t *")
+        with Resource("kv_reader", self, lib.pyr_kv_reader_open, is_shared=False) as reader:
+            if not reader._handle.call(lib.pyr_kv_get_ttl, *c_key, ffi.NULL, ttl_ms, allow=lib.PYR_ERR_NOT_FOUND):
+                raise KeyError(key)
+        return _ttl_from_c(ttl_ms[0])
+
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: float | None = None,
+        keep_ttl: bool = False,
+        if_absent: bool = False,
+        if_version: int | None = None,
+    ) -> int:
+        """Set `key` and return its version. Raises ConditionError if a condition fails.
+
+        The key expires after `ttl` seconds, or with `keep_ttl` when it would have expired before. Otherwise it never does.
+        """
         if value is None:
             raise TypeError("a value must be bytes or str; use `del table[key]` to delete a key")
         if if_absent and if_version is not None:
             raise InvalidError("if_absent and if_version cannot be used together")
-        if ttl is not None and ttl <= 0:
-            raise InvalidError(f"ttl is {ttl}; it must be positive, or None for a key that never expires")
         condition = lib.PYR_KV_IF_ABSENT if if_absent else lib.PYR_KV_ALWAYS if if_version is None else lib.PYR_KV_IF_VERSION
-        return self._write({key: value}, ttl_ms=math.ceil(1000 * (ttl or 0)), condition=condition, version=if_version or 0).offset
+        return self._write({key: value}, ttl_ms=_ttl_to_c(ttl, keep_ttl), condition=condition, version=if_version or 0).offset
 
     def write(self, changes: Mapping[bytes, Data | None] | Mapping[str, Data | None]) -> Receipt:
         """Apply all changes atomically; None deletes a key. In a served table, the keys must share a partition."""

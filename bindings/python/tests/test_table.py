@@ -47,6 +47,25 @@ def test_conditions_and_counters(table):
     assert [table.add("count"), table.add("count", -3)] == [1, -2]
 
 
+def test_leases(table):
+    with table.transaction() as txn:
+        txn.put("lease", "ann", ttl=3600)
+        assert txn.ttl("lease") == 3600
+        with pytest.raises(KeyError):
+            txn.ttl("other")
+    table.transact(lambda txn: txn.put("lease", "bob", keep_ttl=True))
+    table.put("lease", "eve", keep_ttl=True)
+    assert 3000 < table.ttl("lease") <= 3600
+    table["lease"] = "ann"
+    assert table.ttl("lease") is None
+    with pytest.raises(pyralog.InvalidError):
+        table.put("lease", "ann", ttl=1, keep_ttl=True)
+    watch = table.watch(version=table.put("lease", "ann", ttl=0.01))
+    assert [next(watch).value, next(watch).value] == [b"ann", None]
+    with pytest.raises(KeyError):
+        table.ttl("lease")
+
+
 def test_scan_and_watch(table):
     watch = table.watch("a", version=pyralog.FIRST)
     table.write({"a1": "x", "a2": "y", "b": "z"})

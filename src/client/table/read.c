@@ -428,6 +428,19 @@ enum pyr_err served_get_many(struct served_reader *reader,
     return err;
 }
 
+enum pyr_err served_found_ttl(const struct served_reader *reader,
+                              int64_t *ret_ttl_ms,
+                              struct pyr_error *reterr)
+{
+    int64_t ttl_ms = reader->found->rows[0].ttl_ms;
+    if (ttl_ms == 0) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the node is too old to report the TTL of a key; upgrade it");
+    }
+    *ret_ttl_ms = MAX(ttl_ms, 0);
+    return PYR_OK;
+}
+
 /* -- Scans -- */
 
 static bool cursor_has_row(const struct cursor *cursor)

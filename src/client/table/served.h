@@ -142,6 +142,12 @@ MUST_CHECK enum pyr_err served_get_many(struct served_reader *reader,
                                         struct pyr_kv_entry *ret_entries,
                                         struct pyr_error *reterr);
 
+/** Return the TTL of the key that the last call of served_get_many has found, as pyr_kv_get_ttl
+ * does. That call must have had one key. */
+MUST_CHECK enum pyr_err served_found_ttl(const struct served_reader *reader,
+                                         int64_t *ret_ttl_ms,
+                                         struct pyr_error *reterr);
+
 /** Start a scan of @range, and fetch the first page of entries from each partition. range->limit is
  * used only to choose the page size, so the caller must itself stop after that many entries. */
 MUST_CHECK enum pyr_err served_scan(struct served_reader *reader,

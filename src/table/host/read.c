@@ -50,8 +50,13 @@ static void read_keys(struct table_host *table, struct table_read_op *read)
     for (; rows && count < args->key_count && has_space(read, PAGE_BYTES_MAX); count++) {
         const struct kv_entry *entry =
             kv_table_get(table->engine.table, table->slot, args->keys[count].key);
-        rows[count].version = entry ? kv_entry_offset(entry) : -1;
-        rows[count].value = entry ? value_copy(read, entry) : (struct bytes){0};
+        rows[count].version = -1;
+        if (entry) {
+            rows[count].version = kv_entry_offset(entry);
+            rows[count].value = value_copy(read, entry);
+            rows[count].ttl_ms =
+                entry->has_expiry ? kv_table_ttl_ms(table->engine.table, entry) : -1;
+        }
     }
     kv_table_release(table->slot);
     read->result.table_entries.rows = rows;

@@ -123,3 +123,24 @@ TEST(kv, deletes_exactly_the_expired_keys)
     pyr_kv_close(kv);
     pyr_store_close(store);
 }
+
+/* A lease that has expired must not come back as a key that never expires. */
+TEST(kv, fails_a_transaction_whose_lease_has_expired)
+{
+    const struct pyr_kv_write lease = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 2400000};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct pyr_kv *kv = open_filled(store, 0);
+    struct pyr_kv_txn *txn = NULL;
+    struct pyr_error error;
+
+    CHECK_OK(pyr_kv_write(kv, &lease, 1, NULL, &error), error);
+    for (int round = 0; round < 2; round++) {
+        CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
+        CHECK(pyr_kv_txn_get(txn, "k", 1, NULL));
+        pyr_kv_txn_put_ttl(txn, "k", 1, "", 0, PYR_KV_KEEP_TTL);
+        embed_skip_half_an_hour(store);
+        CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), round == 0 ? PYR_OK : PYR_ERR_CONDITION);
+    }
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+}
