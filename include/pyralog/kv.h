@@ -90,8 +90,11 @@ struct pyr_kv_options {
     /* When full, keep all keys but only the most frequently read values in memory. A read of
      * another value waits for the log, and can fail. Served tables always work this way. */
     bool is_larger_than_memory;
+    /* PYR_SYNC_OS: if not 0, each write reaches the kernel before it returns, and so survives a
+     * crash of the process without an fsync. */
+    uint64_t write_through;
     /* Space for future fields. Must be zero. */
-    uint64_t reserved[16];
+    uint64_t reserved[15];
 };
 
 /* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they

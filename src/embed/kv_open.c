@@ -88,6 +88,7 @@ static enum pyr_err open_log(struct pyr_store *store,
     pyr_log_options_init(&log_options);
     log_options.sync = options->sync;
     log_options.sync_interval_ms = options->sync_interval_ms;
+    log_options.write_through = options->write_through != 0;
     log_options.segment_bytes = options->segment_bytes;
     log_options.compression = options->compression;
     log_options.is_compacted = true;

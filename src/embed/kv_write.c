@@ -140,7 +140,9 @@ static enum pyr_err wait_and_publish(struct pyr_kv *kv,
                                      int64_t offset_end,
                                      struct pyr_error *reterr)
 {
-    if (kv->waits_for_disk && kv_table_visible_end(kv->table) < offset_end) {
+    bool awaits_commit = kv->waits_for_disk && kv_table_visible_end(kv->table) < offset_end;
+    /* With write_through, a record is committed even if an earlier WAL write is still in flight. */
+    if (awaits_commit || kv->log->options.write_through) {
         TRY(pyr_log_wait(kv->log, offset_end, -1, reterr));
     }
     kv_engine_publish(&kv->engine, offset_end);

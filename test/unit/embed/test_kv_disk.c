@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests what a table keeps on disk: what survives a kill, and how much space it takes.
+ */
+#include <pyralog/kv.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "embed/kv.h"
+#include "embed_case.h"
+
+enum { KEY_BYTES = 16, VALUE_BYTES = 1000 };
+
+/* A store with one table. */
+struct fixture {
+    const char *dir;
+    struct pyr_kv_options options;
+    struct pyr_store *store;
+    struct pyr_kv *kv;
+    struct pyr_error error;
+};
+
+static struct fixture make_fixture(void)
+{
+    struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
+    pyr_kv_options_init(&fixture.options);
+    fixture.options.sync = PYR_SYNC_OS;
+    return fixture;
+}
+
+/* Unlike in the other tests, the store has WAL files of the default size. */
+static void open_table(struct fixture *fixture)
+{
+    struct pyr_store_options options;
+    embed_store_options(&options);
+    options.wal_file_bytes = 0;
+    options.wal_files_max = 0;
+    CHECK_OK(pyr_store_open(fixture->dir, &options, &fixture->store, &fixture->error),
+             fixture->error);
+    CHECK_OK(pyr_kv_open(fixture->store, "table", &fixture->options, &fixture->kv, &fixture->error),
+             fixture->error);
+}
+
+static void close_table(struct fixture *fixture)
+{
+    pyr_kv_close(fixture->kv);
+    pyr_store_close(fixture->store);
+}
+
+/* Set the keys from @first to @end to a value that is filled with @fill, one write at a time. */
+static void put_keys(struct fixture *fixture, int first, int end, uint8_t fill)
+{
+    uint8_t value[VALUE_BYTES];
+    memset(value, fill, sizeof value);
+    for (int number = first; number < end; number++) {
+        char key[KEY_BYTES + 1];
+        (void)snprintf(key, sizeof key, "%016d", number);
+        CHECK_OK(pyr_kv_put(fixture->kv, key, KEY_BYTES, value, sizeof value, &fixture->error),
+                 fixture->error);
+    }
+}
+
+static uint64_t key_count(const struct fixture *fixture)
+{
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(fixture->kv, &stat);
+    return stat.keys;
+}
+
+/* -- Kills -- */
+
+enum { KILLED_KEYS = 300 };
+
+static void put_and_die(void *ctx)
+{
+    open_table(ctx);
+    put_keys(ctx, 0, KILLED_KEYS, 1);
+    (void)raise(SIGKILL);
+}
+
+TEST(kv_disk, keeps_every_write_through_a_kill_without_fsync)
+{
+    struct fixture fixture = make_fixture();
+    fixture.options.write_through = true;
+    pid_t child = 0;
+    FILE *stream = embed_child(put_and_die, &fixture, &child);
+    CHECK_INT(embed_reap(child), SIGKILL);
+    (void)fclose(stream);
+
+    open_table(&fixture);
+    CHECK_INT(key_count(&fixture), KILLED_KEYS);
+    close_table(&fixture);
+}
