@@ -6,7 +6,7 @@
  * state, even if uncommitted. It stages its changes (adds them, hidden from readers), starts the
  * append, and confirms the changes (gives them their log offsets). It releases the lock before
  * waiting for the commit, so that many writers share one fsync, and finally publishes the changes
- * to readers. Readers take no lock.
+ * to readers. Readers take no lock, not even to open, to pin or to scan an index.
  *
  *     lock | validate, stage, start append, confirm | unlock, wait for commit, publish
  *
@@ -50,7 +50,7 @@ struct pyr_kv {
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
     uint64_t accepted;   /* Changes accepted; `rejected` counts the rest. Guarded by `lock`. */
     uint64_t rejected;
-    struct io_mutex lock; /* Guards writes to the table, and the registration of its readers. */
+    struct io_mutex lock; /* Guards writes to the table. */
 
     struct kv_engine engine;
 
@@ -119,6 +119,9 @@ MUST_CHECK enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)
 
+/** Acquire the table lock if it is free, and return whether it was. */
+#define kv_try_lock(kv) io_mutex_try_lock_as(&(kv)->lock, __func__)
+
 /** Release the table lock. */
 #define kv_unlock(kv) io_mutex_unlock(&(kv)->lock)
 
@@ -144,7 +147,7 @@ MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv *kv,
 /** Free the values in @list. */
 void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list);
 
-/** End the current scan of @reader, if any. The caller must not hold the table lock. */
+/** End the current scan of @reader, if any. */
 void kv_reader_end_scan(struct pyr_kv_reader *reader);
 
 /** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set of

@@ -15,13 +15,11 @@ static enum pyr_err reader_register(struct pyr_kv_reader *reader, struct pyr_err
     struct pyr_kv *kv = reader->kv;
     reader->table = kv->table;
     reader->pinned_end = -1;
-    kv_lock(kv);
     reader->slot = kv_table_add_reader(kv->table);
     reader->scan_slot = reader->slot ? kv_table_add_reader(kv->table) : NULL;
     if (reader->slot && !reader->scan_slot) {
         kv_table_remove_reader(kv->table, reader->slot);
     }
-    kv_unlock(kv);
     if (!reader->scan_slot) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the table already has the maximum of %d readers and transactions",
@@ -67,10 +65,8 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
         return;
     }
     kv_reader_end_scan(reader);
-    kv_lock(kv);
     kv_table_remove_reader(kv->table, reader->slot);
     kv_table_remove_reader(kv->table, reader->scan_slot);
-    kv_unlock(kv);
     kv_loaded_free(kv, &reader->loaded);
     io_free(kv_io(kv), reader);
 }
@@ -270,10 +266,8 @@ int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
         return served_pin(reader->served);
     }
     end_index_scan(reader);
-    kv_lock(reader->kv);
     int64_t visible_end = kv_table_pin(reader->kv->table, reader->slot);
     kv_table_pin_same(reader->kv->table, reader->scan_slot, reader->slot);
-    kv_unlock(reader->kv);
     reader->pinned_end = visible_end;
     return visible_end;
 }
@@ -285,11 +279,9 @@ void pyr_kv_unpin(struct pyr_kv_reader *reader)
         return;
     }
     end_index_scan(reader);
-    kv_lock(reader->kv);
     reader->pinned_end = -1;
     kv_table_unpin(reader->kv->table, reader->slot);
     kv_table_unpin(reader->kv->table, reader->scan_slot);
-    kv_unlock(reader->kv);
 }
 
 void pyr_kv_release(struct pyr_kv_reader *reader)

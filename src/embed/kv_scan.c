@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Range scans. On an embedded table, a key scan takes no lock. An index scan takes the table lock
- * at its start and end, to register with the index.
+ * Range scans, by key or by secondary index.
  */
 #include "embed/kv.h"
 
@@ -18,16 +17,7 @@ enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
     if (reader->served) {
         return served_scan(reader->served, range, reterr);
     }
-    struct pyr_kv *kv = reader->kv;
-    bool needs_lock = range->index || reader->scan.index;
-    if (needs_lock) {
-        kv_lock(kv);
-    }
-    enum pyr_err err = kv_scan_begin(&reader->scan, &kv->engine, reader->scan_slot, range, reterr);
-    if (needs_lock) {
-        kv_unlock(kv);
-    }
-    return err;
+    return kv_scan_begin(&reader->scan, &reader->kv->engine, reader->scan_slot, range, reterr);
 }
 
 /* Export @entry, and return false if its key was deleted before its value could be read. */
@@ -94,9 +84,7 @@ enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
         return served_estimate(reader->served, range ? range : &all_keys, ret_count, reterr);
     }
     TRY(pyr_kv_scan(reader, range, reterr));
-    kv_lock(reader->kv);
     *ret_count = kv_scan_estimate(&reader->scan);
-    kv_unlock(reader->kv);
     kv_reader_end_scan(reader);
     kv_table_release(reader->scan_slot);
     return PYR_OK;
@@ -112,12 +100,5 @@ struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader)
 void kv_reader_end_scan(struct pyr_kv_reader *reader)
 {
     kv_loaded_free(reader->kv, &reader->scan_loaded);
-    bool needs_lock = reader->scan.index;
-    if (needs_lock) {
-        kv_lock(reader->kv);
-    }
     kv_scan_end(&reader->scan);
-    if (needs_lock) {
-        kv_unlock(reader->kv);
-    }
 }

@@ -143,13 +143,14 @@ enum pyr_err kv_load_value(struct pyr_kv *kv,
                            read.version, error.message);
         }
         bool is_done = err == PYR_OK;
-        kv_lock(kv);
-        if (is_done) {
+        if (is_done && kv_try_lock(kv)) { /* Caching the value is not worth waiting for a writer. */
             kv_values_admit(kv->table, key, read.version, (struct bytes){buffer, read.value.count});
-        } else if (slot->limit == INT64_MAX) { /* The reader is not pinned. */
+            kv_unlock(kv);
+        } else if (!is_done && slot->limit == INT64_MAX) { /* The reader is not pinned. */
+            kv_lock(kv);
             is_done = switch_to_newest(kv, list, &buffer, result);
+            kv_unlock(kv);
         }
-        kv_unlock(kv);
         if (is_done) {
             return PYR_OK;
         }

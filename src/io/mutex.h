@@ -28,15 +28,31 @@ void io_mutex_deinit(struct io_mutex *mutex);
 /** Acquire @mutex for the function @caller, after an attempt has failed. */
 void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller);
 
-/** Acquire @mutex for the function @caller. */
-static inline void io_mutex_lock_as(struct io_mutex *mutex, const char *caller)
+/** Count that the function @caller has just acquired @mutex. */
+static inline void io_mutex_count(struct io_mutex *mutex, const char *caller)
 {
-    if (pthread_mutex_trylock(&mutex->mutex) != 0) {
-        io_mutex_lock_contended(mutex, caller);
-    }
     uint64_t count = atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed);
     atomic_store_explicit(&mutex->acquisitions, count + 1, memory_order_relaxed);
     atomic_store_explicit(&mutex->holder, caller, memory_order_relaxed);
+}
+
+/** Acquire @mutex for the function @caller if it is free, and return whether it was. */
+static inline bool io_mutex_try_lock_as(struct io_mutex *mutex, const char *caller)
+{
+    if (pthread_mutex_trylock(&mutex->mutex) != 0) {
+        return false;
+    }
+    io_mutex_count(mutex, caller);
+    return true;
+}
+
+/** Acquire @mutex for the function @caller. */
+static inline void io_mutex_lock_as(struct io_mutex *mutex, const char *caller)
+{
+    if (!io_mutex_try_lock_as(mutex, caller)) {
+        io_mutex_lock_contended(mutex, caller);
+        io_mutex_count(mutex, caller);
+    }
 }
 
 #define io_mutex_lock(mutex) io_mutex_lock_as(mutex, __func__)

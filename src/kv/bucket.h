@@ -66,7 +66,7 @@ struct kv_index {
     _Atomic(struct kv_directory *) directory;
     struct kv_pool *pool;
     struct kv_epochs *epochs;
-    uint64_t count; /* Number of keys; used only by the writing thread. */
+    _Atomic uint64_t count; /* Number of keys. */
 };
 
 /** Return the entry stored in the occupied slot @slot. */

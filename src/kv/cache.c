@@ -227,7 +227,8 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
     ASSERT(table->staged == 0);
     size_t found = 0;
     /* While a reader holds a snapshot, entries cannot move and eviction would free nothing. */
-    bool is_due = table->removed && table->pinned == 0 && kv_pages_need_eviction(&table->pages);
+    bool is_due =
+        table->removed && table->epochs.pinned == 0 && kv_pages_need_eviction(&table->pages);
     for (int examined = 0; is_due && examined < KV_CACHE_SCAN_MAX && found < KV_SWEEP_MAX;
          examined++) {
         bool is_page_done = false;

@@ -21,7 +21,7 @@
  * and phantoms.
  *
  * Unless a function says otherwise, the host must call it from one thread at a time. Other threads
- * can read `table` meanwhile, as kv/table.h describes.
+ * can read `table` meanwhile, as kv/table.h describes, and call the kv_scan functions.
  *
  * Invariants:
  *   KV-18  A transaction's writes are appended to the log only if every key and range that it read
@@ -237,8 +237,6 @@ const struct kv_entry *kv_engine_get(const struct kv_engine *engine, struct byte
  * and `index` of @range are used, and the memory that they point to must outlive the scan. @slot
  * comes from kv_table_add_reader, and keeps the results valid until kv_table_release.
  *
- * Any thread may call this if neither the new scan nor the previous one uses an index.
- *
  * Errors: PYR_ERR_UNSUPPORTED if the table is not ordered; PYR_ERR_NOT_FOUND if there is no such
  * index; PYR_ERR_INVALID for a bad bound; PYR_ERR_BUSY; PYR_ERR_NO_MEMORY.
  */
@@ -257,16 +255,16 @@ void kv_bounds_apply_prefix(struct bytes *first,
 
 /** Return the next published entry of the table, or NULL at the end. The entry is valid until the
  * next call. The result is also NULL once the scan has used up its slot's skips_left, but the scan
- * then stays active and has a position. Any thread may call this. */
+ * then stays active and has a position. */
 const struct kv_entry *kv_scan_next(struct kv_scan *scan);
 
 /** Return the position of the entry that kv_scan_next just returned, for use as `after`. It is
  * valid for as long as the entry. If there is no such entry, its data is NULL. */
 struct bytes kv_scan_position(const struct kv_scan *scan);
 
-/** Estimate the number of entries within the bounds of @scan. A small range is counted exactly. */
+/** Estimate the number of entries within the bounds of @scan, which has not advanced. A small range
+ * is counted exactly. */
 uint64_t kv_scan_estimate(const struct kv_scan *scan);
 
-/** End @scan and free its memory. Safe on a zeroed struct. Any thread may call this if the scan
- * does not use an index. */
+/** End @scan and free its memory. Safe on a zeroed struct. */
 void kv_scan_end(struct kv_scan *scan);

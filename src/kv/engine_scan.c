@@ -244,7 +244,7 @@ struct bytes kv_scan_position(const struct kv_scan *scan)
                                                 : (struct bytes){NULL, 0};
 }
 
-uint64_t kv_scan_estimate(const struct kv_scan *scan)
+static uint64_t estimate_entries(const struct kv_scan *scan)
 {
     const struct kv_table *table = table_of(scan);
     int64_t visible_end = kv_table_visible_end(table);
@@ -261,4 +261,13 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan)
     uint64_t estimate =
         kv_order_estimate(&table->order, table->index.count, scan->first, scan->end);
     return MAX(estimate, count);
+}
+
+uint64_t kv_scan_estimate(const struct kv_scan *scan)
+{
+    ASSERT(!scan->has_started);
+    uint64_t epoch = kv_epochs_read_begin(&table_of(scan)->epochs, slot_of(scan));
+    uint64_t count = estimate_entries(scan);
+    kv_epochs_read_end(slot_of(scan), epoch, NULL);
+    return count;
 }

@@ -295,7 +295,7 @@ bool kv_index_add(struct kv_index *index, uint64_t hash, struct kv_entry *entry)
             return false;
         }
     }
-    index->count++;
+    atomic_store_explicit(&index->count, index->count + 1, memory_order_relaxed);
     return true;
 }
 
@@ -326,7 +326,7 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
         ASSERT(tags >> KV_OVERFLOW_SHIFT > 0);
         atomic_store_explicit(&full->tags, tags - OVERFLOW_ONE, memory_order_release);
     }
-    index->count--;
+    atomic_store_explicit(&index->count, index->count - 1, memory_order_relaxed);
 }
 
 /* -- Iteration -- */

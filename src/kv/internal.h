@@ -66,7 +66,6 @@ struct kv_table {
     bool is_version_half_pruned; /* Pruning has stopped between two entries of one version. */
     bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
     uint32_t staged;  /* Number of writes that are in the table but not yet accepted by the log. */
-    uint32_t pinned;  /* Number of pinned readers. */
     struct kv_expiry expiry;
     uint64_t evicted;    /* Keys chosen for eviction. */
     uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
@@ -84,7 +83,8 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
                                      const struct kv_reader_slot *slot)
 {
     int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
-    return slot->limit < visible_end ? slot->limit : visible_end;
+    int64_t limit = atomic_load_explicit(&slot->limit, memory_order_relaxed);
+    return MIN(limit, visible_end);
 }
 
 /** Do the common case of kv_table_get without a function call, so that the CPU can overlap

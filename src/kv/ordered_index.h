@@ -93,7 +93,7 @@ void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor);
 void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward);
 
 /** Estimate how many of the @total entries of @order have keys in [@first, @end). An empty @end is
- * unbounded. Writer only. */
+ * unbounded. Any thread may call this inside a read section. */
 uint64_t kv_order_estimate(const struct kv_order *order,
                            uint64_t total,
                            struct bytes first,

@@ -59,9 +59,12 @@ struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
     for (uint32_t index = 0; index < KV_READERS_MAX; index++) {
         struct kv_reader_slot *slot = &epochs->slots[index];
         uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_relaxed);
-        if (index == epochs->slots_used || epoch == KV_EPOCH_UNUSED) {
-            epochs->slots_used += index == epochs->slots_used;
-            atomic_store_explicit(&slot->epoch, KV_EPOCH_IDLE, memory_order_release);
+        bool is_free = epoch == 0 || epoch == KV_EPOCH_UNUSED; /* A new slot is zeroed. */
+        if (is_free && atomic_compare_exchange_strong(&slot->epoch, &epoch, KV_EPOCH_IDLE)) {
+            uint32_t used = atomic_load(&epochs->slots_used);
+            while (used <= index &&
+                   !atomic_compare_exchange_weak(&epochs->slots_used, &used, index + 1)) {
+            }
             return slot;
         }
     }

@@ -73,7 +73,8 @@ struct kv_reader_slot {
     /* The address of the reader's last result (0 for none), the tagged address of a list of
      * results, or KV_HAZARD_READING. */
     _Atomic uintptr_t hazard;
-    int64_t limit; /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
+    /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
+    _Atomic int64_t limit;
     uint64_t skips_left; /* How many more invisible keys scans may skip; see kv_table_seek. */
     /* Cache lookups by outcome. They are not reset when a new reader reuses this struct. */
     _Atomic uint64_t lookups[USAGE_OUTCOME_EXPIRED + 1];
@@ -93,7 +94,9 @@ struct kv_epochs {
     uint64_t stalled_bytes; /* Bytes queued for freeing since `oldest` last advanced. */
     uint64_t hazard_count;  /* Hazard pointers of the readers that last stalled. */
     uint32_t reserved;      /* The count of the last kv_epochs_reserve. */
-    uint32_t slots_used;    /* Reader slots from this index on have never been used. */
+    /* Readers write the remaining fields. Slots from this index on have never been used. */
+    _Alignas(KV_CACHE_LINE) _Atomic uint32_t slots_used;
+    _Atomic uint32_t pinned; /* Number of slots with a limit. */
     struct kv_reader_slot slots[KV_READERS_MAX];
     struct kv_hazard_list *lists[KV_READERS_MAX]; /* Each belongs to the reader of that slot. */
 };
@@ -106,12 +109,11 @@ void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pa
 void kv_epochs_deinit(struct kv_epochs *epochs);
 
 /** Register a reader for epoch-based reclamation. Return the slot in which it will publish its
- * epoch, or NULL if all slots are in use. Free the slot with kv_epochs_unregister. The caller must
- * hold the writer's lock. */
+ * epoch, or NULL if all slots are in use. Free the slot with kv_epochs_unregister. Thread-safe. */
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs);
 
-/** Unregister a reader, so that it no longer keeps unlinked memory from being freed. The caller
- * must hold the writer's lock. */
+/** Unregister a reader, so that it no longer keeps unlinked memory from being freed.
+ * Thread-safe. */
 void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
 /** Mark an idle reader as active by storing the current memory reclamation epoch in @slot, its

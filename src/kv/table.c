@@ -439,14 +439,17 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end)
     }
 }
 
+/* The order of the loads matters; see kv_table_pin. */
 int64_t kv_table_horizon(const struct kv_table *table)
 {
-    int64_t offset = atomic_load_explicit(&table->visible_end, memory_order_acquire);
-    uint32_t slot_count =
-        table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.slots_used : 0;
+    int64_t offset = atomic_load(&table->visible_end);
+    if (atomic_load(&table->epochs.pinned) == 0 || MUTANT(kv_settles_pinned)) {
+        return offset;
+    }
+    uint32_t slot_count = atomic_load(&table->epochs.slots_used);
     for (uint32_t index = 0; index < slot_count; index++) {
-        const struct kv_reader_slot *slot = &table->epochs.slots[index];
-        offset = MIN(slot->limit, offset);
+        int64_t limit = atomic_load(&table->epochs.slots[index].limit);
+        offset = MIN(limit, offset);
     }
     return offset;
 }
@@ -665,13 +668,13 @@ void kv_table_release(struct kv_reader_slot *slot)
     kv_epochs_set_idle(slot);
 }
 
-/* -- Reader slots (writer only) -- */
+/* -- Reader slots -- */
 
 struct kv_reader_slot *kv_table_add_reader(struct kv_table *table)
 {
     struct kv_reader_slot *slot = kv_epochs_register(&table->epochs);
     if (slot) {
-        slot->limit = KV_NOT_PINNED;
+        atomic_store_explicit(&slot->limit, KV_NOT_PINNED, memory_order_release);
         slot->skips_left = UINT64_MAX;
     }
     return slot;
@@ -683,13 +686,21 @@ void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
     kv_epochs_unregister(&table->epochs, slot);
 }
 
+static void set_limit(struct kv_table *table, struct kv_reader_slot *slot, int64_t limit)
+{
+    if (atomic_exchange(&slot->limit, limit) == KV_NOT_PINNED) {
+        (void)atomic_fetch_add(&table->epochs.pinned, 1);
+    }
+}
+
+/* The writer loads visible_end and then the limits, and a reader stores its limit and then loads
+ * visible_end again, all with seq_cst. So either the writer sees the limit, or it prunes only below
+ * the result of the reader's second load (KV-9). */
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
-    if (slot->limit == KV_NOT_PINNED) {
-        table->pinned++;
-    }
-    slot->limit = visible_end;
+    set_limit(table, slot, kv_table_visible_end(table));
+    int64_t visible_end = atomic_load(&table->visible_end);
+    atomic_store_explicit(&slot->limit, visible_end, memory_order_release);
     return visible_end;
 }
 
@@ -698,17 +709,14 @@ void kv_table_pin_same(struct kv_table *table,
                        const struct kv_reader_slot *other)
 {
     ASSERT(other->limit != KV_NOT_PINNED);
-    if (slot->limit == KV_NOT_PINNED) {
-        table->pinned++;
-    }
-    slot->limit = other->limit;
+    set_limit(table, slot, other->limit);
 }
 
 void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    ASSERT(table->pinned > 0 || slot->limit == KV_NOT_PINNED);
     if (slot->limit != KV_NOT_PINNED) {
-        table->pinned--;
+        atomic_store_explicit(&slot->limit, KV_NOT_PINNED, memory_order_release);
+        uint32_t before = atomic_fetch_sub(&table->epochs.pinned, 1);
+        ASSERT(before > 0);
     }
-    slot->limit = KV_NOT_PINNED;
 }

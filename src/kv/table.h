@@ -197,6 +197,11 @@ void kv_table_prune_some(struct kv_table *table, int64_t *work_left);
 /** Return the lowest log offset at which a reader sees @table, or will see it in the future. */
 int64_t kv_table_horizon(const struct kv_table *table);
 
+/** Fill @ret_stat with the table's statistics. */
+void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat);
+
+/* -- Readers -- */
+
 /** Register a reader of @table and return its per-reader state, or NULL if there are already
  * KV_READERS_MAX readers. Free the state with kv_table_remove_reader. */
 struct kv_reader_slot *kv_table_add_reader(struct kv_table *table);
@@ -210,18 +215,13 @@ int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Give the reader @slot a snapshot of @table at the same log offset as the snapshot of the reader
  * @other. @other must hold a snapshot of @table itself or of the table that @table is a secondary
- * index of. */
+ * index of, and must keep it for as long as @slot does. */
 void kv_table_pin_same(struct kv_table *table,
                        struct kv_reader_slot *slot,
                        const struct kv_reader_slot *other);
 
 /** Release the snapshot that the reader in @slot holds, if any. */
 void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot);
-
-/** Fill @ret_stat with the table's statistics. */
-void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat);
-
-/* -- Readers -- */
 
 /** Return the committed entry for @key, or NULL. @slot is the calling reader's own state, and the
  * result is valid until the next call with that @slot. @key may point into the previous result. If

@@ -6,6 +6,7 @@
 #include <pyralog/kv.h>
 #include <stdatomic.h>
 
+#include "embed/kv.h"
 #include "embed_case.h"
 
 enum { ADDERS = 4, ADDS = 200 };
@@ -183,6 +184,113 @@ TEST(kv, scans_an_index_during_writes)
     CHECK_INT(pthread_join(mover, NULL), 0);
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_reader_close(reader);
+    pyr_kv_close(shared.kv);
+    pyr_store_close(store);
+}
+
+/* -- Locks -- */
+
+enum { THREADS = 6, PAIR_READS = 200 };
+
+static void start_threads(pthread_t threads[THREADS], void *(*run)(void *), struct shared *shared)
+{
+    atomic_store(&shared->left, THREADS);
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_INT(pthread_create(&threads[index], NULL, run, shared), 0);
+    }
+}
+
+static void join_threads(const pthread_t threads[THREADS], struct shared *shared)
+{
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_INT(pthread_join(threads[index], NULL), 0);
+    }
+    CHECK_INT(atomic_load(&shared->errors), 0);
+}
+
+/* Set the keys "x" and "y" of @kv to @value, in one write. */
+static bool write_pair(struct pyr_kv *kv, int value)
+{
+    const struct pyr_kv_write both[2] = {
+        {.key = "x", .key_bytes = 1, .value = &value, .value_bytes = sizeof value},
+        {.key = "y", .key_bytes = 1, .value = &value, .value_bytes = sizeof value}};
+    return pyr_kv_write(kv, both, 2, NULL, NULL) == PYR_OK;
+}
+
+/* Return whether the scan of @range finds two keys with the same value. */
+static bool scan_pair(struct pyr_kv_reader *reader, const struct pyr_kv_range *range)
+{
+    struct pyr_kv_entry entry;
+    int first = 0;
+    if (pyr_kv_scan(reader, range, NULL) != PYR_OK || !pyr_kv_next(reader, &entry)) {
+        return false;
+    }
+    memcpy(&first, entry.value, sizeof first);
+    return pyr_kv_next(reader, &entry) && memcmp(entry.value, &first, sizeof first) == 0 &&
+           !pyr_kv_next(reader, &entry);
+}
+
+static bool get_pair(struct pyr_kv_txn *txn, void *is_equal)
+{
+    struct pyr_kv_entry x;
+    struct pyr_kv_entry y;
+    *(bool *)is_equal = pyr_kv_txn_get(txn, "x", 1, &x) && pyr_kv_txn_get(txn, "y", 1, &y) &&
+                        memcmp(x.value, y.value, sizeof(int)) == 0;
+    return true;
+}
+
+/* Read the pair in each way that promises a snapshot, always with a new reader. */
+static void *read_pairs(void *ctx)
+{
+    const struct pyr_kv_range by_index = {.index = "all"};
+    struct shared *shared = ctx;
+    for (int round = 0; round < PAIR_READS; round++) {
+        struct pyr_kv_reader *reader = NULL;
+        uint64_t estimate = 0;
+        bool is_equal = false;
+        bool is_good = pyr_kv_reader_open(shared->kv, &reader, NULL) == PYR_OK &&
+                       scan_pair(reader, &by_index) &&
+                       pyr_kv_estimate(reader, &by_index, &estimate, NULL) == PYR_OK &&
+                       pyr_kv_pin(reader) > 0 && scan_pair(reader, NULL) &&
+                       pyr_kv_transact(shared->kv, get_pair, &is_equal, NULL) == PYR_OK;
+        atomic_fetch_add(&shared->errors, !is_good || !is_equal);
+        pyr_kv_reader_close(reader);
+    }
+    atomic_fetch_sub(&shared->left, 1);
+    return NULL;
+}
+
+/* Readers finish while both locks are held, and then see snapshots while a writer prunes (KV-9). */
+TEST(kv, reads_without_the_locks_of_writers)
+{
+    const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct shared shared = {.kv = NULL};
+    struct pyr_kv_options options;
+    struct pyr_error error;
+    pthread_t threads[THREADS];
+    pyr_kv_options_init(&options);
+    options.sync = PYR_SYNC_OS;
+    options.is_ordered = true;
+    options.indexes = &by_value;
+    options.index_count = 1;
+    CHECK_OK(pyr_kv_open(store, "table", &options, &shared.kv, &error), error);
+    CHECK(write_pair(shared.kv, 0));
+
+    kv_lock(shared.kv);
+    store_lock(store);
+    start_threads(threads, read_pairs, &shared);
+    join_threads(threads, &shared);
+    store_unlock(store);
+    kv_unlock(shared.kv);
+
+    for (uint64_t round = 0; round < case_scale(20); round++) {
+        start_threads(threads, read_pairs, &shared);
+        for (int value = 1; atomic_load(&shared.left) > 0; value++) {
+            CHECK(write_pair(shared.kv, value));
+        }
+        join_threads(threads, &shared);
+    }
     pyr_kv_close(shared.kv);
     pyr_store_close(store);
 }

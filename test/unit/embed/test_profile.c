@@ -162,6 +162,13 @@ static void *planted_waiter(void *kv)
     return NULL;
 }
 
+static bool lock_and_pause(void *ctx, uint32_t ms)
+{
+    const struct fixture *fixture = ctx;
+    (void)planted_waiter(fixture->kv);
+    return pause_briefly(ctx, ms);
+}
+
 TEST(store_profile, shows_a_planted_lock_wait)
 {
     struct fixture fixture = {0};
@@ -193,7 +200,7 @@ TEST(store_profile, shows_a_planted_lock_wait)
           strstr(row, ">1</text>") < strstr(row, "transport lock"));
 
     /* A profile with a duration leaves out earlier waits. */
-    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, planted_leak);
+    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, lock_and_pause);
     CHECK(cell(&fixture, "sites", "table", "lock", "acquisitions") > 0);
     CHECK_INT(cell(&fixture, "sites", "table", "lock", "max_ns"), 0);
     close_all(&fixture);
