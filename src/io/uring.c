@@ -23,6 +23,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <liburing.h>
+#include <link.h>
 #include <poll.h>
 #include <pthread.h>
 #include <string.h>
@@ -106,11 +107,28 @@ static struct uring_loop *uring_of(struct io_loop *loop)
 
 /* -- Probing -- */
 
+static int match_valgrind_library(struct dl_phdr_info *library, size_t bytes, void *ctx)
+{
+    (void)bytes;
+    (void)ctx;
+    return strstr(library->dlpi_name, "/vgpreload_core-") != NULL;
+}
+
+/* Valgrind runs one thread at a time, and does not switch to another while one sleeps in a ring. It
+ * also does not see what the kernel writes to buffers. */
+static bool is_under_valgrind(void)
+{
+    return dl_iterate_phdr(match_valgrind_library, NULL) != 0;
+}
+
 int uring_probe(void)
 {
     static const int opcodes[] = {IORING_OP_READ, IORING_OP_WRITE, IORING_OP_FSYNC};
     struct io_uring ring;
 
+    if (is_under_valgrind()) {
+        return ENOSYS;
+    }
     int result = io_uring_queue_init(2, &ring, 0);
     if (result < 0) {
         return -result;

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build and run the embedded examples and the code in the public headers."""
 
+import shutil
 import signal
 import subprocess
 
@@ -43,6 +44,14 @@ class Examples(Case):
         self.assertEqual(self.example("kv", "get", "pear"), "")
         self.assertEqual(self.example("kv", "changes", "4"), "4 delete apple\n5 put pear\n6 delete pear\n")
         self.assertEqual([self.example("kv", "count", "visits") for _ in range(2)], ["1\n", "2\n"])
+
+    def test_kv_runs_under_valgrind(self):
+        """examples: kv runs under Valgrind without options, and without findings"""
+        if not shutil.which("valgrind"):
+            self.skipTest("Valgrind is not installed")
+        command = ["valgrind", "-q", "--leak-check=full", EXAMPLES / "example_kv", self.directory / "data"]
+        self.assertEqual(self.run_program([*command, "put", "apple", "red"]), "")
+        self.assertEqual(self.run_program([*command, "list", ""]), "apple red\n")
 
     def test_people_are_found_by_secondary_index(self):
         """examples: people lists by city and by age"""
