@@ -58,7 +58,7 @@ struct pyr_store_options {
     /* Time until a cached append is flushed to its segment. A shard with many active logs waits
      * this long for every 16 of them, up to 30 seconds. */
     uint32_t max_buffer_time_ms;
-    uint64_t wal_file_bytes; /* Size of each WAL file. */
+    uint64_t wal_file_bytes; /* Size of each WAL file. If 0, the size follows the load. */
     uint32_t wal_files_max;  /* Maximum WAL files. Full files are checkpointed and reused. */
     /* How long a deleted log can be restored, counting only time that the store is open. */
     uint64_t delete_grace_ms;

@@ -63,11 +63,14 @@ static struct shard_options shard_options_of(struct pyr_store *store,
     uint64_t cache_bytes = options->cache_max_size / shards;
     uint32_t handles = SHARD_SEGMENT_HANDLES_MAX / shards;
     uint64_t scrub_bytes = options->scrub_bytes_per_s;
+    bool wal_follows_load = options->wal_file_bytes == 0;
     return (struct shard_options){
         .dir = &store->dir,
         .cache_bytes_max = MAX(cache_bytes, CACHE_BYTES_MIN),
         .buffer_time_ns = (uint64_t)options->max_buffer_time_ms * 1000000,
         .wal_file_bytes = options->wal_file_bytes,
+        .wal_file_bytes_initial = wal_follows_load ? WAL_FILE_BYTES_RESTING : 0,
+        .wal_follows_load = wal_follows_load,
         .wal_files_max = options->wal_files_max,
         .bypass_bytes = WAL_BYPASS_BYTES_DEFAULT,
         .segment_handles_max = MAX(handles, SEGMENT_HANDLES_MIN),

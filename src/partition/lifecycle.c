@@ -21,6 +21,7 @@ static void shard_free(struct shard *shard)
     io_timer_stop(shard->loop, &shard->progress_file.timer);
     io_timer_stop(shard->loop, &shard->step_timer);
     io_timer_stop(shard->loop, &shard->commit_timer);
+    io_timer_stop(shard->loop, &shard->wal_load.timer);
     io_timer_stop(shard->loop, &shard->inline_logs.timer);
     shard_scrub_stop(shard);
     io_timer_stop(shard->loop, &shard->idle_timer);
@@ -133,6 +134,9 @@ static enum pyr_err shard_start(struct shard *shard,
     if (options->wal_spare_bytes > 0) {
         shard_set_wal_space(shard, options->wal_spare_bytes);
     }
+    if (options->wal_follows_load) {
+        wal_load_start(shard);
+    }
     TRY(recovery_run(shard, report, reterr));
     for (struct partition *at = shard->partitions; at; at = at->next) {
         /* Charge the segments' memory to the node for now; the topic's owner is known only once the
@@ -211,6 +215,7 @@ void shard_step(struct shard *shard)
     shard_flush_step(shard);
     shard_lost_files_step(shard);
     shard_retention_step(shard);
+    wal_load_step(shard);
     shard_checkpoint_step(shard);
     shard_inline_step(shard);
     shard_commit_step(shard);
@@ -288,6 +293,16 @@ void shard_await_wal_shrink(struct shard *shard)
     shard_run_until(shard, shard_wal_has_shrunk);
 }
 
+/* Shrink a WAL that follows the load to its size at rest. After an error, it stays longer. */
+static void shrink_wal_to_rest(struct shard *shard)
+{
+    wal_load_stop(shard);
+    for (int round = 0; round < 2 && wal_needs_checkpoint_to_shrink(shard->wal); round++) {
+        (void)!shard_save(shard, NULL);
+    }
+    shard_await_wal_shrink(shard);
+}
+
 void shard_close(struct shard *shard)
 {
     if (!shard) {
@@ -295,6 +310,9 @@ void shard_close(struct shard *shard)
     }
     shard->is_stopping = true;
     shard_moves_stop(shard);
+    if (shard->options.wal_follows_load) {
+        shrink_wal_to_rest(shard);
+    }
     if (shard->position_end > 0) {
         wal_set_final_position(shard->wal, shard->position_end);
         shard_sync_start(shard);

@@ -145,6 +145,14 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * its WAL for weeks. */
 #define CHECKPOINT_AGE_NS_MAX UINT64_C(3600000000000)
 
+/* A WAL that follows the load (shard/wal_load.c) has files of WAL_FILE_BYTES_RESTING or more, each
+ * for the writes of WAL_FILE_SPAN_NS. They shrink after WAL_LOAD_PERIOD_NS with less load. A replay
+ * of WAL_REPLAY_BYTES_MIN is too short to be worth a checkpoint. */
+#define WAL_FILE_BYTES_RESTING ((uint64_t)(512 * KIB))
+#define WAL_FILE_SPAN_NS       UINT64_C(125000000)
+#define WAL_LOAD_PERIOD_NS     UINT64_C(2000000000)
+#define WAL_REPLAY_BYTES_MIN   ((uint64_t)(8 * MIB))
+
 /* The number of files that have a checkpoint's size: its two copies, and the space that is
  * preallocated for the next two (TWIN-3). */
 #define CHECKPOINT_FILES 4U

@@ -23,7 +23,8 @@
  * the space for large flushes is only allocated, and only a little ahead, in case the load falls.
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
- * the disk fills, the same job shrinks the files: it first records the new length in the header.
+ * the disk fills, or an embedded store's load falls, the same job shrinks the files: it first
+ * records the new length in the header.
  *
  * A job that fails for lack of space or memory is retried, and one that misses its file starts a
  * check (check.c). Any other error fails the WAL.
@@ -41,20 +42,43 @@
 /* As the limit on the zeros that a job writes: the new space needs none. */
 #define ZEROS_NONE UINT64_MAX
 
-void wal_set_free_space(struct wal *wal, uint64_t bytes)
+void wal_limit_files(struct wal *wal, uint64_t limit_bytes, uint64_t oversize_bytes)
 {
     struct wal_growth *growth = &wal->growth;
+    ASSERT(limit_bytes % WAL_GROWTH_UNIT_BYTES == 0);
+
+    growth->limit_bytes = limit_bytes < wal->identity.file_bytes ? limit_bytes : 0;
+    if (oversize_bytes != growth->oversize_bytes && oversize_bytes < wal->identity.file_bytes) {
+        growth->is_shrink_due = true;
+    }
+    growth->oversize_bytes = oversize_bytes;
+}
+
+void wal_set_free_space(struct wal *wal, uint64_t bytes)
+{
     uint64_t initial = wal->options.file_bytes_initial;
     uint64_t share = align_down(bytes / WAL_SMALL_FILE_SHARE, WAL_GROWTH_UNIT_BYTES);
     uint64_t limit = MAX(bytes / WAL_FILE_SHARE, MIN(share, WAL_FILE_BYTES_SMALL));
-    uint64_t oversize = MAX(2 * share, initial);
 
     limit = limit > initial ? align_down(limit, WAL_GROWTH_UNIT_BYTES) : initial;
-    growth->limit_bytes = limit < wal->identity.file_bytes ? limit : 0;
-    if (oversize != growth->oversize_bytes && oversize < wal->identity.file_bytes) {
-        growth->is_shrink_due = true;
+    wal_limit_files(wal, limit, MAX(2 * share, initial));
+}
+
+bool wal_needs_checkpoint_to_shrink(const struct wal *wal)
+{
+    const struct wal_growth *growth = &wal->growth;
+
+    for (uint32_t index = 0; growth->limit_bytes > 0 && index < wal->files.count; index++) {
+        const struct wal_file *file = &wal->files.rows[index];
+        uint64_t kept_bytes = file->bytes;
+        if (file == wal->active) {
+            kept_bytes = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
+        }
+        if (file->state == WAL_FILE_USED && kept_bytes > growth->oversize_bytes) {
+            return true;
+        }
     }
-    growth->oversize_bytes = oversize;
+    return false;
 }
 
 bool wal_is_shrinking(const struct wal *wal)
@@ -239,7 +263,7 @@ static uint64_t shrunk_bytes(const struct wal *wal, const struct wal_file *file)
     return (is_unused || has_unused_end) && !file->is_lost ? bytes : file->bytes;
 }
 
-/* Start shrinking a file that is too long for the free space, and return whether there is one. */
+/* Start shrinking a file that is too long, and return whether there is one. */
 static bool start_shrinking(struct wal *wal)
 {
     for (uint32_t index = 0; index < wal->files.count; index++) {

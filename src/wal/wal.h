@@ -389,12 +389,20 @@ void wal_set_low_space(struct wal *wal, bool is_low_space);
 /** Let @wal compress batches while its device is slow. Version 0.4.0 cannot replay those. */
 void wal_allow_compression(struct wal *wal);
 
+/** Let the files of @wal grow only to @limit_bytes, a multiple of WAL_GROWTH_UNIT_BYTES, unless an
+ * entry needs more. Files above @oversize_bytes shrink to that limit. */
+void wal_limit_files(struct wal *wal, uint64_t limit_bytes, uint64_t oversize_bytes);
+
+/** Return whether a file is too long, and cannot shrink because replay needs it. That takes up to
+ * two checkpoints: the WAL leaves the file with the first, and the second frees it. */
+bool wal_needs_checkpoint_to_shrink(const struct wal *wal);
+
 /** Tell @wal that its part of the disk has @bytes free. Its files then keep to a small share of
  * that, unless an entry needs more, and shrink as the disk fills. */
 void wal_set_free_space(struct wal *wal, uint64_t bytes);
 
-/** Return whether @wal is still shrinking files after wal_set_free_space() or a checkpoint. It is
- * not while it waits to retry a failed resize. */
+/** Return whether @wal is still shrinking files after a change of their limit or a checkpoint. It
+ * is not while it waits to retry a failed resize. */
 bool wal_is_shrinking(const struct wal *wal);
 
 /** Return whether fewer than `depth` WAL writes are in flight, so that a new one would be submitted

@@ -215,6 +215,9 @@ static void checkpoint_start(struct shard *shard)
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint.wal_file_bytes = usage.file_bytes;
+    if (shard->wal_load.file_bytes > 0) {
+        shard->checkpoint.wal_file_bytes = shard->wal_load.file_bytes;
+    }
     shard->checkpoint.position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         checkpoint_cover(partition);

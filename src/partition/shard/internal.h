@@ -187,6 +187,18 @@ struct shard_checkpoint {
     uint64_t stored_bytes;
 };
 
+/* The length of WAL files that follow the load. */
+struct shard_wal_load {
+    uint64_t file_bytes; /* The length to which files may grow; 0 if they do not follow the load. */
+    uint64_t wanted_bytes; /* The length that the highest load of this period calls for. */
+    uint64_t period_end_ns;
+    bool needs_period; /* Files may have to shrink, so even an idle shard must end the period. */
+    struct io_timer timer;
+    uint64_t sample_ns;        /* When the current measurement of the load began. */
+    uint64_t sample_bytes;     /* The bytes that the WAL had written by then. */
+    uint64_t checkpoint_bytes; /* The same, when the load last called for a checkpoint. */
+};
+
 struct shard_inline_logs {
     uint32_t count;
     struct list creations; /* Logs that wait for a job to create their directory. */
@@ -316,6 +328,7 @@ struct shard {
 
     /* Owner: shard/checkpoint.c. The running checkpoint, and the requests for the next one. */
     struct shard_checkpoint checkpoint;
+    struct shard_wal_load wal_load; /* Owner: shard/wal_load.c. */
     /* Owner: shard/inline_log.c. Tracks the logs that are so small that they have no directory
      * yet. */
     struct shard_inline_logs inline_logs;
@@ -508,6 +521,15 @@ struct work *shard_work_free(struct shard *shard);
 
 /** Start @timer for @due_ns, unless it is set to fire sooner. */
 void shard_wake_by(struct shard *shard, struct io_timer *timer, uint64_t due_ns);
+
+/** Make the WAL of @shard follow its load. */
+void wal_load_start(struct shard *shard);
+
+/** Adjust the length of the WAL's files, and request the checkpoints that go with it. */
+void wal_load_step(struct shard *shard);
+
+/** Limit the WAL's files to their length without load, and stop adjusting it. */
+void wal_load_stop(struct shard *shard);
 
 /** Schedule the shard's first retention and compaction check. */
 void shard_idle_start(struct shard *shard);

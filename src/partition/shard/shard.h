@@ -37,6 +37,7 @@ struct shard_options {
     uint64_t wal_file_bytes; /* Size of each WAL file; 0 selects the default. */
     /* The length of a new WAL file, and the least to which one shrinks; 0 selects the default. */
     uint64_t wal_file_bytes_initial;
+    bool wal_follows_load;  /* WAL files are only as long as the load needs; see wal_load.c. */
     uint32_t wal_files_max; /* Maximum number of WAL files; 0 selects the default. */
     uint32_t wal_depth;     /* Maximum number of WAL writes in flight; 0 selects the default. */
     /* A batch of at least this size is written directly to its segment instead of to the WAL
