@@ -13,6 +13,9 @@
 #define WATCH_NS    (4 * NS_PER_US)
 #define BACK_OFF_NS (100 * NS_PER_US)
 
+/* After that sleep, it tries this long to get the lock between two writes of the other thread. */
+#define TAKE_OVER_NS (20 * NS_PER_US)
+
 static void add_acquisitions(struct usage_source *source, struct usage *usage)
 {
     struct io_mutex *mutex = container_of(source, struct io_mutex, source);
@@ -66,10 +69,11 @@ static struct usage_edge *find_edge(struct io_mutex *mutex, const char *waiter)
     return NULL;
 }
 
-/* Sleep if another thread is taking @mutex again and again. Blocking on the lock instead would cost
- * that thread a futex call at each release, and each change of owner would move the guarded data to
- * another core. The caller backs off only once per acquisition, which bounds the added delay. */
-static void back_off_if_busy(struct io_mutex *mutex)
+/* Sleep if another thread is taking @mutex again and again, and then take the lock from it. Return
+ * whether that has succeeded. Blocking on the lock instead would cost that thread a futex call at
+ * each release, and each change of owner would move the guarded data to another core. The caller
+ * backs off only once per acquisition, which bounds the added delay. */
+static bool back_off_and_lock(struct io_mutex *mutex)
 {
     static const struct timespec delay = {.tv_nsec = BACK_OFF_NS};
 
@@ -78,9 +82,17 @@ static void back_off_if_busy(struct io_mutex *mutex)
     while (kernel_now_mono_ns(mutex->io) < until_ns) {
         /* Polling the lock here would take its cache line away from the holder. */
     }
-    if (atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed) - before >= 2) {
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
+    if (atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed) - before < 2) {
+        return false;
     }
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
+    until_ns = kernel_now_mono_ns(mutex->io) + TAKE_OVER_NS;
+    while (kernel_now_mono_ns(mutex->io) < until_ns) {
+        if (pthread_mutex_trylock(&mutex->mutex) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
@@ -97,11 +109,10 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
     }
 
     uint64_t start_ns = io_now_mono_ns(mutex->io);
-    if (mutex->site == USAGE_SITE_TABLE) {
-        back_off_if_busy(mutex);
+    if (mutex->site != USAGE_SITE_TABLE || !back_off_and_lock(mutex)) {
+        int error = pthread_mutex_lock(&mutex->mutex);
+        ASSERT(error == 0);
     }
-    int error = pthread_mutex_lock(&mutex->mutex);
-    ASSERT(error == 0);
     uint64_t wait_ns = io_now_mono_ns(mutex->io) - start_ns;
 
     usage_time(&site->wait, &site->wait, wait_ns);
