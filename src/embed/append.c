@@ -3,7 +3,7 @@
  * The append path of an embedded log, from the caller's record to a batch in the WAL:
  *
  *   1. Reserve space in the write cache, the memory that holds the newest batches.
- *   2. Encode the record into the log's open batch, under the lock that all logs of a store share.
+ *   2. Encode the record into the log's open batch.
  *   3. Seal the batch (close it and pass it to the WAL) when the sync policy requires it.
  *   4. Wait until the record is as durable as the sync policy requires.
  *
@@ -17,9 +17,47 @@
 #include "embed/log.h"
 #include "record/public_record.h"
 
-int64_t log_offset_next(const struct pyr_log *log)
+/* -- Lending the open batch -- */
+
+static void lock_loan(struct pyr_log *log)
 {
-    return log->partition->offset_end + (log_has_open_batch(log) ? log->builder.record_count : 0);
+    int error = pthread_mutex_lock(&log->loan_lock);
+    ASSERT(error == 0);
+}
+
+static void unlock_loan(struct pyr_log *log)
+{
+    int error = pthread_mutex_unlock(&log->loan_lock);
+    ASSERT(error == 0);
+}
+
+/* Return whether @log backs a table whose writes return while their batch is still open. */
+static bool lends_batches(const struct pyr_log *log)
+{
+    return log->allows_keyless && log->options.sync != PYR_SYNC_ALWAYS &&
+           !log->options.write_through && log->store->is_cached;
+}
+
+/* End any loan of the open batch. The caller holds the store lock. */
+static void recall_batch(struct pyr_log *log)
+{
+    if (log->is_on_loan) {
+        lock_loan(log);
+        log->is_on_loan = false;
+        unlock_loan(log);
+    }
+}
+
+int64_t log_offset_next(struct pyr_log *log)
+{
+    if (!log->is_on_loan) {
+        return log->partition->offset_end +
+               (log_has_open_batch(log) ? log->builder.record_count : 0);
+    }
+    lock_loan(log);
+    int64_t next = log->loan_start.offset + log->builder.record_count;
+    unlock_loan(log);
+    return next;
 }
 
 /* -- Sealing -- */
@@ -29,6 +67,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
     if (!log_has_open_batch(log)) {
         return PYR_OK;
     }
+    recall_batch(log);
     if (!log->is_sealed) {
         log->sealed_bytes = compressor_seal(&log->compressor, &log->builder);
         log->is_sealed = true;
@@ -47,6 +86,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
 
 void log_discard_batch(struct pyr_log *log)
 {
+    recall_batch(log);
     partition_unreserve(log->partition);
     log->is_sealed = false;
     list_remove(&log->link);
@@ -98,6 +138,9 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
     bool has_sealed = false;
     LIST_FOREACH (node, &store->open_batches) {
         struct pyr_log *log = container_of(node, struct pyr_log, link);
+        if (shard_health(log->partition->shard, NULL) != PYR_OK) {
+            recall_batch(log); /* The next append must report the failure. */
+        }
         uint64_t deadline_ns = seal_deadline_ns(log, trigger);
         if (deadline_ns <= now_ns && log_seal(log, NULL) == PYR_OK) {
             has_sealed = true;
@@ -146,30 +189,47 @@ struct request {
     const int64_t *expected_end; /* NULL for an unconditional append. */
 };
 
-/* Add one record to the open batch, starting a new batch if it does not fit. */
-static enum pyr_err add_single_record(struct pyr_log *log,
+/* Add all records of @request to the open batch, or return false if they may not fit. */
+static bool add_if_fits(struct pyr_log *log, const struct request *request)
+{
+    struct builder *builder = &log->builder;
+    if (request->count > 1 && request->bytes_max > builder->capacity - builder->used) {
+        return false;
+    }
+    int64_t now_ms = 0;
+    for (size_t index = 0; index < request->count; index++) {
+        const struct pyr_record *record = &request->records[index];
+        if (record->timestamp_ms == 0 && now_ms == 0) {
+            now_ms = io_now_wall_ms(log->store->io);
+        }
+        if (public_record_add(builder, record, now_ms, NULL) != PYR_OK) {
+            ASSERT(request->count == 1);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Add the records to the open batch, starting a new batch if they do not fit. */
+static enum pyr_err add_to_open_batch(struct pyr_log *log,
                                       const struct request *request,
                                       struct pyr_error *reterr)
 {
-    const struct pyr_record *record = request->records;
-    int64_t now_ms = record->timestamp_ms == 0 ? io_now_wall_ms(log->store->io) : 0;
-
     TRY(shard_health(log->partition->shard, reterr));
     if (log->is_sealed) {
         TRY(log_seal(log, reterr));
     }
     if (log_has_open_batch(log)) {
-        enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
-        if (err != PYR_ERR_TOO_LARGE) {
-            return err;
+        if (add_if_fits(log, request)) {
+            return PYR_OK;
         }
-        err = log_seal(log, reterr);
+        enum pyr_err err = log_seal(log, reterr);
         shard_kick(log->partition->shard);
         TRY(err);
     }
     TRY(open_batch(log, request->bytes_max, reterr));
-    enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
-    ASSERT(err == PYR_OK);
+    bool is_added = add_if_fits(log, request);
+    ASSERT(is_added);
     return PYR_OK;
 }
 
@@ -180,13 +240,9 @@ static enum pyr_err add_record_batch(struct pyr_log *log,
 {
     TRY(log_seal(log, reterr));
     TRY(open_batch(log, request->bytes_max, reterr));
-    int64_t now_ms = io_now_wall_ms(log->store->io);
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < request->count; index++) {
-        err = public_record_add(&log->builder, &request->records[index], now_ms, reterr);
-        ASSERT(err == PYR_OK);
-    }
-    err = log_seal(log, reterr);
+    bool is_added = add_if_fits(log, request);
+    ASSERT(is_added);
+    enum pyr_err err = log_seal(log, reterr);
     bool will_retry = err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL;
     /* The offsets are already assigned, so the batch is kept and retried. */
     return will_retry ? PYR_OK : err;
@@ -239,6 +295,7 @@ static enum pyr_err add_records(struct pyr_log *log,
     uint64_t waiting_since_ns = 0;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
+        recall_batch(log);
         /* Recheck after every wait, since other threads may append. */
         const int64_t *end = request->expected_end;
         if (end && *end != log_offset_next(log)) {
@@ -247,8 +304,8 @@ static enum pyr_err add_records(struct pyr_log *log,
                            ", not at %" PRId64,
                            log_offset_next(log), *end);
         }
-        if (request->count == 1) {
-            err = add_single_record(log, request, reterr);
+        if (request->count == 1 || lends_batches(log)) {
+            err = add_to_open_batch(log, request, reterr);
         } else {
             err = add_record_batch(log, request, reterr);
         }
@@ -269,13 +326,14 @@ static enum pyr_err add_records(struct pyr_log *log,
 /* Submit the open batch to the WAL if the sync policy requires it now. @trigger says whether the
  * caller is about to wait for it. */
 static enum pyr_err submit_if_due(struct pyr_log *log,
+                                  const struct request *request,
                                   enum seal_trigger trigger,
                                   struct pyr_error *reterr)
 {
     ASSERT(trigger != SEAL_TRIGGER_SYNC);
 
     const struct partition_options *options = &log->partition->options;
-    bool is_first = log_has_open_batch(log) && log->builder.record_count == 1;
+    bool is_first = log_has_open_batch(log) && (size_t)log->builder.record_count == request->count;
     enum pyr_err err = PYR_OK;
     if (options->policy == PARTITION_POLICY_ALWAYS) {
         if (is_first || trigger == SEAL_TRIGGER_WAITER) {
@@ -311,6 +369,34 @@ static struct pyr_receipt receipt_of(const struct pyr_log *log, int64_t offset_e
     };
 }
 
+/* Let the next appends fill the open batch without the store lock, which the caller holds. */
+static void lend_batch(struct pyr_log *log)
+{
+    if (lends_batches(log) && log_has_open_batch(log) && !log->is_sealed) {
+        lock_loan(log);
+        log->loan_start = receipt_of(log, log->partition->offset_end, 0);
+        log->loan_start.replicas_durable = 0;
+        log->is_on_loan = true;
+        unlock_loan(log);
+    }
+}
+
+/* Add the records to the open batch if it is on loan and has space, and return whether so. */
+static bool append_on_loan(struct pyr_log *log,
+                           const struct request *request,
+                           struct pyr_receipt *ret_receipt)
+{
+    lock_loan(log);
+    bool is_added = log->is_on_loan && add_if_fits(log, request);
+    if (is_added && ret_receipt) {
+        *ret_receipt = log->loan_start;
+        ret_receipt->offset_end += log->builder.record_count;
+        ret_receipt->offset = ret_receipt->offset_end - (int64_t)request->count;
+    }
+    unlock_loan(log);
+    return is_added;
+}
+
 enum pyr_err pyr_log_append_start(struct pyr_log *log,
                                   const struct pyr_record *records,
                                   size_t count,
@@ -319,15 +405,19 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
 {
     struct request request = {.records = records, .count = count};
     TRY(check_records(log, &request, reterr));
+    if (lends_batches(log) && append_on_loan(log, &request, ret_receipt)) {
+        return PYR_OK;
+    }
     store_lock(log->store);
     enum pyr_err err = add_records(log, &request, reterr);
     int64_t offset_end = log_offset_next(log);
     if (err == PYR_OK) {
         log->store->has_async_appends = true;
-        err = submit_if_due(log, SEAL_TRIGGER_TICK, reterr);
+        err = submit_if_due(log, &request, SEAL_TRIGGER_TICK, reterr);
     }
     if (err == PYR_OK) {
         log->has_returned_offset = true;
+        lend_batch(log);
     }
     if (err == PYR_OK && ret_receipt) {
         *ret_receipt = receipt_of(log, offset_end, count);
@@ -347,7 +437,7 @@ static enum pyr_err log_append(struct pyr_log *log,
     enum pyr_err err = add_records(log, &request, reterr);
     int64_t offset_end = log_offset_next(log);
     if (err == PYR_OK) {
-        err = submit_if_due(log, SEAL_TRIGGER_WAITER, reterr);
+        err = submit_if_due(log, &request, SEAL_TRIGGER_WAITER, reterr);
     }
     struct pyr_receipt receipt = receipt_of(log, offset_end, request.count);
     if (err != PYR_OK) {

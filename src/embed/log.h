@@ -9,14 +9,19 @@
  *
  * As an exception under `always`, an asynchronous append lingers briefly even if the WAL is idle.
  * Otherwise a burst of appends would cost two fsyncs: one for the first append, and one for the
- * rest. A multi-record append is always a separate batch, so that it is atomic.
+ * rest. A multi-record append never spans two batches, so that it is atomic.
  *
  *      log end                  next offset
  *        |  record  record  record  |
  *        +------- open batch -------+
  *
  * Offsets are assigned when a record enters the open batch. Once one of them has been returned to a
- * caller, the batch is never dropped. All state is guarded by the store lock.
+ * caller, the batch is never dropped.
+ *
+ * All state is guarded by the store lock, with one exception. A table whose writes do not wait for
+ * the WAL gets its open batch on loan, and then appends to it under the log's own lock. It takes
+ * the store lock only once per batch, so the writers of different tables run in parallel. The
+ * holder of the store lock recalls the batch before it changes or seals it.
  *
  * Invariants:
  *   EMB-4  An offset that was returned to a caller is never used for a different record.
@@ -51,6 +56,11 @@ struct pyr_log {
     bool has_returned_offset;
     struct list_node link; /* In the store's list of logs with an open batch. */
     uint64_t batch_opened_ns;
+
+    /* Guards `builder` while it is on loan. No other lock may be taken while this one is held. */
+    pthread_mutex_t loan_lock;
+    bool is_on_loan;               /* Written under both locks, so either is enough to read it. */
+    struct pyr_receipt loan_start; /* An empty receipt at the first offset of the batch. */
 };
 
 /** Return whether @log has an open batch: cache space is reserved and the builder is active. */
@@ -66,8 +76,9 @@ MUST_CHECK enum pyr_err log_format_name(const char *topic,
                                         char *ret_name,
                                         struct pyr_error *reterr);
 
-/** Return the next offset to be assigned. The caller holds the store lock. */
-int64_t log_offset_next(const struct pyr_log *log);
+/** Return the next offset to be assigned. The caller holds the store lock. If the open batch is on
+ * loan, the offset may advance even so. */
+int64_t log_offset_next(struct pyr_log *log);
 
 /**
  * Close the batch that @log is filling and submit it to the WAL. The caller holds the store lock.

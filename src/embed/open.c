@@ -348,6 +348,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     log->number = partition;
     log->options = *effective;
     log->options.store = NULL;
+    log->loan_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     enum pyr_err err = PYR_OK;
     if (effective->compression != PYR_COMPRESSION_NONE) {
         err = compressor_init(&log->compressor, store->io,

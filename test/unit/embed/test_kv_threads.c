@@ -2,6 +2,7 @@
 /*
  * Tests a table with concurrent writers and readers. Also run under ThreadSanitizer.
  */
+#include <inttypes.h>
 #include <pthread.h>
 #include <pyralog/kv.h>
 #include <stdatomic.h>
@@ -292,6 +293,91 @@ TEST(kv, reads_without_the_locks_of_writers)
         join_threads(threads, &shared);
     }
     pyr_kv_close(shared.kv);
+    pyr_store_close(store);
+}
+
+/* A thread that writes the keys from `next` to `end` into its own table. */
+struct table_writer {
+    struct pyr_kv *kv;
+    int next;
+    int end;
+    bool has_failed;
+};
+
+/* Write one key and two keys in turn. Each key must get its own number as its version. */
+static void *write_numbers(void *ctx)
+{
+    struct table_writer *writer = ctx;
+    while (writer->next < writer->end && !writer->has_failed) {
+        const int keys[2] = {writer->next, writer->next + 1};
+        const struct pyr_kv_write writes[2] = {
+            {.key = &keys[0], .key_bytes = sizeof(int), .value = ""},
+            {.key = &keys[1], .key_bytes = sizeof(int), .value = ""}};
+        int count = writer->next % 3 == 0 ? 1 : 2;
+        struct pyr_receipt receipt;
+        writer->has_failed =
+            pyr_kv_write(writer->kv, writes, (size_t)count, &receipt, NULL) != PYR_OK ||
+            receipt.offset != keys[0] || receipt.offset_end != keys[0] + count;
+        writer->next += count;
+    }
+    return NULL;
+}
+
+/* Run all @writers until they reach the key @end. Meanwhile, sync their logs @syncs times. */
+static void run_writers(struct table_writer writers[THREADS], int end, int syncs)
+{
+    pthread_t threads[THREADS];
+    for (int index = 0; index < THREADS; index++) {
+        writers[index].end = end;
+        CHECK_INT(pthread_create(&threads[index], NULL, write_numbers, &writers[index]), 0);
+    }
+    for (int index = 0; index < syncs; index++) {
+        CHECK_INT(pyr_log_sync(pyr_kv_log(writers[index % THREADS].kv), NULL), PYR_OK);
+    }
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK(!writers[index].has_failed);
+    }
+}
+
+/* Writers of different tables share a lock only once per batch. */
+TEST(kv, writes_to_different_tables_in_parallel)
+{
+    enum { KEYS = 15000 };
+
+    static const char *const names[THREADS] = {"a", "b", "c", "d", "e", "f"};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct table_writer writers[THREADS] = {{.kv = NULL}};
+    struct pyr_kv_options options;
+    struct pyr_error error;
+    pyr_kv_options_init(&options);
+    options.sync = PYR_SYNC_BATCH;
+    options.sync_interval_ms = 10 * HANG_TIMEOUT_MS;
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_OK(pyr_kv_open(store, names[index], &options, &writers[index].kv, &error), error);
+    }
+    run_writers(writers, 1, 0);
+    store_lock(store);
+    run_writers(writers, 99, 0);
+    store_unlock(store);
+
+    uint64_t before = store->lock.acquisitions;
+    run_writers(writers, KEYS, 0);
+    printf("# %d threads wrote %d keys each, and took the store lock %" PRIu64 " times\n", THREADS,
+           KEYS, store->lock.acquisitions - before);
+    CHECK(store->lock.acquisitions - before < THREADS * KEYS / 20);
+    CHECK_INT(usage_of(store->io)->shared.sites[USAGE_SITE_TABLE].started, 0);
+
+    run_writers(writers, 2 * KEYS, THREADS);
+    for (int index = 0; index < THREADS; index++) {
+        struct pyr_kv_stat stat;
+        pyr_kv_close(writers[index].kv);
+        CHECK_OK(pyr_kv_open(store, names[index], &options, &writers[index].kv, &error), error);
+        pyr_kv_stat(writers[index].kv, &stat);
+        CHECK_INT(stat.keys, 2 * KEYS);
+        CHECK_INT(stat.version_end, 2 * KEYS);
+        pyr_kv_close(writers[index].kv);
+    }
     pyr_store_close(store);
 }
 
