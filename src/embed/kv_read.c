@@ -173,11 +173,11 @@ static __attribute__((noinline)) enum pyr_err get_slow(struct pyr_kv_reader *rea
     return entry ? PYR_OK : err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
 }
 
-enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
-                        const void *key,
-                        size_t key_bytes,
-                        struct pyr_kv_entry *ret_entry,
-                        struct pyr_error *reterr)
+static inline __attribute__((always_inline)) enum pyr_err get_inline(struct pyr_kv_reader *reader,
+                                                                     const void *key,
+                                                                     size_t key_bytes,
+                                                                     struct pyr_kv_entry *ret_entry,
+                                                                     struct pyr_error *reterr)
 {
     int64_t version = 0;
     const struct kv_entry *entry = reader->table && ret_entry
@@ -195,6 +195,41 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
                                        .value_bytes = entry->value_bytes,
                                        .version = version};
     return PYR_OK;
+}
+
+/* Define the function @name as a copy of get_inline for keys of @least to @most bytes. The compiler
+ * drops the code for other lengths, which lets the CPU overlap two lookups (kv/bucket.h). */
+#define DEFINE_GET(name, least, most)                                    \
+    static __attribute__((noinline)) enum pyr_err name(                  \
+        struct pyr_kv_reader *reader, const void *key, size_t key_bytes, \
+        struct pyr_kv_entry *ret_entry, struct pyr_error *reterr)        \
+    {                                                                    \
+        if (key_bytes - (least) > (most) - (least)) {                    \
+            __builtin_unreachable();                                     \
+        }                                                                \
+        return get_inline(reader, key, key_bytes, ret_entry, reterr);    \
+    }
+
+DEFINE_GET(get_up_to_16, 8, 16)
+DEFINE_GET(get_up_to_32, 17, 32)
+DEFINE_GET(get_up_to_64, 33, 64)
+
+enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
+                        const void *key,
+                        size_t key_bytes,
+                        struct pyr_kv_entry *ret_entry,
+                        struct pyr_error *reterr)
+{
+    if (key_bytes >= 8 && key_bytes <= 16) {
+        return get_up_to_16(reader, key, key_bytes, ret_entry, reterr);
+    }
+    if (key_bytes > 16 && key_bytes <= 32) {
+        return get_up_to_32(reader, key, key_bytes, ret_entry, reterr);
+    }
+    if (key_bytes > 32 && key_bytes <= 64) {
+        return get_up_to_64(reader, key, key_bytes, ret_entry, reterr);
+    }
+    return get_slow(reader, key, key_bytes, ret_entry, reterr);
 }
 
 enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,

@@ -30,6 +30,10 @@
 
 #define KV_KEY_BYTES_MASK UINT32_C(0xffffff)
 
+/* A medium key is hashed and compared inline, in steps of two words. */
+#define KV_KEY_STEP_BYTES       (2 * sizeof(uint64_t))
+#define KV_MEDIUM_KEY_BYTES_MAX (4 * KV_KEY_STEP_BYTES)
+
 struct kv_entry {
     _Atomic int64_t version; /* Offset of the record or commit marker that wrote this entry. */
     uint32_t value_bytes;
@@ -158,6 +162,32 @@ static inline bool kv_entry_short_key_equals(const struct kv_entry *entry, struc
     size_t last = key.count - sizeof(uint64_t);
     return kv_load64(entry->data) == kv_load64(key.data) &&
            kv_load64(entry->data + last) == kv_load64(key.data + last);
+}
+
+/** Return whether @key is medium: 17 to 64 bytes. */
+static inline bool kv_is_medium(struct bytes key)
+{
+    return key.count > KV_KEY_STEP_BYTES && key.count <= KV_MEDIUM_KEY_BYTES_MAX;
+}
+
+/** Return whether the key of @entry equals @key in the KV_KEY_STEP_BYTES from position @at on. */
+static inline bool kv_entry_step_equals(const struct kv_entry *entry, struct bytes key, size_t at)
+{
+    return kv_load64(entry->data + at) == kv_load64(key.data + at) &&
+           kv_load64(entry->data + at + sizeof(uint64_t)) ==
+               kv_load64(key.data + at + sizeof(uint64_t));
+}
+
+/** Return whether the key of @entry, which is as long as the medium @key, equals it. */
+static inline bool kv_entry_medium_key_equals(const struct kv_entry *entry, struct bytes key)
+{
+    if (!kv_entry_step_equals(entry, key, 0) ||
+        !kv_entry_step_equals(entry, key, key.count - KV_KEY_STEP_BYTES)) {
+        return false;
+    }
+    return key.count <= 2 * KV_KEY_STEP_BYTES ||
+           (kv_entry_step_equals(entry, key, KV_KEY_STEP_BYTES) &&
+            kv_entry_step_equals(entry, key, key.count - (2 * KV_KEY_STEP_BYTES)));
 }
 
 /** Return whether @entry has a key of @key_bytes, holds a value, and has no expiry time to

@@ -88,10 +88,10 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
 }
 
 /** Do the common case of kv_table_get without a function call, so that the CPU can overlap
- * consecutive lookups (see kv/bucket.h): @key is short and is found at the first try, its entry is
- * plain and visible, and the reader has already published the current epoch. Return the entry and
- * store its version in @ret_version. In any other case, return NULL; the caller must then call
- * kv_table_get_slow. */
+ * consecutive lookups (see kv/bucket.h): @key is short or medium and is found at the first try, its
+ * entry is plain and visible, and the reader has already published the current epoch. Return the
+ * entry and store its version in @ret_version. In any other case, return NULL; the caller must then
+ * call kv_table_get_slow. */
 static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get_fast(
     const struct kv_table *table,
     struct kv_reader_slot *slot,
@@ -99,19 +99,22 @@ static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get
     int64_t *ret_version)
 {
     kv_epochs_set_reading(slot);
-    if (!kv_is_short(key) || !kv_epochs_is_current(&table->epochs, slot)) {
+    bool is_short = kv_is_short(key);
+    if (!(is_short || kv_is_medium(key)) || !kv_epochs_is_current(&table->epochs, slot)) {
         return NULL;
     }
     int64_t limit = kv_table_limit(table, slot);
-    const struct kv_entry *entry =
-        kv_index_first_candidate(&table->index, kv_hash_short(table->seed, key), key);
+    uint64_t hash = is_short ? kv_hash_short(table->seed, key) : kv_hash_medium(table->seed, key);
+    const struct kv_entry *entry = kv_index_first_candidate(&table->index, hash, key);
     if (!entry) {
         return NULL;
     }
     *ret_version = kv_entry_version(entry);
-    bool is_found = kv_entry_is_plain(entry, key.count) && kv_entry_short_key_equals(entry, key) &&
-                    *ret_version < limit;
-    if (!is_found) {
+    if (!kv_entry_is_plain(entry, key.count) || *ret_version >= limit) {
+        return NULL;
+    }
+    if (is_short ? !kv_entry_short_key_equals(entry, key)
+                 : !kv_entry_medium_key_equals(entry, key)) {
         return NULL;
     }
     kv_epochs_set_result(slot, entry);
