@@ -285,7 +285,8 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     struct kv_table_options table_options = {.io = io,
                                              .seed = io_random_seed(io),
                                              .bytes_max = effective->memory_max_size,
-                                             .is_ordered = effective->is_ordered};
+                                             .is_ordered = effective->is_ordered,
+                                             .is_loading = true};
     if (!kv->served) {
         table_options.log = kv->engine.log;
     }
@@ -304,6 +305,9 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     view->table = view->engine.table;
     if (err == PYR_OK) {
         err = view_fill(view, &replay, reterr);
+    }
+    if (err == PYR_OK) {
+        err = kv_engine_end_load(&view->engine, reterr);
     }
     if (err != PYR_OK) {
         pyr_kv_close(view);

@@ -35,7 +35,8 @@ static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr
     }
     pyr_reader_close(reader);
     kv->offset_end = offset_end;
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* The read times out at the end of the log. */
+    /* The read times out at the end of the log. */
+    return err == PYR_ERR_TIMEOUT ? kv_engine_end_load(&kv->engine, reterr) : err;
 }
 
 /* Build the table from its snapshot and the tail of the log, or else from the whole log. */
@@ -51,6 +52,7 @@ static enum pyr_err load_table(struct pyr_kv *kv,
         .is_ordered = effective->is_ordered,
         .is_cache = effective->is_cache,
         .is_larger_than_memory = effective->is_larger_than_memory,
+        .is_loading = true,
         .name = kv->log->partition->name,
         .log = kv->log->partition->id,
     };

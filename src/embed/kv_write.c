@@ -201,13 +201,14 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     return err;
 }
 
-/* If the table evicts, sleep briefly so that readers can release evicted entries. A reader that
- * still holds one has usually just been descheduled. Returns whether to retry the write. */
+/* Sleep briefly if that may let readers release memory. A reader that is in the middle of a call
+ * has usually just been descheduled. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec delay = {.tv_nsec = 1000000};
 
-    if (!(kv->is_cache || kv->is_larger_than_memory) || *waits == KV_CACHE_WAITS_MAX) {
+    bool may_help = kv->is_cache || kv->is_larger_than_memory || kv_table_awaits_reader(kv->table);
+    if (!may_help || *waits == KV_CACHE_WAITS_MAX) {
         return false;
     }
     (*waits)++;
@@ -259,6 +260,9 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     bool is_due = err == PYR_OK;
     while (is_due) {
         err = write_once(kv, call, ret_receipt, reterr);
+        if (err == PYR_ERR_NO_MEMORY) { /* KV-20: this attempt defragments the table first. */
+            err = write_once(kv, call, ret_receipt, reterr);
+        }
         is_due = err == PYR_ERR_NO_MEMORY && (reclaim_memory(kv) || wait_for_readers(kv, &waits));
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {

@@ -57,8 +57,7 @@ struct kv_directory {
     uint32_t shift;
     uint32_t count; /* 1 << depth. */
     _Atomic(struct kv_bucket *) subtables[];
-    /* `subtables` is followed by one byte for each of its elements: the number of leading hash bits
-     * that all keys in that subtable share (its local depth). Only the writer uses these bytes. */
+    /* `subtables` is followed by as many struct subtable_state, which only the writer uses. */
 };
 
 /* Managed by kv/hash_index.c. All fields except count are private. */

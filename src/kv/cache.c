@@ -119,60 +119,24 @@ void kv_table_count_use(const struct kv_table *table,
     }
 }
 
-bool kv_table_is_movable(const struct kv_table *table, const struct kv_entry *entry)
-{
-    ASSERT(table->staged == 0);
-    const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
-    return !kv_entry_previous(entry) && (!item || kv_entry_version(entry) < item->number);
-}
-
-/* Move @entry to the cache's newest memory page, which is evicted last. Set its use count (how many
- * eviction passes it survives unread) to @uses. Returns false if out of memory. */
-static bool move_to_newest_page(struct kv_table *table,
-                                uint64_t hash,
-                                struct kv_entry *entry,
-                                uint8_t uses)
-{
-    size_t bytes = kv_entry_bytes(entry);
-    struct kv_entry *copy = kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)
-                                ? kv_pages_alloc(&table->pages, bytes, true)
-                                : NULL;
-    if (!copy) {
-        return false;
-    }
-    /* Copy all of the entry except its one-byte use count, which readers update concurrently. */
-    size_t at = sizeof *entry + entry->key_bytes + entry->value_bytes;
-    memcpy(copy, entry, at);
-    atomic_init(kv_entry_uses(copy), uses);
-    memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    kv_table_replace(table, hash, entry, copy);
-    kv_table_retire(table, entry);
-    return true;
-}
-
-/* Examine the next entry of the oldest page, and return it if it should be evicted. If @keeps_all
- * is true, nothing is evicted and entries are only moved to the newest page. Sets
- * *@ret_is_page_done at the end of the page. */
-static const struct kv_entry *examine_next_entry(struct kv_table *table,
-                                                 bool keeps_all,
-                                                 bool *ret_is_page_done)
+/* Examine the next entry of the oldest page, and return it if it should be evicted. */
+static const struct kv_entry *examine_next_entry(struct kv_table *table)
 {
     struct kv_entry *entry = kv_pages_scan_next(&table->pages);
-    *ret_is_page_done = !entry;
-    uint64_t hash = entry ? kv_hash(table->seed, kv_entry_key(entry)) : 0;
-    if (!entry || kv_index_find(&table->index, hash, kv_entry_key(entry)) != entry) {
+    if (!entry || kv_table_newest(table, kv_entry_key(entry)) != entry) {
         return NULL; /* The entry has already been overwritten or deleted. */
     }
     uint8_t uses = atomic_load_explicit(kv_entry_uses(entry), memory_order_relaxed);
-    if (!keeps_all && (uses == 0 || MUTANT(kv_evicts_hot_entries))) {
+    if (uses == 0 || MUTANT(kv_evicts_hot_entries)) {
         return entry;
     }
-    if (kv_table_is_movable(table, entry) &&
-        move_to_newest_page(table, hash, entry, keeps_all ? uses : uses - 1) && !keeps_all) {
+    /* The entry is kept. If it cannot be moved to the newest memory page, it stays in the oldest
+     * one, and the next eviction pass examines it again. */
+    const struct kv_entry *copy = kv_table_move(table, entry);
+    if (copy) {
+        atomic_store_explicit(kv_entry_uses(copy), uses - 1, memory_order_relaxed);
         table->reinserted++;
     }
-    /* The entry is kept. If it could not be moved to the newest memory page, it stays in the oldest
-     * one, and the next eviction pass examines it again. */
     return NULL;
 }
 
@@ -231,8 +195,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
         table->removed && table->epochs.pinned == 0 && kv_pages_need_eviction(&table->pages);
     for (int examined = 0; is_due && examined < KV_CACHE_SCAN_MAX && found < KV_SWEEP_MAX;
          examined++) {
-        bool is_page_done = false;
-        const struct kv_entry *entry = examine_next_entry(table, false, &is_page_done);
+        const struct kv_entry *entry = examine_next_entry(table);
         if (entry) {
             remember_removal(table, entry, false);
             ret_entries[found++] = entry;
@@ -265,21 +228,4 @@ void kv_table_prefault(struct kv_table *table, uint64_t bytes)
     } else {
         kv_pool_prefault(&table->pool, bytes);
     }
-}
-
-bool kv_table_defragment(struct kv_table *table)
-{
-    ASSERT(table->staged == 0);
-    if (!table->removed) {
-        return false;
-    }
-    uint64_t pages = table->pages.count; /* Visit each page at most once. */
-    for (; pages > 0 && kv_pages_need_eviction(&table->pages); pages--) {
-        bool is_page_done = false;
-        while (!is_page_done) {
-            (void)examine_next_entry(table, true, &is_page_done);
-        }
-        kv_epochs_collect(&table->epochs, true);
-    }
-    return !kv_pages_need_eviction(&table->pages);
 }

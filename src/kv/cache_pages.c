@@ -2,7 +2,7 @@
 #include "kv/cache_pages.h"
 
 #include "base/assert.h"
-#include "kv/kv_limits.h"
+#include "io/memory.h"
 
 enum { PAGE_HEADER_BYTES = 64, ENTRY_ALIGNMENT = 16 };
 
@@ -34,15 +34,20 @@ static void free_page(struct kv_pages *pages, struct kv_page *page)
     io_free(pages->pool->io, page);
 }
 
-void kv_pages_trim(struct kv_pages *pages)
+static void trim_to(struct kv_pages *pages, uint64_t spare_bytes_max)
 {
-    while (pages->spare) {
+    while (pages->spare_bytes > spare_bytes_max) {
         struct kv_page *page = pages->spare;
         pages->spare = page->next;
         pages->spare_bytes -= page->bytes;
+        io_discard_pages((struct bytes_mut){(uint8_t *)(page + 1), page->bytes - sizeof *page});
         free_page(pages, page);
     }
-    ASSERT(pages->spare_bytes == 0);
+}
+
+void kv_pages_trim(struct kv_pages *pages)
+{
+    trim_to(pages, 0);
 }
 
 void kv_pages_deinit(struct kv_pages *pages)
@@ -90,6 +95,8 @@ static void release(struct kv_pages *pages, struct kv_page *page)
     page->next = pages->spare;
     pages->spare = page;
     pages->spare_bytes += page->bytes;
+    uint64_t wanted = (2 * pages->page_bytes) + (pages->filled_bytes / KV_DRAIN_SHARE);
+    trim_to(pages, MAX(wanted, pages->prefault_bytes));
 }
 
 /* -- Allocation -- */
@@ -112,6 +119,7 @@ static struct kv_page *alloc_page(struct kv_pages *pages, size_t bytes, bool use
 void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes)
 {
     struct kv_page *page = NULL;
+    pages->prefault_bytes = MIN(bytes, pages->pool->bytes_max) + pages->page_bytes;
     while (pages->spare_bytes < bytes && (page = alloc_page(pages, pages->page_bytes, false))) {
         kv_pool_touch((uint8_t *)page + PAGE_HEADER_BYTES, page->bytes - PAGE_HEADER_BYTES);
         release(pages, page);

@@ -17,8 +17,8 @@
  * A freed entry keeps its contents until its page is reclaimed. A scan can therefore step through a
  * page by entry size; it checks the hash index to see which entries are still live.
  *
- * Not thread-safe. Pages count against the pool's limit (KV-5). Empty pages are kept for reuse
- * until kv_pages_trim.
+ * Not thread-safe. Pages count against the pool's limit (KV-5). A few empty pages are kept for
+ * reuse.
  *
  * Reference: J. Yang et al., "FIFO queues are all you need for cache eviction", 2023.
  */
@@ -39,11 +39,12 @@ struct kv_pages {
     struct list full;        /* Oldest first. */
     struct kv_page *spare;
     uint64_t spare_bytes;
-    uint64_t filled_bytes; /* Size of the entries in all pages, including freed entries. */
-    uint64_t live_bytes;   /* Size of the entries that have not been freed. */
-    uint64_t bytes_target; /* Eviction keeps memory below this; at most the pool's limit. */
-    uint64_t count;        /* Number of full pages. */
-    size_t scan_position;  /* Next byte of the oldest page to scan for eviction; 0 at first. */
+    uint64_t prefault_bytes; /* This much spare memory is kept even if the pages in use are few. */
+    uint64_t filled_bytes;   /* Size of the entries in all pages, including freed entries. */
+    uint64_t live_bytes;     /* Size of the entries that have not been freed. */
+    uint64_t bytes_target;   /* Eviction keeps memory below this; at most the pool's limit. */
+    uint64_t count;          /* Number of full pages. */
+    size_t scan_position;    /* Next byte of the oldest page to scan for eviction; 0 at first. */
 };
 
 /** Initialize @pages. Its memory is charged to @pool, which must outlive it. Allocates nothing. */

@@ -137,6 +137,19 @@ static void free_pending_if_empty(struct kv_engine *engine)
     }
 }
 
+/* The rows of `pending` stay in place, because their table is freed whenever it is empty. */
+static void defragment(struct kv_engine *engine, int64_t *work_left)
+{
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        struct kv_table *table = engine->indexes[index].table;
+        table->defragment.is_urgent |= engine->table->defragment.is_urgent;
+    }
+    kv_table_defragment(engine->table, work_left);
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        kv_table_defragment(engine->indexes[index].table, work_left);
+    }
+}
+
 void kv_engine_prune(struct kv_engine *engine)
 {
     kv_engine_prune_some(engine, &(int64_t){INT64_MAX});
@@ -152,6 +165,15 @@ void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left)
         free_pending_if_empty(engine);
     }
     kv_table_prune_some(engine->table, work_left);
+    defragment(engine, work_left);
+}
+
+enum pyr_err kv_engine_end_load(struct kv_engine *engine, struct pyr_error *reterr)
+{
+    struct kv_table *table = engine->table;
+    table->defragment.is_urgent = kv_pool_total_bytes(&table->pool) > table->pool.bytes_max;
+    kv_engine_prune(engine);
+    return kv_table_end_load(table, reterr);
 }
 
 enum pyr_err kv_engine_discard(struct kv_engine *engine,

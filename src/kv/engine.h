@@ -108,6 +108,9 @@ void kv_engine_deinit(struct kv_engine *engine);
  * PYR_ERR_NO_MEMORY, the engine must be discarded. */
 MUST_CHECK enum pyr_err kv_engine_build_indexes(struct kv_engine *engine, struct pyr_error *reterr);
 
+/** End the load of an engine whose table has the option is_loading; see kv_table_end_load. */
+MUST_CHECK enum pyr_err kv_engine_end_load(struct kv_engine *engine, struct pyr_error *reterr);
+
 /* -- Writing -- */
 
 /** Begin a write of at most @change_count changes, whose records get the timestamp @now_ms. Unless
@@ -176,8 +179,8 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count);
 /** Make all versions below @version_end visible to readers. Thread-safe. */
 void kv_engine_publish(struct kv_engine *engine, int64_t version_end);
 
-/** Free the old versions that no reader can need. No write may be in progress. Hosts call this
- * regularly, such as before each write or after each commit. */
+/** Free the old versions that no reader can need, and defragment (kv/defragment.h). No write may be
+ * in progress. Hosts call this regularly, such as before each write or after each commit. */
 void kv_engine_prune(struct kv_engine *engine);
 
 /** Like kv_engine_prune, but decrement *@work_left for each entry, and stop at 0. */

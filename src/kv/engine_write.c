@@ -592,7 +592,6 @@ enum pyr_err kv_engine_replay(struct kv_engine *engine,
         err = kv_engine_apply(engine, &record, record.offset, NULL);
         if (err != PYR_OK) { /* The table may be full of old versions. Free them and retry. */
             publish_and_prune(engine, record.offset);
-            (void)kv_table_defragment(engine->table);
             err = kv_engine_apply(engine, &record, record.offset, reterr);
         }
         if (count % PRUNE_INTERVAL == 0 && err == PYR_OK) {

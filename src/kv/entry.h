@@ -90,6 +90,12 @@ static inline size_t kv_entry_bytes(const struct kv_entry *entry)
            (entry->has_expiry ? sizeof(int64_t) : 0) + (entry->has_offset ? sizeof(int64_t) : 0);
 }
 
+/** Return whether @entry is in a page (kv/cache_pages.h) rather than in the table's pool. */
+static inline bool kv_entry_is_paged(const struct kv_entry *entry)
+{
+    return entry->has_uses && !entry->is_on_disk;
+}
+
 /** Return the address of the use count of @entry, which guides eviction. Its table must be in cache
  * mode. */
 static inline _Atomic(uint8_t) *kv_entry_uses(const struct kv_entry *entry)

@@ -10,6 +10,9 @@ enum {
      * probe further, up to KV_PROBE_MAX. */
     INSERT_PROBE_MAX = 8,
     OVERFLOW_COUNT_MAX = 255,
+    /* The halves of a split are merged again at this many keys, about 40% of those that split
+     * it. */
+    MERGE_KEYS = 2 * KV_BUCKETS,
 };
 
 #define OVERFLOW_ONE (UINT64_C(1) << KV_OVERFLOW_SHIFT)
@@ -27,9 +30,63 @@ static uint32_t depth_of(const struct kv_directory *directory)
     return 64 - directory->shift;
 }
 
-static uint8_t *depths_of(struct kv_directory *directory)
+/* What the writer knows about the subtable in one row of the directory. */
+struct subtable_state {
+    uint16_t depth;     /* The number of leading hash bits that its keys share. */
+    uint16_t key_count; /* Valid only in the subtable's first row. */
+};
+
+static struct subtable_state *states_of(struct kv_directory *directory)
 {
-    return (uint8_t *)directory + sizeof *directory + directory->count * sizeof(struct kv_bucket *);
+    size_t at = sizeof *directory + (directory->count * sizeof(struct kv_bucket *));
+    return (void *)((uint8_t *)directory + at);
+}
+
+/* The rows of the directory that point to one subtable. */
+struct span {
+    uint32_t first;
+    uint32_t count;
+    struct subtable_state *state;
+    struct kv_bucket *subtable;
+};
+
+static struct span span_of(const struct kv_index *index, uint64_t hash)
+{
+    struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
+    uint32_t row = (uint32_t)(hash >> directory->shift);
+    uint32_t count = UINT32_C(1) << (depth_of(directory) - states_of(directory)[row].depth);
+    row &= ~(count - 1);
+    return (struct span){
+        .first = row,
+        .count = count,
+        .state = &states_of(directory)[row],
+        .subtable = atomic_load_explicit(&directory->subtables[row], memory_order_relaxed)};
+}
+
+static uint16_t count_keys(const struct kv_bucket *subtable)
+{
+    int count = 0;
+    for (size_t at = 0; at < KV_BUCKETS; at++) {
+        uint64_t tags = atomic_load_explicit(&subtable[at].tags, memory_order_relaxed);
+        count += __builtin_popcountll(tags & KV_TAGS_HIGH);
+    }
+    return (uint16_t)count;
+}
+
+/* Point @count rows of the directory, from @first on, to @subtable. */
+static void install_subtable(struct kv_index *index,
+                             uint32_t first,
+                             uint32_t count,
+                             struct kv_bucket *subtable)
+{
+    struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
+    const struct subtable_state state = {
+        .depth = (uint16_t)(depth_of(directory) - (uint32_t)__builtin_ctz(count)),
+        .key_count = count_keys(subtable)};
+    for (uint32_t row = first; row < first + count; row++) {
+        states_of(directory)[row] = state;
+        atomic_store_explicit(&directory->subtables[row], subtable, memory_order_release);
+    }
 }
 
 static uint64_t encode_slot(uint64_t hash, const struct kv_entry *entry, uint64_t distance)
@@ -145,21 +202,26 @@ struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, st
     return NULL;
 }
 
-static struct kv_bucket *make_subtable(struct kv_pool *pool)
+static struct kv_bucket *make_subtable(struct kv_pool *pool, bool use_reserve)
 {
-    struct kv_bucket *subtable = kv_pool_alloc_unit(pool);
+    struct kv_bucket *subtable = kv_pool_alloc_unit(pool, use_reserve);
     if (subtable) {
         memset(subtable, 0, KV_UNIT_BYTES);
     }
     return subtable;
 }
 
+static size_t directory_bytes(uint32_t count)
+{
+    return sizeof(struct kv_directory) +
+           (count * (sizeof(struct kv_bucket *) + sizeof(struct subtable_state)));
+}
+
 static struct kv_directory *make_directory(struct kv_pool *pool, uint32_t depth)
 {
     ASSERT(depth <= KV_INDEX_DEPTH_MAX);
     uint32_t count = UINT32_C(1) << depth;
-    size_t bytes = sizeof(struct kv_directory) + count * (sizeof(struct kv_bucket *) + 1);
-    struct kv_directory *directory = kv_pool_alloc(pool, bytes, false);
+    struct kv_directory *directory = kv_pool_alloc(pool, directory_bytes(count), false);
     if (directory) {
         directory->shift = 64 - depth;
         directory->count = count;
@@ -183,7 +245,7 @@ static bool grow_directory(struct kv_index *index)
         struct kv_bucket *subtable =
             atomic_load_explicit(&old->subtables[number / 2], memory_order_relaxed);
         atomic_init(&grown->subtables[number], subtable);
-        depths_of(grown)[number] = depths_of(old)[number / 2];
+        states_of(grown)[number] = states_of(old)[number / 2];
     }
     atomic_store_explicit(&index->directory, grown, memory_order_release);
     kv_epochs_retire(index->epochs, old, old->count * sizeof(struct kv_bucket *));
@@ -210,8 +272,8 @@ static bool copy_slot(const struct kv_bucket *subtable,
 }
 
 /* Split @subtable, whose entries share the top @depth bits of their hashes, into @halves by the
- * next bit. Returns false if an entry would land too far from its home bucket, which only happens
- * with deliberately colliding keys. */
+ * next bit. To merge subtables, pass the same one as both halves. Returns false if an entry would
+ * land too far from its home bucket, which only happens with deliberately colliding keys. */
 static bool redistribute(const struct kv_bucket *subtable,
                          uint32_t depth,
                          struct kv_bucket *halves[2])
@@ -227,62 +289,65 @@ static bool redistribute(const struct kv_bucket *subtable,
     return is_done;
 }
 
-/* Replace the subtable of @hash with @halves in the directory. The old subtable is freed once no
- * reader can be using it. */
-static void install_halves(struct kv_index *index, uint64_t hash, struct kv_bucket *halves[2])
-{
-    struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
-    uint32_t number = (uint32_t)(hash >> directory->shift);
-    uint32_t depth = depths_of(directory)[number];
-    /* Extendible hashing: the number of directory slots that point to the subtable. */
-    uint32_t span = UINT32_C(1) << (depth_of(directory) - depth);
-    ASSERT(span > 1);
-    number -= number % span;
-    struct kv_bucket *subtable =
-        atomic_load_explicit(&directory->subtables[number], memory_order_relaxed);
-    for (uint32_t row = 0; row < span; row++) {
-        struct kv_bucket *half = halves[row >= span / 2];
-        depths_of(directory)[number + row] = (uint8_t)(depth + 1);
-        atomic_store_explicit(&directory->subtables[number + row], half, memory_order_release);
-    }
-    kv_epochs_retire(index->epochs, subtable, KV_UNIT_BYTES);
-}
-
 /* The hash index consists of small hash tables (subtables). Split the one that covers @hash in two.
  * Returns false if out of memory. */
 static bool split_subtable(struct kv_index *index, uint64_t hash)
 {
-    struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
-    uint32_t depth = depths_of(directory)[(uint32_t)(hash >> directory->shift)];
-    if (!kv_epochs_reserve(index->epochs, 2) ||
-        (depth == depth_of(directory) && !grow_directory(index))) {
+    if (span_of(index, hash).count == 1 && !grow_directory(index)) {
         return false;
     }
-    struct kv_bucket *halves[2] = {make_subtable(index->pool), make_subtable(index->pool)};
-    if (!halves[0] || !halves[1] || !redistribute(kv_subtable_of(index, hash), depth, halves)) {
+    const struct span span = span_of(index, hash);
+    struct kv_bucket *halves[2] = {make_subtable(index->pool, false),
+                                   make_subtable(index->pool, false)};
+    if (!halves[0] || !halves[1] || !redistribute(span.subtable, span.state->depth, halves)) {
         kv_pool_free(index->pool, halves[0]);
         kv_pool_free(index->pool, halves[1]);
         return false;
     }
-    install_halves(index, hash, halves);
+    uint32_t half = span.count / 2;
+    install_subtable(index, span.first, half, halves[0]);
+    install_subtable(index, span.first + half, half, halves[1]);
+    kv_epochs_retire(index->epochs, span.subtable, KV_UNIT_BYTES);
     return true;
+}
+
+/* Merge the subtable that covers @hash with the other half of its split, if the two have few keys
+ * and memory allows. */
+static void merge_if_sparse(struct kv_index *index, uint64_t hash)
+{
+    const struct span span = span_of(index, hash);
+    uint32_t depth = span.state->depth;
+    if (depth == 0 || span.state->key_count > MERGE_KEYS) {
+        return;
+    }
+    const struct span other = span_of(index, hash ^ (UINT64_C(1) << (64 - depth)));
+    if (other.count != span.count || span.state->key_count + other.state->key_count > MERGE_KEYS) {
+        return;
+    }
+    struct kv_bucket *merged = make_subtable(index->pool, true);
+    struct kv_bucket *halves[2] = {merged, merged};
+    if (!merged || !redistribute(span.subtable, 0, halves) ||
+        !redistribute(other.subtable, 0, halves)) {
+        kv_pool_free(index->pool, merged);
+        return;
+    }
+    install_subtable(index, MIN(span.first, other.first), 2 * span.count, merged);
+    kv_epochs_retire(index->epochs, span.subtable, KV_UNIT_BYTES);
+    kv_epochs_retire(index->epochs, other.subtable, KV_UNIT_BYTES);
 }
 
 bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epochs *epochs)
 {
     *index = (struct kv_index){.pool = pool, .epochs = epochs};
     struct kv_directory *directory = make_directory(pool, 1);
-    struct kv_bucket *subtable = make_subtable(pool);
+    struct kv_bucket *subtable = make_subtable(pool, false);
     if (!directory || !subtable) {
         kv_pool_free(pool, directory);
         kv_pool_free(pool, subtable);
         return false;
     }
-    for (uint32_t number = 0; number < directory->count; number++) {
-        atomic_init(&directory->subtables[number], subtable);
-        depths_of(directory)[number] = 0;
-    }
     atomic_init(&index->directory, directory);
+    install_subtable(index, 0, directory->count, subtable);
     return true;
 }
 
@@ -295,6 +360,7 @@ bool kv_index_add(struct kv_index *index, uint64_t hash, struct kv_entry *entry)
             return false;
         }
     }
+    span_of(index, hash).state->key_count++;
     atomic_store_explicit(&index->count, index->count + 1, memory_order_relaxed);
     return true;
 }
@@ -326,7 +392,30 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
         ASSERT(tags >> KV_OVERFLOW_SHIFT > 0);
         atomic_store_explicit(&full->tags, tags - OVERFLOW_ONE, memory_order_release);
     }
+    span_of(index, hash).state->key_count--;
     atomic_store_explicit(&index->count, index->count - 1, memory_order_relaxed);
+    merge_if_sparse(index, hash);
+}
+
+void kv_index_defragment(struct kv_index *index, const struct kv_index_iter *iter)
+{
+    if (iter->home > 1 || !kv_epochs_reserve(index->epochs, 2)) {
+        return;
+    }
+    const struct span span = span_of(index, (uint64_t)iter->first << KV_HASH_SHIFT);
+    struct kv_bucket *subtable = kv_pool_alloc_if_draining(index->pool, span.subtable);
+    if (subtable) {
+        memcpy(subtable, span.subtable, KV_UNIT_BYTES);
+        install_subtable(index, span.first, span.count, subtable);
+        kv_epochs_retire(index->epochs, span.subtable, KV_UNIT_BYTES);
+    }
+    struct kv_directory *old = atomic_load_explicit(&index->directory, memory_order_relaxed);
+    struct kv_directory *directory = kv_pool_alloc_if_draining(index->pool, old);
+    if (directory) {
+        memcpy(directory, old, directory_bytes(old->count));
+        atomic_store_explicit(&index->directory, directory, memory_order_release);
+        kv_epochs_retire(index->epochs, old, directory_bytes(old->count));
+    }
 }
 
 /* -- Iteration -- */

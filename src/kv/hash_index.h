@@ -14,14 +14,15 @@
  * If the home bucket is full, an insert probes linearly and increments the overflow count of each
  * bucket that it skips. A lookup stops at the first bucket whose overflow count is zero. When a
  * probe gets too long, that one subtable is split in two by the next hash bit. A split copies about
- * 5,000 slots regardless of the table's size, and reads no entries.
+ * 5,000 slots regardless of the table's size, and reads no entries. The halves are merged again
+ * once most of their keys are gone.
  *
  * There is one writer, and any number of readers, each registered with kv/reclaim.h. An entry
- * stays in its slot until it is removed or its subtable is split, and a split leaves the old
- * subtable intact for readers that are still in it.
+ * stays in its slot until it is removed or its subtable is replaced, and the old subtable stays
+ * intact for readers that are still in it.
  *
  * Iteration is ordered by the top hash bits and the home bucket, which never change for a key, so
- * it tolerates splits between steps.
+ * it tolerates splits and merges between steps.
  *
  * Invariants:
  *   KV-7  A lookup finds any key that exists for the whole lookup, regardless of concurrent writes.
@@ -62,7 +63,7 @@ struct kv_index_iter {
 bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epochs *epochs);
 
 /** Insert @entry, whose key must not be in the index. Returns false, with no change, if out of
- * memory. Writer only. */
+ * memory. Queues up to 2 * KV_INDEX_DEPTH_MAX allocations for deferred freeing. Writer only. */
 bool kv_index_add(struct kv_index *index, uint64_t hash, struct kv_entry *entry);
 
 /** Replace the entry @from with @to, which has the same key. Writer only. */
@@ -71,7 +72,7 @@ void kv_index_replace(struct kv_index *index,
                       const struct kv_entry *from,
                       struct kv_entry *to);
 
-/** Remove @entry. Writer only. */
+/** Remove @entry. Queues up to two allocations for deferred freeing. Writer only. */
 void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entry *entry);
 
 /**
@@ -85,3 +86,7 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
 size_t kv_index_iter_next(const struct kv_index *index,
                           struct kv_index_iter *iter,
                           struct kv_entry **ret_entries);
+
+/** If @iter has just entered a subtable, move it and the directory out of draining chunks
+ * (kv/slab.h), as far as memory allows. Writer only. */
+void kv_index_defragment(struct kv_index *index, const struct kv_index_iter *iter);

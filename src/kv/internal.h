@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "kv/defragment.h"
 #include "kv/expiry.h"
 #include "kv/hash.h"
 #include "kv/hash_index.h"
@@ -69,6 +70,10 @@ struct kv_table {
     struct kv_expiry expiry;
     uint64_t evicted;    /* Keys chosen for eviction. */
     uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
+    /* In a primary table: the least memory that its entries and those of its indexes need
+     * (KV-21). */
+    uint64_t data_bytes;
+    struct kv_defragment defragment;
     struct kv_cache_tuner tuner;
     struct usage_source source;
 
@@ -135,8 +140,8 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 int64_t limit);
 
 /* Maximum number of allocations that the rollback of one change queues for deferred freeing: the
- * entry itself, plus nodes of the ordered index. */
-#define KV_RETIRED_PER_CHANGE (1 + KV_ORDER_RETIRED_MAX)
+ * entry itself, two merged subtables, and nodes of the ordered index. */
+#define KV_RETIRED_PER_CHANGE (3 + KV_ORDER_RETIRED_MAX)
 
 /** Set up the lookup statistics of a cache. Return false if out of memory. */
 MUST_CHECK bool kv_table_init_lookups(struct kv_table *table, const char *name);
@@ -155,6 +160,9 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
                                      const struct kv_change *change,
                                      struct kv_entry *older,
                                      bool use_reserve);
+
+/** Count @entry as added to @table (@sign is 1) or as removed from it (@sign is -1). */
+void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, int sign);
 
 /** Return whether @entry can be moved in memory: it has no older version and is not in the queue of
  * entries whose older versions await freeing. */

@@ -18,6 +18,14 @@
  * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
+/* One pass of defragmentation moves objects that take up to 1/KV_DRAIN_SHARE of a pool. Larger
+ * passes walk the indexes less often, but need more memory while they run. */
+#define KV_DRAIN_SHARE 16
+
+/* The keys that defragmentation may visit for each change. It then keeps up with deletions while
+ * about a third of the memory is holes. */
+#define KV_DEFRAGMENT_CREDIT 48
+
 /* Maximum reader registrations per key-value table. Each open reader registers twice, and each
  * registration takes one cache line of memory. */
 #define KV_READERS_MAX 512
@@ -35,9 +43,9 @@
 #define KV_INDEX_DEPTH_MAX 16
 
 /* Maximum B-tree height; ample even if nodes are only one-third full. One update defers freeing at
- * most KV_ORDER_RETIRED_MAX objects: one node per level, plus one separator key. */
+ * most KV_ORDER_RETIRED_MAX objects: one node per level, a merged leaf, and one separator key. */
 #define KV_ORDER_LEVELS_MAX  8
-#define KV_ORDER_RETIRED_MAX (KV_ORDER_LEVELS_MAX + 1)
+#define KV_ORDER_RETIRED_MAX (KV_ORDER_LEVELS_MAX + 2)
 
 /* Key-value snapshots are written in checksummed blocks and fsynced every KV_SAVED_SYNC_BYTES, so
  * that a WAL write on the same disk never queues behind more snapshot data than that. */

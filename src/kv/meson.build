@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 kv_lib = static_library('kv',
   'cache.c',
+  'defragment.c',
   'reclaim.c',
   'expiry.c',
   'field.c',

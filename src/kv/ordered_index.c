@@ -7,6 +7,9 @@
 enum {
     ROWS = 62, /* Slots per B-tree node, chosen so that a leaf is 512 bytes. */
     LEVELS_MAX = KV_ORDER_LEVELS_MAX,
+    /* A leaf with at most SPARSE_ROWS entries is merged, if the result has at most MERGED_ROWS. */
+    SPARSE_ROWS = ROWS / 3,
+    MERGED_ROWS = ROWS * 3 / 4,
     PREFETCH_ROWS = 8, /* Number of entries that a scan prefetches. */
 };
 
@@ -276,15 +279,18 @@ static void *update_alloc(struct update *update, size_t bytes)
     return allocated;
 }
 
+static size_t order_node_bytes(uint16_t level)
+{
+    return sizeof(struct kv_order_node) + (level > 0 ? ROWS * sizeof(struct separator *) : 0);
+}
+
 static struct kv_order_node *make_order_node(struct update *update,
                                              const struct content *content,
                                              uint32_t first,
                                              uint32_t end)
 {
     ASSERT(end - first <= ROWS);
-    size_t bytes = sizeof(struct kv_order_node);
-    bytes += content->level > 0 ? ROWS * sizeof(struct separator *) : 0;
-    struct kv_order_node *node = update_alloc(update, bytes);
+    struct kv_order_node *node = update_alloc(update, order_node_bytes(content->level));
     if (!node) {
         return NULL;
     }
@@ -387,8 +393,14 @@ static void node_content(const struct kv_order_node *node,
     }
 }
 
-/* Replace the node at @depth of @path with @node. The nodes of @path at @depth and below are freed
- * once no reader can reference them. */
+/* Free @node, which has been replaced, once no reader can reference it. */
+static void retire_node(struct kv_order *order, struct kv_order_node *node)
+{
+    atomic_store_explicit(&node->is_obsolete, true, memory_order_release);
+    kv_epochs_retire(order->epochs, node, sizeof *node);
+}
+
+/* Replace the node at @depth of @path with @node, and retire the nodes of @path from there on. */
 static void install(struct kv_order *order,
                     const struct path *path,
                     uint32_t depth,
@@ -402,8 +414,7 @@ static void install(struct kv_order *order,
                               memory_order_release);
     }
     for (uint32_t at = depth; at < path->depth; at++) {
-        atomic_store_explicit(&path->nodes[at]->is_obsolete, true, memory_order_release);
-        kv_epochs_retire(order->epochs, path->nodes[at], sizeof(struct kv_order_node));
+        retire_node(order, path->nodes[at]);
     }
 }
 
@@ -473,6 +484,34 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
     (void)set_row(order, from, to);
 }
 
+/* Replace the inner node at @depth of @path with a copy that lacks its child at @row. If @merged is
+ * not NULL, it replaces the child before that one. Returns false if out of memory. */
+static bool remove_child(struct kv_order *order,
+                         const struct path *path,
+                         uint32_t depth,
+                         uint32_t row,
+                         struct kv_order_node *merged)
+{
+    const struct kv_order_node *node = path->nodes[depth];
+    struct content content = {.level = node->level};
+    for (uint32_t from = 0; from < node->count; from++) {
+        content.rows[content.count] = merged && from + 1 == row ? merged : row_of(node, from);
+        content.separators[content.count] = node->separators[from];
+        if (from != row) {
+            content.count++;
+        }
+    }
+    struct update update = {.order = order, .use_reserve = true};
+    struct kv_order_node *copy = make_order_node(&update, &content, 0, content.count);
+    if (!copy) {
+        return false;
+    }
+    install(order, path, depth, copy);
+    struct separator *separator = node->separators[row > 0 ? row : 1]; /* Row 0 has none. */
+    kv_epochs_retire(order->epochs, separator, separator->bytes);
+    return true;
+}
+
 /* Remove the leaf at the end of @path, whose entries are all deleted. If out of memory, the leaf
  * stays in the tree. */
 static void drop_leaf(struct kv_order *order, const struct path *path)
@@ -485,25 +524,37 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
     if (depth == 0) {
         return; /* The tree is empty. */
     }
-    depth--;
-    const struct kv_order_node *node = path->nodes[depth];
-    struct update update = {.order = order, .use_reserve = true};
-    struct content content = {.level = node->level};
-    uint32_t row = path->rows[depth];
-    for (uint32_t from = 0; from < node->count; from++) {
-        content.rows[content.count] = row_of(node, from);
-        content.separators[content.count] = node->separators[from];
-        if (from != row) {
-            content.count++;
+    (void)remove_child(order, path, depth - 1, path->rows[depth - 1], NULL);
+}
+
+/* Merge the leaves at @row - 1 and @row of the last inner node of @path, of which one is the leaf
+ * of @path. Returns false if they have too many entries, or if out of memory. */
+static bool merge_leaves(struct kv_order *order, const struct path *path, uint32_t row)
+{
+    uint32_t depth = path->depth - 2;
+    const struct kv_order_node *parent = path->nodes[depth];
+    if (row == 0 || row == parent->count) {
+        return false;
+    }
+    struct kv_order_node *leaves[2] = {row_of(parent, row - 1), row_of(parent, row)};
+    if (leaves[0]->live + leaves[1]->live > MERGED_ROWS) {
+        return false;
+    }
+    struct content content = {.level = 0};
+    for (size_t side = 0; side < 2; side++) {
+        for (uint32_t from = 0; from < leaves[side]->count; from++) {
+            content.rows[content.count] = row_of(leaves[side], from);
+            content.count += content.rows[content.count] != NULL;
         }
     }
-    struct kv_order_node *copy = make_order_node(&update, &content, 0, content.count);
-    if (copy) {
-        install(order, path, depth, copy);
-        struct separator *separator =
-            node->separators[row > 0 ? row : 1]; /* Row 0 has no separator. */
-        kv_epochs_retire(order->epochs, separator, separator->bytes);
+    struct update update = {.order = order, .use_reserve = true};
+    struct kv_order_node *merged = make_order_node(&update, &content, 0, content.count);
+    if (!merged || !remove_child(order, path, depth, row, merged)) {
+        kv_pool_free(order->pool, merged);
+        return false;
     }
+    retire_node(order, leaves[0] == path->nodes[depth + 1] ? leaves[1] : leaves[0]);
+    return true;
 }
 
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry)
@@ -512,7 +563,74 @@ void kv_order_remove(struct kv_order *order, const struct kv_entry *entry)
     struct kv_order_node *leaf = path.nodes[path.depth - 1];
     ASSERT(leaf->live > 0);
     leaf->live--;
-    if (leaf->live == 0 && !MUTANT(kv_keeps_empty_leaves)) {
-        drop_leaf(order, &path);
+    if (leaf->live > SPARSE_ROWS || path.depth == 1 || MUTANT(kv_keeps_empty_leaves)) {
+        return;
     }
+    uint32_t row = path.rows[path.depth - 2];
+    if (leaf->live == 0) {
+        drop_leaf(order, &path);
+    } else if (!merge_leaves(order, &path, row)) {
+        (void)merge_leaves(order, &path, row + 1);
+    }
+}
+
+/* -- Defragmentation -- */
+
+static struct separator *copy_separator(struct kv_order *order, const struct separator *separator)
+{
+    size_t bytes = sizeof *separator + separator->bytes;
+    struct separator *copy = kv_pool_alloc(order->pool, bytes, true);
+    if (copy) {
+        memcpy(copy, separator, bytes);
+    }
+    return copy;
+}
+
+/* Move the last node of @path, and the separator in the row that @path follows, out of draining
+ * chunks. A reader may be using the node, so it is copied even if only the separator moves. */
+static void move_last_node(struct kv_order *order, struct path *path)
+{
+    uint32_t depth = path->depth - 1;
+    const struct kv_order_node *node = path->nodes[depth];
+    uint32_t row = path->rows[depth];
+    struct separator *separator = node->level > 0 ? node->separators[row] : NULL;
+    bool moves_separator = separator && kv_pool_is_draining(order->pool, separator);
+    if (!moves_separator && !kv_pool_is_draining(order->pool, node)) {
+        return;
+    }
+    struct kv_order_node *copy = kv_pool_alloc(order->pool, order_node_bytes(node->level), true);
+    if (!copy) {
+        return;
+    }
+    memcpy(copy, node, order_node_bytes(node->level));
+    struct separator *moved = moves_separator ? copy_separator(order, separator) : NULL;
+    if (moved) {
+        copy->separators[row] = moved;
+        kv_epochs_retire(order->epochs, separator, separator->bytes);
+    }
+    install(order, path, depth, copy);
+}
+
+bool kv_order_defragment(struct kv_order *order)
+{
+    struct separator *position = order->position;
+    struct path path;
+    descend(order, position ? (struct bytes){position->data, position->bytes} : (struct bytes){0},
+            &path);
+    kv_pool_free(order->pool, position);
+    order->position = NULL;
+    if (!kv_epochs_reserve(order->epochs, 2 * LEVELS_MAX)) {
+        return false;
+    }
+    const struct separator *next = NULL; /* The lower bound of the next leaf. */
+    for (; path.depth > 0; path.depth--) {
+        const struct kv_order_node *node = path.nodes[path.depth - 1];
+        uint32_t row = path.rows[path.depth - 1];
+        if (!next && node->level > 0 && row + 1 < node->count) {
+            next = node->separators[row + 1];
+        }
+        move_last_node(order, &path);
+    }
+    order->position = next ? copy_separator(order, next) : NULL;
+    return order->position != NULL;
 }

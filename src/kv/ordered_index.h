@@ -16,7 +16,7 @@
  * insert copies the node, publishes the copy with a single store, and marks the old node as
  * obsolete and retires it. Only a row's pointer changes in place: to a newer version of the key, or
  * to NULL (a hole) when the key is removed. Removal therefore needs no memory. Holes disappear with
- * the next copy, and a leaf with only holes is removed from its parent.
+ * the next copy. A leaf with many holes is merged with a neighbor, or removed if it has no entries.
  *
  * A cursor is a row in a leaf. It advances by one row while the leaf is current, and otherwise
  * seeks again by key. A scan thus returns each key that exists throughout, once and in order,
@@ -45,6 +45,7 @@ struct kv_order {
     _Atomic(struct kv_order_node *) root;
     struct kv_pool *pool;
     struct kv_epochs *epochs;
+    void *position; /* The key at which kv_order_defragment continues, or NULL for the start. */
 };
 
 /* A position in the ordered index. */
@@ -76,6 +77,10 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
 /** Remove @entry. Queues up to KV_ORDER_RETIRED_MAX allocations for deferred freeing. Writer
  * only. */
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry);
+
+/** Move the next leaf, and the nodes above it, out of draining chunks (kv/slab.h). Returns false
+ * after the last leaf, or if out of memory; the next call then starts over. Writer only. */
+bool kv_order_defragment(struct kv_order *order);
 
 /** Position @ret_cursor at the entry nearest to @key in the direction that @mode selects. Any
  * thread may call this inside an epoch-based reclamation read section (kv/reclaim.h). */

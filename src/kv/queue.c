@@ -33,6 +33,17 @@ bool kv_queue_reserve(struct kv_queue *queue, uint32_t count)
     return true;
 }
 
+void kv_queue_trim(struct kv_queue *queue)
+{
+    while (queue->space >= (uint64_t)2 * BLOCK_ROWS) {
+        struct kv_queue_block *spare = queue->end;
+        queue->end = spare->prev;
+        queue->end->next = NULL;
+        queue->space -= BLOCK_ROWS;
+        kv_pool_free(queue->pool, spare);
+    }
+}
+
 void kv_queue_push(struct kv_queue *queue, void *pointer, int64_t number)
 {
     ASSERT(queue->space > 0); /* The caller must have reserved capacity. */
@@ -91,5 +102,23 @@ void kv_queue_pop_last(struct kv_queue *queue)
     block->end--;
     if (block->end == 0 && block->prev) {
         queue->last = block->prev; /* The empty block becomes a spare. */
+    }
+}
+
+void kv_queue_defragment(struct kv_queue *queue)
+{
+    for (struct kv_queue_block *block = queue->first; block; block = block->next) {
+        struct kv_queue_block *copy = kv_pool_alloc_if_draining(queue->pool, block);
+        if (!copy) {
+            continue;
+        }
+        *copy = *block;
+        *(copy->prev ? &copy->prev->next : &queue->first) = copy;
+        *(copy->next ? &copy->next->prev : &queue->end) = copy;
+        if (queue->last == block) {
+            queue->last = copy;
+        }
+        kv_pool_free(queue->pool, block);
+        block = copy;
     }
 }

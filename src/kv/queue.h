@@ -32,6 +32,9 @@ struct kv_queue {
 /** Reserve capacity for @count more items. Returns false if out of memory. */
 bool kv_queue_reserve(struct kv_queue *queue, uint32_t count);
 
+/** Free the reserved capacity, except for one block. */
+void kv_queue_trim(struct kv_queue *queue);
+
 /** Append an item. @number must not be less than the last item's, and capacity must have been
  * reserved. */
 void kv_queue_push(struct kv_queue *queue, void *pointer, int64_t number);
@@ -47,3 +50,6 @@ const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue);
 
 /** Remove the last item. The queue must not be empty. */
 void kv_queue_pop_last(struct kv_queue *queue);
+
+/** Move the blocks of @queue out of draining chunks (kv/slab.h), as far as memory allows. */
+void kv_queue_defragment(struct kv_queue *queue);

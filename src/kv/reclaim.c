@@ -167,7 +167,7 @@ bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count)
 
 void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes)
 {
-    uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    uint64_t now = kv_epochs_now(epochs);
     kv_queue_push(&epochs->retired, memory, (int64_t)now);
     epochs->retired_bytes += sizeof(struct kv_queue_item) + bytes;
 }
@@ -196,7 +196,7 @@ static uint64_t protected_epoch(const struct kv_reader_slot *slot)
 /* Return the oldest reclamation epoch that any reader is still in. */
 static uint64_t oldest_reader_epoch(const struct kv_epochs *epochs)
 {
-    uint64_t oldest = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    uint64_t oldest = kv_epochs_now(epochs);
     for (uint32_t index = 0; index < epochs->slots_used; index++) {
         uint64_t epoch = protected_epoch(&epochs->slots[index]);
         oldest = MIN(epoch, oldest);
@@ -222,7 +222,7 @@ static bool is_hazard(const struct hazard_set *set, const void *memory)
  * in the current epoch. */
 static void free_before(struct kv_epochs *epochs, uint64_t oldest, const struct hazard_set *hazards)
 {
-    uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    uint64_t now = kv_epochs_now(epochs);
     const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
     while (item && (uint64_t)item->number < oldest) { /* KV-6 */
         void *memory = item->pointer;
@@ -247,8 +247,7 @@ static bool copy_hazards(const struct kv_epochs *epochs,
 {
     uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_acquire);
     uintptr_t hazard = atomic_load_explicit(&slot->hazard, memory_order_acquire);
-    if (hazard == KV_HAZARD_READING ||
-        epoch >= atomic_load_explicit(&epochs->now, memory_order_relaxed)) {
+    if (hazard == KV_HAZARD_READING || epoch >= kv_epochs_now(epochs)) {
         return false;
     }
     /* NOLINTNEXTLINE(performance-no-int-to-ptr): a hazard pointer is a tagged address. */
@@ -272,16 +271,20 @@ static bool copy_hazards(const struct kv_epochs *epochs,
 static void free_past_stalled_readers(struct kv_epochs *epochs)
 {
     epochs->stalled_bytes = 0;
+    atomic_store_explicit(&epochs->awaits_reader, false, memory_order_relaxed);
     if (epochs->retired.count == 0 || !kernel_barrier_all_threads()) {
         return;
     }
     struct hazard_set hazards = {.count = 0};
-    uint64_t oldest = atomic_load_explicit(&epochs->now, memory_order_relaxed);
+    bool is_kept = false;
+    uint64_t oldest = kv_epochs_now(epochs);
     for (uint32_t index = 0; index < epochs->slots_used; index++) {
         const struct kv_reader_slot *slot = &epochs->slots[index];
         uint64_t epoch = protected_epoch(slot);
         if (epoch < oldest && !copy_hazards(epochs, slot, &hazards)) {
             oldest = epoch;
+            is_kept =
+                atomic_load_explicit(&slot->epoch, memory_order_relaxed) == (epoch | KV_EPOCH_KEPT);
         }
     }
     if (hazards.count > 0) {
@@ -289,6 +292,9 @@ static void free_past_stalled_readers(struct kv_epochs *epochs)
     }
     free_before(epochs, oldest, &hazards);
     epochs->hazard_count = hazards.count;
+    atomic_store_explicit(&epochs->awaits_reader,
+                          !is_kept && !kv_epochs_is_freed(epochs, kv_epochs_now(epochs) - 1),
+                          memory_order_relaxed);
     io_free(epochs->retired.pool->io, hazards.addresses);
 }
 
@@ -317,4 +323,10 @@ void kv_epochs_collect_all(struct kv_epochs *epochs)
 {
     kv_epochs_collect(epochs, true);
     free_past_stalled_readers(epochs);
+}
+
+bool kv_epochs_is_freed(const struct kv_epochs *epochs, uint64_t epoch)
+{
+    const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
+    return !item || (uint64_t)item->number > epoch;
 }

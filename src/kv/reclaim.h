@@ -89,11 +89,12 @@ struct kv_epochs {
     struct kv_pages *pages;
     /* Objects still waiting to be freed after the last reclamation pass. */
     uint64_t retired_before;
-    uint64_t retired_bytes; /* Bytes queued for freeing since the last reclamation pass. */
-    uint64_t oldest;        /* The oldest epoch of a reader at the last reclamation pass. */
-    uint64_t stalled_bytes; /* Bytes queued for freeing since `oldest` last advanced. */
-    uint64_t hazard_count;  /* Hazard pointers of the readers that last stalled. */
-    uint32_t reserved;      /* The count of the last kv_epochs_reserve. */
+    uint64_t retired_bytes;    /* Bytes queued for freeing since the last reclamation pass. */
+    uint64_t oldest;           /* The oldest epoch of a reader at the last reclamation pass. */
+    uint64_t stalled_bytes;    /* Bytes queued for freeing since `oldest` last advanced. */
+    uint64_t hazard_count;     /* Hazard pointers of the readers that last stalled. */
+    atomic_bool awaits_reader; /* The last stalled reader was in a read section. */
+    uint32_t reserved;         /* The count of the last kv_epochs_reserve. */
     /* Readers write the remaining fields. Slots from this index on have never been used. */
     _Alignas(KV_CACHE_LINE) _Atomic uint32_t slots_used;
     _Atomic uint32_t pinned; /* Number of slots with a limit. */
@@ -213,3 +214,13 @@ void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced);
 /** Like a forced kv_epochs_collect, but do not wait for a reader's epoch to stall before freeing
  * the memory that its hazard pointers do not protect. This may interrupt other threads. */
 void kv_epochs_collect_all(struct kv_epochs *epochs);
+
+/** Return the current reclamation epoch. Writer only. */
+static inline uint64_t kv_epochs_now(const struct kv_epochs *epochs)
+{
+    return atomic_load_explicit(&epochs->now, memory_order_relaxed);
+}
+
+/** Return whether all memory that was retired up to @epoch has been freed, except for the results
+ * that hazard pointers protect. Writer only. */
+bool kv_epochs_is_freed(const struct kv_epochs *epochs, uint64_t epoch);

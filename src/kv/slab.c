@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "io/budget.h"
-#include "kv/kv_limits.h"
+#include "io/memory.h"
 
 enum {
     SLAB_HEADER_BYTES = 64,
@@ -13,15 +13,21 @@ enum {
     STEPS_PER_DOUBLING = 8,
     SMALL_SHIFT = 5, /* From 256 to 512 bytes, size classes are 32 bytes apart. */
     CLASS_LARGE = KV_POOL_CLASSES,
-    CHUNK_DIVISOR = 16, /* A new chunk is about 1/16 of the pool's current size. */
+    CHUNK_DIVISOR = 2 * KV_DRAIN_SHARE, /* A new chunk is about this part of the pool. */
 };
 
 #define CHUNK_BYTES_MAX ((size_t)64 << 20)
 
 /* One allocation from io, divided into units. */
 struct kv_chunk {
-    struct kv_chunk *next;
-    void *memory;
+    struct list_node link;
+    uint8_t *memory;
+    uint64_t bytes;
+    uint64_t fresh_bytes; /* The units at the end that have never been used. */
+    uint64_t hole_bytes;
+    struct kv_free *units; /* Free list of units. */
+    uint32_t units_used;
+    bool is_draining;
 };
 
 /* Free list link, stored inside a free object or a free 64 KiB block of the pool (a unit). */
@@ -33,8 +39,9 @@ struct kv_free {
 struct kv_slab {
     /* Link in the size class's list of non-full slabs, or in the list of large objects. */
     struct list_node link;
-    struct kv_free *free; /* Free list of objects. */
-    uint64_t bytes;       /* Object size. */
+    struct kv_chunk *chunk; /* NULL for a large object. */
+    struct kv_free *free;   /* Free list of objects. */
+    uint64_t bytes;         /* Object size. */
     uint32_t class;
     uint32_t capacity;    /* Number of objects that fit in the slab. */
     uint32_t next_unused; /* Objects from this index on have never been allocated. */
@@ -76,19 +83,33 @@ static void count_used(struct kv_pool *pool, int64_t bytes)
     }
 }
 
+static void count_holes(struct kv_pool *pool, struct kv_chunk *chunk, int64_t bytes)
+{
+    chunk->hole_bytes += (uint64_t)bytes;
+    pool->hole_bytes += (uint64_t)bytes;
+}
+
+static void free_chunk(struct kv_pool *pool, struct kv_chunk *chunk)
+{
+    account(pool, -(int64_t)chunk->bytes);
+    pool->chunk_bytes -= chunk->bytes;
+    pool->hole_bytes -= chunk->hole_bytes;
+    pool->fresh_bytes -= chunk->fresh_bytes;
+    list_remove(&chunk->link);
+    io_free(pool->io, chunk->memory);
+    io_free(pool->io, chunk);
+}
+
 void kv_pool_deinit(struct kv_pool *pool)
 {
-    account(pool, -(int64_t)pool->bytes);
-    count_used(pool, -(int64_t)pool->bytes_used);
+    LIST_FOREACH (node, &pool->chunks) {
+        free_chunk(pool, container_of(node, struct kv_chunk, link));
+    }
     LIST_FOREACH (node, &pool->large) {
         io_free(pool->io, container_of(node, struct kv_slab, link));
     }
-    while (pool->chunks) {
-        struct kv_chunk *chunk = pool->chunks;
-        pool->chunks = chunk->next;
-        io_free(pool->io, chunk->memory);
-        io_free(pool->io, chunk);
-    }
+    account(pool, -(int64_t)pool->bytes);
+    count_used(pool, -(int64_t)pool->bytes_used);
     struct io *io = pool->io;
     *pool = (struct kv_pool){.io = io};
 }
@@ -96,8 +117,17 @@ void kv_pool_deinit(struct kv_pool *pool)
 static bool has_space(const struct kv_pool *pool, uint64_t bytes, bool use_reserve)
 {
     const struct kv_pool *parent = pool->parent ? pool->parent : pool;
-    uint64_t bytes_max = parent->bytes_max + (use_reserve ? KV_POOL_URGENT_BYTES : 0);
-    return bytes <= bytes_max && parent->bytes + parent->bytes_children <= bytes_max - bytes;
+    if (parent->loaded_bytes == UINT64_MAX) {
+        return true;
+    }
+    uint64_t bytes_max = parent->bytes_max;
+    uint64_t excess = 0;
+    if (use_reserve) {
+        bytes_max = MAX(bytes_max, parent->loaded_bytes);
+        excess = kv_pool_reserve_bytes(bytes_max);
+    }
+    uint64_t wanted = kv_pool_total_bytes(pool) + bytes;
+    return wanted <= bytes_max || wanted - bytes_max <= excess;
 }
 
 bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve)
@@ -119,50 +149,79 @@ void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes)
 
 /* -- Units -- */
 
-/* Add a memory chunk of @bytes to @pool, without faulting in its pages. */
-static bool add_chunk(struct kv_pool *pool, size_t bytes)
+/* Add a chunk of @bytes to @pool, without faulting in its pages. Returns NULL if out of memory. */
+static struct kv_chunk *add_chunk(struct kv_pool *pool, size_t bytes)
 {
     ASSERT(bytes % KV_UNIT_BYTES == 0);
-    ASSERT(pool->fresh_bytes == 0);
 
     struct kv_chunk *chunk = io_alloc(pool->io, sizeof *chunk, _Alignof(struct kv_chunk));
     if (!chunk) {
-        return false;
+        return NULL;
     }
     size_t alignment = bytes < IO_LARGE_PAGE_BYTES ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES;
     chunk->memory = io_alloc_raw(pool->io, bytes, alignment);
     if (!chunk->memory) {
         io_free(pool->io, chunk);
-        return false;
+        return NULL;
     }
-    chunk->next = pool->chunks;
-    pool->chunks = chunk;
+    chunk->bytes = bytes;
+    chunk->fresh_bytes = bytes;
+    list_push_front(&pool->chunks, &chunk->link);
     account(pool, (int64_t)bytes);
-    pool->fresh = chunk->memory;
-    pool->fresh_bytes = bytes;
-    return true;
+    pool->chunk_bytes += bytes;
+    pool->fresh_bytes += bytes;
+    return chunk;
 }
 
-static void free_unit(struct kv_pool *pool, void *unit)
+/* Free the empty @chunk. The C library might keep its pages, so give them back first. */
+static void release_chunk(struct kv_pool *pool, struct kv_chunk *chunk)
+{
+    ASSERT(chunk->units_used == 0);
+    io_discard_pages((struct bytes_mut){chunk->memory, chunk->bytes});
+    free_chunk(pool, chunk);
+}
+
+static struct kv_chunk *chunk_of_unit(const struct kv_pool *pool, const void *unit)
+{
+    struct kv_chunk *found = NULL;
+    LIST_FOREACH (node, &pool->chunks) {
+        struct kv_chunk *chunk = container_of(node, struct kv_chunk, link);
+        if ((uintptr_t)unit - (uintptr_t)chunk->memory < chunk->bytes) {
+            found = chunk;
+            break;
+        }
+    }
+    ASSERT(found);
+    return found;
+}
+
+static void free_unit(struct kv_pool *pool, struct kv_chunk *chunk, void *unit)
 {
     ASSERT((uintptr_t)unit % KV_UNIT_BYTES == 0);
     struct kv_free *free = unit;
-    free->next = pool->units;
-    pool->units = free;
+    free->next = chunk->units;
+    chunk->units = free;
+    chunk->units_used--;
+    count_holes(pool, chunk, (int64_t)KV_UNIT_BYTES);
+    if (chunk->is_draining && chunk->units_used == 0) {
+        release_chunk(pool, chunk);
+    }
 }
 
-/* Return the size of the next chunk. It grows with the pool, in whole huge pages. */
-static size_t chunk_bytes(const struct kv_pool *pool)
+/* Return the size of a new chunk for a pool of @pool_bytes. It grows with the pool, in whole huge
+ * pages if the reserve can hold the objects of one. */
+static size_t chunk_bytes_for(const struct kv_pool *pool, uint64_t pool_bytes)
 {
-    uint64_t own = pool->bytes - pool->bytes_external;
-    if (own < IO_LARGE_PAGE_BYTES) {
+    if (pool_bytes < IO_LARGE_PAGE_BYTES) {
         return KV_UNIT_BYTES;
     }
     /* A follower has no limit that would make it take less than its leader. On a small node, a
      * huge page would then exceed what the table's owner has left. */
-    bool is_small_node = budget_margin_bytes(pool->io) < IO_LARGE_PAGE_BYTES;
+    const struct kv_pool *parent = pool->parent ? pool->parent : pool;
+    bool is_small = budget_margin_bytes(pool->io) < IO_LARGE_PAGE_BYTES ||
+                    kv_pool_reserve_bytes(parent->bytes_max) < IO_LARGE_PAGE_BYTES;
     uint64_t share =
-        align_up(own / CHUNK_DIVISOR, is_small_node ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES);
+        align_up(pool_bytes / CHUNK_DIVISOR, is_small ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES);
     return share < CHUNK_BYTES_MAX ? (size_t)share : CHUNK_BYTES_MAX;
 }
 
@@ -176,47 +235,60 @@ void kv_pool_touch(uint8_t *memory, size_t bytes)
 void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes)
 {
     const struct kv_pool *parent = pool->parent ? pool->parent : pool;
-    uint64_t held = parent->bytes + parent->bytes_children;
-    uint64_t space = held < parent->bytes_max ? parent->bytes_max - held : 0;
-    size_t total_bytes = (size_t)align_up(MIN(bytes, space), IO_LARGE_PAGE_BYTES);
-    total_bytes -= total_bytes > space ? IO_LARGE_PAGE_BYTES : 0;
-    for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
-        /* Before allocating a new chunk of memory, move the unused rest of the current one to the
-         * free list. */
-        free_unit(pool, pool->fresh);
-        pool->fresh += KV_UNIT_BYTES;
-    }
-    if (total_bytes > 0 && add_chunk(pool, total_bytes)) { /* KV-5 */
-        kv_pool_touch(pool->fresh, total_bytes);
+    bytes = MIN(bytes, parent->bytes_max);
+    size_t chunk_bytes =
+        (size_t)align_up(chunk_bytes_for(pool, pool->chunk_bytes + bytes), IO_LARGE_PAGE_BYTES);
+    for (uint64_t added = 0; added < bytes && has_space(pool, chunk_bytes, false); /* KV-5 */
+         added += chunk_bytes) {
+        struct kv_chunk *chunk = add_chunk(pool, chunk_bytes);
+        if (!chunk) {
+            return;
+        }
+        kv_pool_touch(chunk->memory, chunk_bytes);
     }
 }
 
-static void *alloc_unit(struct kv_pool *pool, bool use_reserve)
+/* Return a chunk that has a free unit, or NULL. */
+static struct kv_chunk *chunk_with_space(struct kv_pool *pool, bool use_reserve)
 {
-    if (pool->units) {
-        struct kv_free *unit = pool->units;
-        pool->units = unit->next;
-        return unit;
-    }
-    if (pool->fresh_bytes == 0) {
-        size_t bytes = chunk_bytes(pool);
-        bytes = has_space(pool, bytes, false) ? bytes : KV_UNIT_BYTES;
-        if (!has_space(pool, bytes, use_reserve) || !add_chunk(pool, bytes)) { /* KV-5 */
-            return NULL;
+    LIST_FOREACH (node, &pool->chunks) {
+        struct kv_chunk *chunk = container_of(node, struct kv_chunk, link);
+        if (!chunk->is_draining && (chunk->units || chunk->fresh_bytes > 0)) {
+            return chunk;
         }
     }
-    void *unit = pool->fresh;
-    ASSERT((uintptr_t)unit % KV_UNIT_BYTES == 0);
-    pool->fresh += KV_UNIT_BYTES;
-    pool->fresh_bytes -= KV_UNIT_BYTES;
-    return unit;
+    /* Near the limit, a chunk shrinks to what is left. */
+    size_t bytes = chunk_bytes_for(pool, pool->chunk_bytes - pool->hole_bytes);
+    while (bytes > KV_UNIT_BYTES && !has_space(pool, bytes, false)) {
+        bytes = (size_t)align_down(bytes / 2, KV_UNIT_BYTES);
+    }
+    return has_space(pool, bytes, use_reserve) ? add_chunk(pool, bytes) : NULL; /* KV-5 */
 }
 
-void *kv_pool_alloc_unit(struct kv_pool *pool)
+/* Allocate a unit from @chunk, which must have a free one. */
+static void *take_unit(struct kv_pool *pool, struct kv_chunk *chunk)
 {
-    void *unit = alloc_unit(pool, false);
-    count_used(pool, unit ? (int64_t)KV_UNIT_BYTES : 0);
-    return unit;
+    chunk->units_used++;
+    struct kv_free *unit = chunk->units;
+    if (unit) {
+        chunk->units = unit->next;
+        count_holes(pool, chunk, -(int64_t)KV_UNIT_BYTES);
+        return unit;
+    }
+    uint8_t *fresh = chunk->memory + chunk->bytes - chunk->fresh_bytes;
+    chunk->fresh_bytes -= KV_UNIT_BYTES;
+    pool->fresh_bytes -= KV_UNIT_BYTES;
+    return fresh;
+}
+
+void *kv_pool_alloc_unit(struct kv_pool *pool, bool use_reserve)
+{
+    struct kv_chunk *chunk = chunk_with_space(pool, use_reserve);
+    if (!chunk) {
+        return NULL;
+    }
+    count_used(pool, (int64_t)KV_UNIT_BYTES);
+    return take_unit(pool, chunk);
 }
 
 /* -- Slabs -- */
@@ -255,6 +327,38 @@ static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
     return (uint8_t *)slab + SLAB_HEADER_BYTES;
 }
 
+/* Return a slab of @class that has a free slot and is not draining, or NULL. */
+static struct kv_slab *slab_with_space(struct kv_pool *pool, uint32_t class)
+{
+    struct kv_slab *slab = LIST_FRONT(&pool->slabs[class], struct kv_slab, link);
+    while (slab && slab->chunk->is_draining) {
+        list_remove(&slab->link);
+        list_push_front(&pool->parked, &slab->link);
+        slab = LIST_FRONT(&pool->slabs[class], struct kv_slab, link);
+    }
+    return slab;
+}
+
+static struct kv_slab *add_slab(struct kv_pool *pool,
+                                uint32_t class,
+                                uint64_t object_bytes,
+                                bool use_reserve)
+{
+    struct kv_chunk *chunk = chunk_with_space(pool, use_reserve);
+    if (!chunk) {
+        return NULL;
+    }
+    struct kv_slab *slab = take_unit(pool, chunk);
+    uint64_t capacity = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / object_bytes;
+    *slab = (struct kv_slab){.chunk = chunk,
+                             .bytes = object_bytes,
+                             .class = class,
+                             .capacity = (uint32_t)capacity};
+    list_push_front(&pool->slabs[class], &slab->link);
+    count_holes(pool, chunk, (int64_t)(capacity * object_bytes));
+    return slab;
+}
+
 void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
     if (bytes > KV_SLOT_BYTES_MAX) {
@@ -263,16 +367,12 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
     uint64_t object_bytes = 0;
     uint32_t class = class_of(bytes, &object_bytes);
     ASSERT(class < KV_POOL_CLASSES);
-    struct kv_slab *slab = LIST_FRONT(&pool->slabs[class], struct kv_slab, link);
+    struct kv_slab *slab = slab_with_space(pool, class);
     if (!slab) {
-        slab = alloc_unit(pool, use_reserve);
-        if (!slab) {
-            return NULL;
-        }
-        uint64_t capacity = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / object_bytes;
-        *slab =
-            (struct kv_slab){.bytes = object_bytes, .class = class, .capacity = (uint32_t)capacity};
-        list_push_front(&pool->slabs[class], &slab->link);
+        slab = add_slab(pool, class, object_bytes, use_reserve);
+    }
+    if (!slab) {
+        return NULL;
     }
     void *object = slab->free;
     if (slab->free) {
@@ -283,6 +383,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
     }
     slab->used++;
     count_used(pool, (int64_t)slab->bytes);
+    count_holes(pool, slab->chunk, -(int64_t)slab->bytes);
     ASSERT(slab->used <= slab->capacity);
     if (slab->used == slab->capacity) {
         list_remove(&slab->link);
@@ -290,18 +391,24 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
     return object;
 }
 
+/* Return the header of @object, or NULL if it is a whole unit. */
+static struct kv_slab *slab_of(const void *object)
+{
+    size_t past = (uintptr_t)object % KV_UNIT_BYTES;
+    return past == 0 ? NULL : bytes_unconst((const uint8_t *)object - past);
+}
+
 void kv_pool_free(struct kv_pool *pool, void *object)
 {
     if (!object) {
         return;
     }
-    size_t past = (uintptr_t)object % KV_UNIT_BYTES;
-    if (past == 0) {
+    struct kv_slab *slab = slab_of(object);
+    if (!slab) {
         count_used(pool, -(int64_t)KV_UNIT_BYTES);
-        free_unit(pool, object);
+        free_unit(pool, chunk_of_unit(pool, object), object);
         return;
     }
-    struct kv_slab *slab = (void *)((uint8_t *)object - past);
     count_used(pool, -(int64_t)slab->bytes);
     if (slab->class == CLASS_LARGE) {
         ASSERT(pool->bytes >= slab->bytes);
@@ -318,8 +425,79 @@ void kv_pool_free(struct kv_pool *pool, void *object)
     free->next = slab->free;
     slab->free = free;
     slab->used--;
+    count_holes(pool, slab->chunk, (int64_t)slab->bytes);
     if (slab->used == 0) {
         list_remove(&slab->link);
-        free_unit(pool, slab);
+        count_holes(pool, slab->chunk, -(int64_t)(slab->capacity * slab->bytes));
+        free_unit(pool, slab->chunk, slab);
     }
+}
+
+/* -- Draining -- */
+
+uint64_t kv_pool_waste_bytes(const struct kv_pool *pool, bool is_urgent)
+{
+    uint64_t bytes = pool->hole_bytes + (is_urgent ? pool->fresh_bytes : 0);
+    /* However the objects are packed, each size class has one slab that is not full. */
+    for (uint32_t class = 0; class < KV_POOL_CLASSES; class ++) {
+        if (!list_is_empty(&pool->slabs[class])) {
+            bytes -= MIN(bytes, KV_UNIT_BYTES);
+        }
+    }
+    return bytes;
+}
+
+bool kv_pool_drain_begin(struct kv_pool *pool, bool is_urgent)
+{
+    LIST_FOREACH (node, &pool->chunks) {
+        struct kv_chunk *chunk = container_of(node, struct kv_chunk, link);
+        bool is_prefaulted = chunk->fresh_bytes == chunk->bytes;
+        if (chunk->units_used == 0 && (is_urgent || !is_prefaulted)) {
+            release_chunk(pool, chunk);
+        }
+    }
+    /* A chunk is sparse if it wastes at least the average share, so some chunk always is. */
+    uint64_t pool_used = pool->chunk_bytes - pool->hole_bytes - pool->fresh_bytes;
+    uint64_t pool_waste = pool->hole_bytes + (is_urgent ? pool->fresh_bytes : 0);
+    uint64_t moved = 0;
+    LIST_FOREACH (node, &pool->chunks) {
+        struct kv_chunk *chunk = container_of(node, struct kv_chunk, link);
+        uint64_t used = chunk->bytes - chunk->hole_bytes - chunk->fresh_bytes;
+        uint64_t waste = chunk->hole_bytes + (is_urgent ? chunk->fresh_bytes : 0);
+        bool is_sparse =
+            waste > 0 && (double)waste * (double)pool_used >= (double)pool_waste * (double)used;
+        bool fits = moved == 0 || moved + used <= pool->chunk_bytes / KV_DRAIN_SHARE;
+        if (is_sparse && fits) {
+            chunk->is_draining = true;
+            moved += used;
+        }
+    }
+    return moved > 0;
+}
+
+void kv_pool_drain_end(struct kv_pool *pool)
+{
+    LIST_FOREACH (node, &pool->chunks) {
+        container_of(node, struct kv_chunk, link)->is_draining = false;
+    }
+    LIST_FOREACH (node, &pool->parked) {
+        list_remove(node);
+        list_push_front(&pool->slabs[container_of(node, struct kv_slab, link)->class], node);
+    }
+}
+
+bool kv_pool_is_draining(const struct kv_pool *pool, const void *object)
+{
+    const struct kv_slab *slab = slab_of(object);
+    const struct kv_chunk *chunk = slab ? slab->chunk : chunk_of_unit(pool, object);
+    return chunk && chunk->is_draining;
+}
+
+void *kv_pool_alloc_if_draining(struct kv_pool *pool, const void *object)
+{
+    if (!kv_pool_is_draining(pool, object)) {
+        return NULL;
+    }
+    const struct kv_slab *slab = slab_of(object);
+    return slab ? kv_pool_alloc(pool, slab->bytes, true) : kv_pool_alloc_unit(pool, true);
 }

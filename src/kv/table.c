@@ -30,6 +30,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->primary = options->primary;
     kv_expiry_init(&table->expiry, options->io);
     kv_pool_init(&table->pool, options->io, options->bytes_max);
+    table->pool.loaded_bytes = options->is_loading ? UINT64_MAX : 0;
     if (options->primary) {
         kv_pool_set_parent(&table->pool, &options->primary->pool);
     }
@@ -82,14 +83,42 @@ void kv_table_prefetch(const struct kv_table *table, struct bytes key)
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
 
-static bool is_paged(const struct kv_entry *entry)
+static struct kv_table *primary_of(struct kv_table *table)
 {
-    return entry->has_uses && !entry->is_on_disk;
+    return table->primary ? table->primary : table;
 }
 
-/* Count @entry as added to the table (@sign is 1) or as removed from it (@sign is -1). */
-static void count_entry(struct kv_table *table, const struct kv_entry *entry, int sign)
+/* KV-21: return the least memory that a key of @key_bytes needs in @table, with a value of
+ * @value_bytes. This must not depend on the table's history. */
+static uint64_t data_bytes_of(const struct kv_table *table, size_t key_bytes, size_t value_bytes)
 {
+    bool can_be_on_disk = table->values && value_bytes > KV_VALUE_BYTES_RESIDENT;
+    size_t bytes = sizeof(struct kv_entry) + key_bytes + (can_be_on_disk ? 0 : value_bytes);
+    return align_up(bytes, sizeof(struct kv_entry)) + sizeof(void *);
+}
+
+/* KV-21: return whether the data of @table stays within its limit with @change. */
+static bool fits_limit(struct kv_table *table, const struct kv_change *change)
+{
+    const struct kv_table *primary = primary_of(table);
+    if (change->is_deletion) {
+        return true;
+    }
+    size_t value_bytes = change->is_on_disk ? get_le32(change->value.data) : change->value.count;
+    uint64_t bytes = primary->data_bytes + data_bytes_of(table, change->key.count, value_bytes);
+    /* Compaction may have removed the records that shrank some values of a snapshot. A load can
+     * then hold those and a later state of the table at once, until it reaches their last
+     * records. */
+    bool is_loading = primary->pool.loaded_bytes == UINT64_MAX;
+    return (is_loading ? bytes / 2 : bytes) <= primary->pool.bytes_max;
+}
+
+void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, int sign)
+{
+    if (!entry->is_deleted) {
+        primary_of(table)->data_bytes +=
+            (uint64_t)sign * data_bytes_of(table, entry->key_bytes, kv_entry_value_bytes(entry));
+    }
     if (table->values && entry->is_on_disk) {
         table->values->on_disk += (uint64_t)sign;
     } else if (table->values && entry->has_uses) {
@@ -154,7 +183,7 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     if (older) {
         atomic_init(kv_entry_older_link(entry), older);
     }
-    count_entry(table, entry, 1);
+    kv_table_count_entry(table, entry, 1);
     if (change->expiry_ms != 0) {
         memcpy(entry->data + expiry_at, &change->expiry_ms, sizeof change->expiry_ms);
     }
@@ -166,6 +195,9 @@ static struct kv_entry *make_entry(struct kv_table *table,
                                    const struct kv_change *change,
                                    struct kv_entry *older)
 {
+    if (!fits_limit(table, change)) {
+        return NULL;
+    }
     struct kv_entry *entry = table->values && is_evictable(table, change)
                                  ? kv_values_make_entry(table, change, older)
                                  : kv_table_make_entry(table, change, older, change->is_deletion);
@@ -228,9 +260,9 @@ void kv_table_replace(struct kv_table *table,
 
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 {
-    count_entry(table, entry, -1);
+    kv_table_count_entry(table, entry, -1);
     size_t bytes = (size_t)entry->key_bytes + entry->value_bytes;
-    if (is_paged(entry)) {
+    if (kv_entry_is_paged(entry)) {
         kv_epochs_retire_paged(&table->epochs, entry, bytes);
     } else {
         kv_epochs_retire(&table->epochs, entry, bytes);
@@ -243,8 +275,8 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
     ASSERT(!entry->has_older);
     track_expiry(table, hash, entry);
     if (!kv_index_add(&table->index, hash, entry)) {
-        count_entry(table, entry, -1);
-        if (is_paged(entry)) {
+        kv_table_count_entry(table, entry, -1);
+        if (kv_entry_is_paged(entry)) {
             kv_pages_free(&table->pages, entry);
         } else {
             kv_pool_free(&table->pool, entry);
@@ -286,7 +318,7 @@ static struct kv_entry *stage(struct kv_table *table, const struct kv_change *ch
 /* Report that the primary @table is full, and name a snapshot that keeps old values in it. */
 static enum pyr_err fail_full(const struct kv_table *table, struct pyr_error *reterr)
 {
-    uint64_t bytes = table->pool.bytes + table->pool.bytes_children;
+    uint64_t bytes = kv_pool_total_bytes(&table->pool);
     int64_t visible_end = kv_table_visible_end(table);
     int64_t horizon = kv_table_horizon(table);
     if (horizon < visible_end) {
@@ -319,7 +351,8 @@ enum pyr_err kv_table_stage(struct kv_table *table,
         entry = stage(table, change);
     }
     if (!entry) {
-        return fail_full(table->primary ? table->primary : table, reterr);
+        primary_of(table)->defragment.is_urgent = true;
+        return fail_full(primary_of(table), reterr);
     }
     table->staged++;
     *ret_entry = entry;
@@ -464,6 +497,7 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
         /* Old versions are removed oldest first, so `older` has no predecessor left. */
         ASSERT(!kv_entry_previous(older));
         atomic_store_explicit(kv_entry_older_link(entry), NULL, memory_order_release);
+        kv_defragment_pay(&table->defragment, kv_entry_bytes(older));
         kv_table_retire(table, older);
     }
     if (entry->is_deleted &&
@@ -504,6 +538,20 @@ void kv_table_prune_some(struct kv_table *table, int64_t *work_left)
     }
 }
 
+enum pyr_err kv_table_end_load(struct kv_table *table, struct pyr_error *reterr)
+{
+    table->pool.loaded_bytes = kv_pool_total_bytes(&table->pool);
+    if (table->data_bytes > table->pool.bytes_max) { /* KV-21 */
+        return fail_full(table, reterr);
+    }
+    return PYR_OK;
+}
+
+bool kv_table_awaits_reader(const struct kv_table *table)
+{
+    return atomic_load_explicit(&table->epochs.awaits_reader, memory_order_relaxed);
+}
+
 void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t bytes_target)
 {
     table->pool.bytes_max = bytes_max;
@@ -529,7 +577,7 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 {
     *ret_stat = (struct kv_table_stat){
         .keys = table->index.count,
-        .bytes = table->pool.bytes + table->pool.bytes_children,
+        .bytes = kv_pool_total_bytes(&table->pool),
         .cache_bytes = table->pool.bytes_external,
         .bytes_max = table->pool.bytes_max,
         .retired = table->epochs.retired.count,

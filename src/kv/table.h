@@ -30,6 +30,9 @@
  *         that offset.
  *   KV-10  What readers see in a table equals the result of replaying its log up to the latest
  *          offset that has been made visible to them.
+ *   KV-21  Any contents that a table has accepted can be loaded again with the same options. The
+ *          memory that they take depends on their history, so a load is judged by their size alone,
+ *          and each write must pass the same test.
  */
 #pragma once
 
@@ -50,8 +53,9 @@ struct kv_table_options {
     bool is_cache;              /* Allow eviction; see kv_table_find_cold. */
     bool can_discard;           /* Allow kv_table_discard. */
     bool is_larger_than_memory; /* Evict values, but keep their keys; see kv/values.h. */
-    const char *name;           /* Names a cache in traces, and must outlive it. May be NULL. */
-    struct log_id log;          /* For an engine: the table's log. */
+    bool is_loading;   /* Apply KV-21 instead of the memory limit, until kv_table_end_load. */
+    const char *name;  /* Names a cache in traces, and must outlive it. May be NULL. */
+    struct log_id log; /* For an engine: the table's log. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
      * while a reader of the primary still needs them. */
@@ -106,6 +110,11 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 
 /** Preallocate and prefault @bytes of memory, or as much as the table's limit allows. */
 void kv_table_prefault(struct kv_table *table, uint64_t bytes);
+
+/** Begin to enforce the memory limit of @table, which has the option is_loading and has been
+ * pruned. Returns PYR_ERR_NO_MEMORY if no table with that limit could have accepted its
+ * contents. */
+MUST_CHECK enum pyr_err kv_table_end_load(struct kv_table *table, struct pyr_error *reterr);
 
 /** Change the memory limit of @table, which must not be a cache. If the table already uses more, it
  * is full until it has shrunk. Cached values are evicted to keep it below @bytes_target. */
@@ -182,17 +191,16 @@ size_t kv_table_find_expired(struct kv_table *table,
  */
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries);
 
-/** Defragment the oldest memory pages of @table, and return whether it now has enough free memory.
- * Used while opening a table that acts as a cache, that is, one that evicts keys when full. The
- * table must have no readers and no write in progress. */
-bool kv_table_defragment(struct kv_table *table);
-
 /** Remove the old versions and tombstones that no reader can need, and evict values if the table is
  * larger than memory. No write may be in progress (staged). */
 void kv_table_prune(struct kv_table *table);
 
 /** Like kv_table_prune, but decrement *@work_left for each entry, and stop at 0. */
 void kv_table_prune_some(struct kv_table *table, int64_t *work_left);
+
+/** Return whether the last write that found @table full was waiting for memory that a reader will
+ * release when its current call returns. Thread-safe. */
+bool kv_table_awaits_reader(const struct kv_table *table);
 
 /** Return the lowest log offset at which a reader sees @table, or will see it in the future. */
 int64_t kv_table_horizon(const struct kv_table *table);

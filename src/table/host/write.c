@@ -118,6 +118,7 @@ static enum pyr_err stage_change(struct table_host *table,
     table_memory_lift_limit(&table->memory, table->engine.table);
     table_count_work(table, row->key.count + row->value.count);
     if (err == PYR_ERR_NO_MEMORY) {
+        table->needs_prune = true; /* KV-20 */
         return table_fail_full(table, err, reterr);
     }
     return err;

@@ -19,3 +19,6 @@ test('kv_snapshot', executable('test_kv_snapshot', files('test_snapshot.c'),
 test('kv_values', executable('test_kv_values', files('test_values.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
+test('kv_defragment', executable('test_kv_defragment', files('test_defragment.c'),
+  include_directories: include_directories('..'), implicit_include_directories: false,
+  dependencies: [kv_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
