@@ -81,7 +81,8 @@ struct pyr_kv_options {
     uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
     uint64_t segment_bytes;     /* Maximum segment size in bytes; at most 4 GiB - 1. */
     enum pyr_compression compression;
-    /* Secondary indexes, at most 8. Built when the table is opened. */
+    /* Secondary indexes, at most 8, which are built when the table is opened. The store remembers
+     * them: NULL keeps those of the last open. To drop them all, pass any other pointer and 0. */
     const struct pyr_kv_index *indexes;
     size_t index_count;
     /* pyr_kv_connect only: the read level of transactions, of watches and of new readers.
@@ -212,6 +213,14 @@ struct pyr_kv_stat {
     uint64_t reserved[16];
 };
 
+/* The tables of a store. */
+struct pyr_kv_list {
+    const char *const *names; /* Sorted. */
+    size_t count;
+    /* Space for future fields. */
+    uint64_t reserved[16];
+};
+
 struct pyr_kv;
 struct pyr_kv_reader;
 
@@ -233,6 +242,35 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
                                                 const struct pyr_kv_options *options,
                                                 struct pyr_kv **ret_kv,
                                                 struct pyr_error *reterr);
+
+/** List the tables of the store in the directory @path, which any process may have open. The caller
+ * must free the list with pyr_kv_list_free. Errors: PYR_ERR_NOT_FOUND if @path is not a store. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_list(const char *path,
+                                                struct pyr_kv_list **ret_list,
+                                                struct pyr_error *reterr);
+
+/** Free @list. Does nothing if @list is NULL. */
+PYR_API void pyr_kv_list_free(struct pyr_kv_list *list);
+
+/**
+ * Load a read-only view of the table @name from the store in the directory @path, which another
+ * process may have open. This takes no lock and writes nothing. Blocks while it replays the log.
+ *
+ * The view is the table at one moment, and never changes. It has every write that would have
+ * survived kill -9 when the call began, and may have later ones, but never a part of an atomic
+ * write.
+ *
+ * @options may be NULL; only is_ordered, memory_max_size and indexes are used. All values must fit
+ * in memory. The view cannot be watched. The caller must close it with pyr_kv_close.
+ *
+ * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_NO_MEMORY; PYR_ERR_CORRUPT,
+ * also if the store needs the recovery of pyr_store_open after a power failure.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_read_only(const char *path,
+                                                          const char *name,
+                                                          const struct pyr_kv_options *options,
+                                                          struct pyr_kv **ret_view,
+                                                          struct pyr_error *reterr);
 
 /**
  * Open a read-only view of @kv as it was at @version. A version is an offset in the table's log,

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "embed/kv_catalog.h"
 #include "embed/log.h"
 #include "partition/log/partition.h"
 #include "record/validate.h"
@@ -194,7 +195,13 @@ static enum pyr_err open_and_copy(struct pyr_log *log,
     TRY(store_check_fork(log->store, reterr));
     TRY(pyr_store_open(path, NULL, store, reterr));
     TRY(open_copy(log, *store, copy, reterr));
-    return copy_log(log, *copy, reterr);
+    TRY(copy_log(log, *copy, reterr));
+
+    char from[PATH_BYTES_MAX];
+    char to[PATH_BYTES_MAX];
+    dir_path(&log->store->dir, log->partition->name, from);
+    dir_path(&(*store)->dir, log->partition->name, to);
+    return kv_definition_copy((*store)->io, from, to, reterr);
 }
 
 enum pyr_err log_open_backup(const struct pyr_log *log,

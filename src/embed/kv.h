@@ -28,6 +28,7 @@
 
 #include "client/table/served.h"
 #include "embed/log.h"
+#include "io/fork_guard.h"
 #include "io/mutex.h"
 #include "kv/engine.h"
 
@@ -39,8 +40,11 @@ struct kv_loaded;
 
 struct pyr_kv {
     struct served_table *served; /* NULL for an embedded table. */
-    const struct pyr_kv *base;   /* For a read-only historical view, its table; otherwise NULL. */
-    struct pyr_log *log;         /* NULL for a served table and its views. */
+    bool is_view;                /* A read-only copy of a table, which never changes. */
+    const struct pyr_kv *base;   /* For a historical view, its table; otherwise NULL. */
+    struct io *io;               /* Only for a view, which owns it unless it has a `base`. */
+    const uint8_t *fork_mark;    /* Only for a view without a `base`; see io/fork_guard.h. */
+    struct pyr_log *log;         /* NULL for a served table, its views, and read-only tables. */
     struct kv_table *table;      /* Same as engine.table. */
     bool is_cache;
     bool is_larger_than_memory;
@@ -88,7 +92,9 @@ struct pyr_kv_reader {
 /** Return the allocator and clock of @kv. */
 static inline struct io *kv_io(const struct pyr_kv *kv)
 {
-    kv = kv->base ? kv->base : kv;
+    if (kv->is_view) {
+        return kv->io;
+    }
     return kv->served ? kv->served->client->io : kv->log->store->io;
 }
 
@@ -102,6 +108,12 @@ static inline uint32_t kv_partition_count(const struct pyr_kv *kv)
 static inline enum pyr_err kv_check_fork(const struct pyr_kv *kv, struct pyr_error *reterr)
 {
     kv = kv->base ? kv->base : kv;
+    if (kv->is_view) {
+        return fork_guard_is_owner(kv->fork_mark)
+                   ? PYR_OK
+                   : err_set(reterr, PYR_ERR_FORKED,
+                             "the table was opened by the parent of this process; open it again");
+    }
     return kv->served ? api_check_fork(kv->served->client, reterr)
                       : store_check_fork(kv->log->store, reterr);
 }
@@ -115,6 +127,19 @@ MUST_CHECK enum pyr_err kv_check_partition(const struct pyr_kv *kv,
 MUST_CHECK enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
                                                const char *instead,
                                                struct pyr_error *reterr);
+
+/** Create a view that has no engine yet. Without a @base, it takes over @io if the call succeeds.
+ * The caller must close it with pyr_kv_close. */
+MUST_CHECK enum pyr_err kv_view_create(struct io *io,
+                                       const struct pyr_kv *base,
+                                       struct pyr_kv **ret_view,
+                                       struct pyr_error *reterr);
+
+/** Give @view an empty table for the records of @log. */
+MUST_CHECK enum pyr_err kv_view_init_engine(struct pyr_kv *view,
+                                            const struct pyr_kv_options *options,
+                                            struct log_id log,
+                                            struct pyr_error *reterr);
 
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)

@@ -255,6 +255,48 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
     return PYR_OK;
 }
 
+enum pyr_err kv_view_create(struct io *io,
+                            const struct pyr_kv *base,
+                            struct pyr_kv **ret_view,
+                            struct pyr_error *reterr)
+{
+    struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
+    if (!view) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
+    }
+    enum pyr_err err = base ? PYR_OK : fork_guard_create(&view->fork_mark, reterr);
+    if (err != PYR_OK) {
+        io_free(io, view);
+        return err;
+    }
+
+    view->is_view = true;
+    view->io = io;
+    view->base = base;
+    view->log = base ? base->log : NULL;
+    io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
+    (void)pthread_mutex_init(&view->snapshot_lock, NULL);
+    *ret_view = view;
+    return PYR_OK;
+}
+
+enum pyr_err kv_view_init_engine(struct pyr_kv *view,
+                                 const struct pyr_kv_options *options,
+                                 struct log_id log,
+                                 struct pyr_error *reterr)
+{
+    const struct kv_table_options table_options = {.io = view->io,
+                                                   .seed = io_random_seed(view->io),
+                                                   .bytes_max = options->memory_max_size,
+                                                   .is_ordered = options->is_ordered,
+                                                   .is_loading = true,
+                                                   .log = log};
+    enum pyr_err err = kv_engine_init(&view->engine, &table_options, options->indexes,
+                                      options->index_count, reterr);
+    view->table = view->engine.table;
+    return err;
+}
+
 enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                int64_t version,
                                const struct pyr_kv_options *options,
@@ -273,36 +315,20 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
                                          struct pyr_error *reterr)
 {
     TRY(kv_check_partition(kv, partition, reterr));
-    if (kv->base) {
+    if (kv->is_view) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "cannot open a historical view of another view; pass the table itself");
     }
-    struct io *io = kv_io(kv);
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
     TRY(RESERVED_CHECK(effective, reterr));
-    struct kv_table_options table_options = {.io = io,
-                                             .seed = io_random_seed(io),
-                                             .bytes_max = effective->memory_max_size,
-                                             .is_ordered = effective->is_ordered,
-                                             .is_loading = true};
-    if (!kv->served) {
-        table_options.log = kv->engine.log;
-    }
     version = kv->served ? served_snapshot_decode(version).end : version;
     struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
-    struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
-    if (!view) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
-    }
-    view->base = kv;
-    view->log = kv->log;
-    io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
-    (void)pthread_mutex_init(&view->snapshot_lock, NULL);
-    enum pyr_err err = kv_engine_init(&view->engine, &table_options, effective->indexes,
-                                      effective->index_count, reterr);
-    view->table = view->engine.table;
+    struct pyr_kv *view = NULL;
+    TRY(kv_view_create(kv_io(kv), kv, &view, reterr));
+    const struct log_id log = kv->served ? (struct log_id){0} : kv->engine.log;
+    enum pyr_err err = kv_view_init_engine(view, effective, log, reterr);
     if (err == PYR_OK) {
         err = view_fill(view, &replay, reterr);
     }

@@ -6,6 +6,7 @@
 
 #include "base/reserved.h"
 #include "embed/kv.h"
+#include "embed/kv_catalog.h"
 
 void pyr_kv_options_init(struct pyr_kv_options *options)
 {
@@ -80,6 +81,32 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
     return load_table(kv, effective, reterr);
 }
 
+/* Load the table with the indexes that @given lists, or else with those that it had. */
+static enum pyr_err load_defined_table(struct pyr_kv *kv,
+                                       const struct pyr_kv_options *given,
+                                       struct pyr_error *reterr)
+{
+    struct io *io = kv->log->store->io;
+    struct pyr_kv_options options = *given;
+    struct kv_definition definition = {0};
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(&kv->log->store->dir, kv->log->partition->name, dir);
+    enum pyr_err err = kv_definition_apply(&definition, io, dir, &options, reterr);
+    if (err == PYR_OK) {
+        err = load_table(kv, &options, reterr);
+    }
+    if (err == PYR_ERR_NO_MEMORY && options.is_cache) {
+        err = empty_cache(kv, &options, reterr);
+    }
+    kv_definition_free(&definition, io);
+    TRY(err);
+
+    /* A table must open on a full disk. A later open then saves its definition. */
+    err = kv_definition_save(io, dir, kv->engine.definitions, kv->engine.index_count, reterr);
+    return err == PYR_ERR_DISK_FULL ? PYR_OK : err;
+}
+
 static enum pyr_err open_log(struct pyr_store *store,
                              const char *name,
                              const struct pyr_kv_options *options,
@@ -136,10 +163,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     kv->is_cache = effective->is_cache;
     kv->is_larger_than_memory = effective->is_larger_than_memory;
     kv->memory_max = effective->memory_max_size;
-    err = load_table(kv, effective, reterr);
-    if (err == PYR_ERR_NO_MEMORY && effective->is_cache) {
-        err = empty_cache(kv, effective, reterr);
-    }
+    err = load_defined_table(kv, effective, reterr);
     if (err != PYR_OK) {
         goto fail_close;
     }
@@ -197,16 +221,21 @@ void pyr_kv_close(struct pyr_kv *kv)
         io_free(io, kv);
         return;
     }
-    if (!kv->base) {
+    if (!kv->is_view) {
         kv_snapshot_on_close(kv);
     }
     kv_engine_deinit(&kv->engine);
-    if (!kv->base) {
+    if (!kv->is_view) {
         pyr_log_close(kv->log);
     }
     io_mutex_deinit(&kv->lock);
     (void)pthread_mutex_destroy(&kv->snapshot_lock);
+    fork_guard_free(kv->fork_mark);
+    bool owns_io = kv->is_view && !kv->base;
     io_free(io, kv);
+    if (owns_io) {
+        io_destroy(io);
+    }
 }
 
 struct pyr_log *pyr_kv_log(struct pyr_kv *kv)

@@ -190,8 +190,8 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
                        "cannot snapshot a served table: its nodes write snapshots automatically");
     }
     TRY(kv_check_fork(kv, reterr));
-    if (kv->base) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
+    if (kv->is_view) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a read-only view of a table");
     }
     int error = pthread_mutex_lock(&kv->snapshot_lock);
     ASSERT(error == 0);

@@ -57,7 +57,7 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     }
     if (!kv->served && !kv->log) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "cannot watch a historical view of a served table; watch the table itself");
+                       "cannot watch a read-only view that has no log; watch the table itself");
     }
     size_t count = kv_partition_count(kv);
     size_t bytes = wanted->prefix.bytes + wanted->first.bytes + wanted->end.bytes;
@@ -159,8 +159,8 @@ enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
                                           struct pyr_error *reterr)
 {
     TRY(kv_check_partition(kv, partition, reterr));
-    if (kv->base) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
+    if (kv->is_view) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "this view of a table is read-only");
     }
     if (kv->served) {
         return served_events_done(kv->served, partition, version, reterr);

@@ -249,8 +249,8 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
         return served_write(kv->served, call, ret_receipt, reterr);
     }
     TRY(kv_check_fork(kv, reterr));
-    if (kv->base) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
+    if (kv->is_view) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "this view of a table is read-only");
     }
     enum pyr_err err = PYR_OK;
     if (kv->is_cache) {

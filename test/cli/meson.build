@@ -2,7 +2,7 @@
 # End-to-end tests of the executables.
 program_lib = static_library('program', 'program.c', dependencies: unoptimized_dep)
 test('commands', executable('test_commands', 'test_commands.c', 'test_compare.c', 'test_config.c', 'test_load.c',
-  'test_log.c', 'test_serve.c', 'test_sim.c', link_with: program_lib, dependencies: [base_dep, case_dep, embed_dep]),
+  'test_log.c', 'test_serve.c', 'test_sim.c', 'test_sql_store.c', link_with: program_lib, dependencies: [base_dep, case_dep, embed_dep]),
   depends: programs, suite: ['cluster', 'slow'], kwargs: cluster_test + {'priority': 2})
 test('kill9', executable('test_kill9', 'test_kill9.c', link_with: program_lib, dependencies: [base_dep, case_dep]),
   depends: programs, suite: ['cluster', 'random'], kwargs: cluster_test)

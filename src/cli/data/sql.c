@@ -18,8 +18,9 @@
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 #include "cli/data/schemas.h"
+#include "cli/data/sql_store.h"
 #include "client/api.h"
-#include "io/io.h"
+#include "io/system.h"
 #include "sql/schemas.h"
 
 enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, SQL_PROGRESS_MS = 250 };
@@ -32,13 +33,15 @@ struct sql_options {
     int64_t cache_bytes;
     int64_t result_bytes;
     int64_t slow_ns;
+    const char *store;
     struct schema_options schemas;
     struct args_list parameters;
 };
 
 struct shell {
     struct sql_options options;
-    struct pyr_client *client;
+    struct pyr_client *client; /* NULL with --store. */
+    struct sql_store store;
     struct pyr_sql *sql;
     bool is_interactive;
     sigset_t interrupt;   /* SIGINT, which an interactive shell blocks while a statement runs. */
@@ -288,7 +291,7 @@ static void resume_exit(const struct shell *shell)
 static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     struct shell *shell = ctx;
-    uint64_t now_ns = io_now_mono_ns(shell->client->io);
+    uint64_t now_ns = kernel_now_mono_ns(NULL);
 
     if (now_ns < shell->progress_ns) {
         return true;
@@ -329,7 +332,8 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     struct pyr_sql_value parameters[ARGS_LIST_MAX];
     struct pyr_sql_statement *statement = NULL;
     struct pyr_sql_result result;
-    uint64_t start_ns = io_now_mono_ns(shell->client->io);
+    TRY(shell->client ? PYR_OK : sql_store_load(&shell->store, shell->sql, text, reterr));
+    uint64_t start_ns = kernel_now_mono_ns(NULL);
 
     for (size_t index = 0; index < given->count; index++) {
         parameters[index] = parse_parameter(given->texts[index]);
@@ -344,7 +348,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     resume_exit(shell);
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
-    uint64_t duration_ns = io_now_mono_ns(shell->client->io) - start_ns;
+    uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
     (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "",
                 stderr); /* Erase the progress bar. */
     if (err == PYR_OK) {
@@ -365,6 +369,13 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
 static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
 {
     struct pyr_cluster *cluster = NULL;
+
+    if (!shell->client) {
+        for (size_t index = 0; index < shell->store.list->count; index++) {
+            (void)printf("table  %s\n", shell->store.list->names[index]);
+        }
+        return PYR_OK;
+    }
     TRY(pyr_cluster_read(shell->client, NULL, &cluster, reterr));
     for (size_t index = 0; index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
@@ -460,7 +471,8 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
 static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *operand = session->args.operands[0];
-    TRY(cli_connect(session, reterr));
+    const char *store = ((const struct sql_options *)session->options)->store;
+    TRY(store ? PYR_OK : cli_connect(session, reterr));
     struct shell shell = {.options = *(struct sql_options *)session->options,
                           .client = session->api,
                           .is_interactive = !operand && isatty(STDIN_FILENO)};
@@ -478,7 +490,10 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
     }
     shell.options.format = session->is_json ? FORMAT_JSON : shell.options.format;
     (void)sigemptyset(&shell.interrupt);
-    enum pyr_err err = pyr_sql_open(shell.client, &options, &shell.sql, reterr);
+    enum pyr_err err = store ? sql_store_open(&shell.store, store, reterr) : PYR_OK;
+    if (err == PYR_OK) {
+        err = pyr_sql_open(shell.client, &options, &shell.sql, reterr);
+    }
     if (err != PYR_OK) {
         goto done;
     }
@@ -488,12 +503,17 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
                    "topics, or .quit to exit. Ctrl-C cancels a running statement.");
     }
     pyr_sql_set_slow_threshold(shell.sql, (uint64_t)shell.options.slow_ns);
-    cli_schemas_open(&schemas, session, &shell.options.schemas);
-    sql_use_schemas(shell.sql, schemas.decoder->source);
+    if (!store) {
+        cli_schemas_open(&schemas, session, &shell.options.schemas);
+        sql_use_schemas(shell.sql, schemas.decoder->source);
+    }
     err = run_input(&shell, in, reterr);
     pyr_sql_close(shell.sql);
-    cli_schemas_close(&schemas);
+    if (!store) {
+        cli_schemas_close(&schemas);
+    }
 done:
+    sql_store_close(&shell.store);
     (void)fclose(in);
     return err;
 }
@@ -507,6 +527,9 @@ static const struct args_option sql_table[] = {
      "value for the next ? in the statement; may be repeated. Digits are a number; for text, write "
      "-p \"'007'\"",
      ARGS_LIST, FIELD(parameters), .short_name = 'p'},
+    {"store", "DIR", NULL,
+     "query the tables of the embedded store in DIR, which may be in use, instead of a cluster",
+     ARGS_TEXT, FIELD(store)},
     {"level", "LEVEL", "leader",
      "read consistency: leader (every acknowledged write), local (may be stale), or quorum "
      "(confirmed with a quorum on each read)",
@@ -535,7 +558,8 @@ const struct args_command sql_command = {
     .operand = "STATEMENTS",
     .is_operand_optional = true,
     .examples = LINES("pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
-                      "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'"),
+                      "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'",
+                      "pyralog sql --store ./data 'SELECT count(*) FROM users'"),
     .run = sql_run,
 };
 

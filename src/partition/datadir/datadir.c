@@ -371,7 +371,11 @@ enum pyr_err dir_open(struct io_loop *loop,
     if (content == CONTENT_MARKED) {
         TRY(check_node_version(&dir, reterr));
     }
-    TRY(marked_dir_lock(loop, dir.path, &dir.lock, reterr)); /* FLD-2 */
+    if (options->is_unlocked) {
+        ASSERT(options->is_read_only && options->must_exist);
+    } else {
+        TRY(marked_dir_lock(loop, dir.path, &dir.lock, reterr)); /* FLD-2 */
+    }
     enum pyr_err err = open_locked(&dir, loop, options, reterr);
     if (err != PYR_OK) {
         dir_close(&dir);
@@ -384,6 +388,24 @@ enum pyr_err dir_open(struct io_loop *loop,
     dir_path(&dir, DIR_QUARANTINE_NAME, path);
     dir.quarantined_before = io_dir_count(dir.io, path);
     *ret_dir = dir;
+    return PYR_OK;
+}
+
+enum pyr_err dir_check_embedded(struct io *io, const char *path, struct pyr_error *reterr)
+{
+    enum dir_content content = CONTENT_FOREIGN;
+    char identity[PATH_BYTES_MAX];
+
+    TRY(marked_dir_check(io, path, true, reterr));
+    TRY(marked_dir_read_content(io, path, DIR_MARKER_NAME, &content, reterr));
+    if (content != CONTENT_MARKED) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a Pyralog store", path);
+    }
+    (void)snprintf(identity, sizeof identity, "%s/" DIR_NODE_NAME, path);
+    if (!io_path_is_short(io, identity, 0)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "'%s' is the data directory of a node; connect to the node instead", path);
+    }
     return PYR_OK;
 }
 

@@ -99,6 +99,8 @@ struct dir_options {
     bool must_exist; /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
     /* Do not repair the file pyralog.store if one of its two copies is damaged. */
     bool is_read_only;
+    /* With is_read_only: take no lock, so another process may have the store open. */
+    bool is_unlocked;
     uint32_t shards; /* Number of shards of a new store; an existing store keeps its count. */
     /* The setting storage.wal.dir, or NULL for a caller that has no such setting. A caller that
      * sets it must call reshard_run() before it opens a shard. */
@@ -117,6 +119,12 @@ MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
                                  const struct dir_options *options,
                                  struct dir *ret_dir,
                                  struct pyr_error *reterr);
+
+/** Fail with PYR_ERR_NOT_FOUND unless @path is a store, and with PYR_ERR_UNSUPPORTED if it belongs
+ * to a node. Takes no lock. Blocks. */
+MUST_CHECK enum pyr_err dir_check_embedded(struct io *io,
+                                           const char *path,
+                                           struct pyr_error *reterr);
 
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);

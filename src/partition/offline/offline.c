@@ -49,7 +49,8 @@ static struct offline_log *log_add(struct offline *offline, const struct offline
     struct offline_log *added = &offline->logs[offline->log_count++];
     *added = *log;
     added->io = offline->io;
-    added->keeps_batches = offline->keeps_batches;
+    added->keeps_batches = offline->keeps_batches ||
+                           (offline->live_name && strcmp(offline->live_name, log->name) == 0);
     added->epoch = -1;
     return added;
 }
@@ -385,6 +386,7 @@ static enum pyr_err lock_and_read(struct offline *offline,
     const struct dir_options options = {.path = path,
                                         .must_exist = true,
                                         .is_read_only = true,
+                                        .is_unlocked = offline->live_name != NULL,
                                         .shards = 1};
     TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
     offline->dir.is_node =
@@ -425,6 +427,16 @@ enum pyr_err offline_open_batches(struct io *io,
                                   struct pyr_error *reterr)
 {
     *ret_offline = (struct offline){.io = io, .keeps_batches = true};
+    return open_directory(ret_offline, path, reterr);
+}
+
+enum pyr_err offline_open_live(struct io *io,
+                               const char *path,
+                               const char *name,
+                               struct offline *ret_offline,
+                               struct pyr_error *reterr)
+{
+    *ret_offline = (struct offline){.io = io, .live_name = name};
     return open_directory(ret_offline, path, reterr);
 }
 

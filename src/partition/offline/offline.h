@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Read-only access to a data directory that no node has open, for the `pyralog log` commands.
+ * Read-only access to a data directory, for the `pyralog log` commands and for live_log.h.
  *
- * Opening takes the directory lock, as a node would. The last checkpoint says where each log's
- * segments end, and the WAL supplies the batches after that. In a replicated log, those may include
- * uncommitted batches that a later WAL entry truncates (offline_replay.c).
+ * Opening normally takes the directory lock, as a node would. The last checkpoint says where each
+ * log's segments end, and the WAL supplies the batches after that. In a replicated log, those may
+ * include uncommitted batches that a later WAL entry truncates (offline_replay.c).
  *
  * Invariants:
  *   OFF-1  Inspecting a data directory offline changes nothing in it, except the process ID in its
@@ -60,6 +60,7 @@ struct offline_log {
     int64_t offset_end;       /* Log end offset after WAL replay. */
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
     int32_t epoch;            /* Epoch of the last batch; -1 if none. */
+    int64_t clock_ms;         /* The latest time that the checkpoint has for the log. */
     uint64_t segments;        /* Number of .log files. */
     int64_t *bases;           /* The segments' base offsets, ascending. */
     uint64_t bytes;           /* Total size of the .log files. */
@@ -113,7 +114,8 @@ struct offline_wal {
 struct offline {
     struct io *io;
     bool owns_io;
-    bool keeps_batches; /* The logs keep their replayed batches; see offline_open_batches. */
+    bool keeps_batches;    /* The logs keep their replayed batches; see offline_open_batches. */
+    const char *live_name; /* Only this log keeps its batches; see offline_open_live. */
     struct io_loop *loop;
     struct dir dir;
     struct offline_wal *wals; /* The WAL of each shard, read to its end. */
@@ -148,6 +150,14 @@ MUST_CHECK enum pyr_err offline_open_in(struct io *io,
                                         const char *path,
                                         struct offline *ret_offline,
                                         struct pyr_error *reterr);
+
+/** Open like offline_open_in, but without the lock, so the result can be inconsistent (live_log.h).
+ * The log @name gets all of its replayed batches in `copied_batches`. */
+MUST_CHECK enum pyr_err offline_open_live(struct io *io,
+                                          const char *path,
+                                          const char *name,
+                                          struct offline *ret_offline,
+                                          struct pyr_error *reterr);
 
 /** Close @offline and unlock its data directory. A zeroed struct is accepted. */
 void offline_close(struct offline *offline);

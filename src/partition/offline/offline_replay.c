@@ -173,6 +173,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     ASSERT(state->offset_start <= state->offset_end);
 
     log->has_row = true;
+    log->clock_ms = state->clock_ms;
     log->has_gap = state->cached.count > 0 && !state->is_replicated;
     log->entry_number = state->entry_number;
     log->entry_checkpointed = state->entry_number;
@@ -267,7 +268,7 @@ enum pyr_err offline_log_apply(const struct offline *offline,
     case REPLAY_KEEP:
         break;
     case REPLAY_APPEND: {
-        if (view->is_compressed) {
+        if (view->is_compressed || offline->live_name) {
             return apply_batches(log, entry->parts[0], reterr);
         }
         struct batch_header header;

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * pyralog sql --store, on a store that this process has open.
+ *
+ * Covers cli/data/sql_store.c.
+ */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "lib/case.h"
+#include "program.h"
+
+TEST(sql_store, queries_a_store_that_is_in_use)
+{
+    struct pyr_store *store = NULL;
+    struct pyr_kv *users = NULL;
+    const char *value = "{\"born\":1815}";
+    CHECK_INT(chdir(case_dir()), 0);
+    CHECK_INT(pyr_store_open("data", NULL, &store, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_open(store, "users", NULL, &users, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_put(users, "ada", 3, value, strlen(value), NULL), PYR_OK);
+
+    struct program *program =
+        PROGRAM("pyralog", "sql", "--store=data", "--format=csv",
+                "SELECT key, born FROM Users; SELECT count(*) AS n FROM users; .tables");
+
+    CHECK_TEXT(program->err, "");
+    CHECK_TEXT(program->out, "key,born\nada,1815\nn\n1\ntable  users\n");
+    CHECK_INT(program->status, 0);
+    free(program);
+    pyr_kv_close(users);
+    pyr_store_close(store);
+}

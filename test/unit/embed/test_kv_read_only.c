@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests what a store remembers about its tables, and reading a store that is in use.
+ *
+ * Covers embed/kv_catalog.c, embed/kv_read_only.c and partition/offline/live_log.c.
+ */
+#include <pthread.h>
+#include <pyralog/kv.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "embed_case.h"
+
+static const struct pyr_kv_index INDEXES[] = {
+    {.name = "city", .kind = PYR_KV_INDEX_TEXT, .field = "address.city"},
+    {.name = "tag", .kind = PYR_KV_INDEX_BYTES, .first = 2, .bytes = 3},
+};
+
+static struct pyr_error error;
+
+static struct pyr_kv *open_table(struct pyr_store *store,
+                                 const char *name,
+                                 const struct pyr_kv_index *indexes,
+                                 size_t index_count)
+{
+    struct pyr_kv_options options;
+    struct pyr_kv *kv = NULL;
+
+    pyr_kv_options_init(&options);
+    options.indexes = indexes;
+    options.index_count = index_count;
+    CHECK_OK(pyr_kv_open(store, name, &options, &kv, &error), error);
+    return kv;
+}
+
+static struct pyr_kv *open_view(const char *dir)
+{
+    struct pyr_kv *view = NULL;
+
+    CHECK_OK(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), error);
+    return view;
+}
+
+static void put_text(struct pyr_kv *kv, const char *key, const char *value)
+{
+    CHECK_OK(pyr_kv_put(kv, key, strlen(key), value, strlen(value), &error), error);
+}
+
+static bool has_key(struct pyr_kv *kv, const char *key)
+{
+    struct pyr_kv_reader *reader = NULL;
+
+    CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
+    bool is_found = pyr_kv_get(reader, key, strlen(key), NULL, NULL) == PYR_OK;
+    pyr_kv_reader_close(reader);
+    return is_found;
+}
+
+/* Check that @kv has the first @count of INDEXES, and close it. */
+static void expect_indexes(struct pyr_kv *kv, size_t count)
+{
+    struct pyr_kv_info info;
+
+    pyr_kv_describe(kv, &info);
+    CHECK_INT(info.index_count, count);
+    for (size_t index = 0; index < count; index++) {
+        CHECK_TEXT(info.indexes[index].name, INDEXES[index].name);
+        CHECK_TEXT(info.indexes[index].field, INDEXES[index].field ? INDEXES[index].field : "");
+        CHECK_INT(info.indexes[index].kind, INDEXES[index].kind);
+        CHECK_INT(info.indexes[index].first, INDEXES[index].first);
+        CHECK_INT(info.indexes[index].bytes, INDEXES[index].bytes);
+    }
+    pyr_kv_close(kv);
+}
+
+/* Invert the byte at @position of the file @path. */
+static void damage_byte(const char *path, long position)
+{
+    FILE *file = fopen(path, "r+");
+
+    CHECK(file && fseek(file, position, SEEK_SET) == 0);
+    int byte = fgetc(file);
+    CHECK(byte != EOF && fseek(file, position, SEEK_SET) == 0);
+    CHECK(fputc(~byte, file) != EOF && fclose(file) == 0);
+}
+
+/* -- Definitions -- */
+
+TEST(kv_catalog, remembers_indexes_until_others_are_given)
+{
+    const char *dir = embed_path(case_dir(), "store");
+    const char *backup = embed_path(case_dir(), "backup");
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_kv *kv = open_table(store, "users", INDEXES, 2);
+    put_text(kv, "ada", "{\"address\":{\"city\":\"London\"}}");
+    CHECK_OK(pyr_log_backup(pyr_kv_log(kv), backup, &error), error);
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+
+    store = embed_open_store(dir);
+    kv = open_table(store, "users", NULL, 0);
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    const struct pyr_kv_range london = {.index = "city", .prefix = {"Lon", 3}};
+    CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
+    CHECK_OK(pyr_kv_scan(reader, &london, &error), error);
+    CHECK(pyr_kv_next(reader, &entry));
+    pyr_kv_reader_close(reader);
+    expect_indexes(kv, 2);
+    expect_indexes(open_view(dir), 2);
+    expect_indexes(open_view(backup), 2);
+
+    expect_indexes(open_table(store, "users", INDEXES, 1), 1);
+    expect_indexes(open_table(store, "users", NULL, 0), 1);
+    expect_indexes(open_table(store, "users", INDEXES, 0), 0);
+    expect_indexes(open_table(store, "users", NULL, 0), 0);
+    pyr_store_close(store);
+}
+
+TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
+{
+    const char *dir = case_dir();
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_kv *kv = NULL;
+    expect_indexes(open_table(store, "users", INDEXES, 2), 2);
+
+    damage_byte(embed_path(dir, "users-0/table.indexes"), 29);
+
+    CHECK_ERR(pyr_kv_open(store, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
+    CHECK(strstr(error.message, "pass the table's indexes"));
+    expect_indexes(open_table(store, "users", INDEXES, 2), 2);
+    expect_indexes(open_table(store, "users", NULL, 0), 2);
+    pyr_store_close(store);
+}
+
+TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
+{
+    const char *dir = embed_path(case_dir(), "store");
+    struct pyr_kv_list *list = NULL;
+    struct pyr_log *log = NULL;
+    CHECK_ERR(pyr_kv_list(case_dir(), &list, &error), PYR_ERR_NOT_FOUND, error);
+    struct pyr_store *store = embed_open_store(dir);
+    pyr_kv_close(open_table(store, "users--old", NULL, 0));
+    pyr_kv_close(open_table(store, "users", NULL, 0));
+    pyr_kv_close(open_table(store, "gone", NULL, 0));
+    CHECK_OK(pyr_store_delete_log(store, "gone", 0, &error), error);
+    CHECK_OK(pyr_store_log(store, "events", 0, NULL, &log, &error), error);
+
+    CHECK_OK(pyr_kv_list(dir, &list, &error), error);
+
+    CHECK_INT(list->count, 2);
+    CHECK_TEXT(list->names[0], "users");
+    CHECK_TEXT(list->names[1], "users--old");
+    pyr_kv_list_free(list);
+    pyr_log_close(log);
+    pyr_store_close(store);
+}
+
+/* -- Reading a store that is in use -- */
+
+TEST(kv_read_only, sees_the_writes_before_it_and_cannot_write)
+{
+    const char *dir = case_dir();
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
+    struct pyr_kv *view = NULL;
+    struct pyr_kv_watch *watch = NULL;
+    const struct pyr_kv_write leases[] = {
+        {.key = "short", .key_bytes = 5, .value = "", .ttl_ms = 1},
+        {.key = "long", .key_bytes = 4, .value = "", .ttl_ms = HANG_TIMEOUT_MS}};
+    put_text(kv, "ada", "1815");
+    CHECK_OK(pyr_kv_write(kv, leases, 2, NULL, &error), error);
+    while (has_key(kv, "short")) {
+        (void)usleep(1000);
+    }
+    (void)usleep(20000); /* The two expiry clocks may be rounded differently. */
+
+    CHECK_ERR(pyr_kv_open_read_only(dir, "other", NULL, &view, &error), PYR_ERR_NOT_FOUND, error);
+    view = open_view(dir);
+    put_text(kv, "alan", "1912");
+
+    CHECK(has_key(view, "ada") && has_key(view, "long"));
+    CHECK(!has_key(view, "alan") && !has_key(view, "short"));
+    CHECK_ERR(pyr_kv_put(view, "a", 1, "b", 1, &error), PYR_ERR_UNSUPPORTED, error);
+    CHECK_ERR(pyr_kv_watch_open(view, NULL, 0, &watch, &error), PYR_ERR_UNSUPPORTED, error);
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+    CHECK(has_key(view, "ada"));
+    pyr_kv_close(view);
+}
+
+TEST(kv_read_only, reports_a_damaged_segment)
+{
+    const char *dir = case_dir();
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
+    put_text(kv, "ada", "1815");
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+
+    damage_byte(embed_path(dir, "users-0/00000000000000000000.log"), 66);
+
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
+}
+
+enum { WINDOW = 50, PADDING_BYTES = 3000, LARGE_BYTES = 300000, LARGE_EVERY = 64 };
+
+/* Step n atomically sets "last" and the key n to n, and deletes the key n - WINDOW. */
+struct window_writer {
+    struct pyr_kv *kv;
+    _Atomic int64_t acknowledged;
+    atomic_bool is_stopping;
+};
+
+static void *write_window(void *ctx)
+{
+    static int64_t value[LARGE_BYTES / sizeof(int64_t)];
+    struct window_writer *writer = ctx;
+
+    for (int64_t step = 1; !writer->is_stopping; step++) {
+        int64_t old = step - WINDOW;
+        size_t bytes = step % LARGE_EVERY == 0 ? LARGE_BYTES : PADDING_BYTES;
+        const struct pyr_kv_write writes[] = {
+            {.key = &step, .key_bytes = sizeof step, .value = value, .value_bytes = bytes},
+            {.key = &old, .key_bytes = sizeof old},
+            {.key = "last", .key_bytes = 4, .value = &step, .value_bytes = sizeof step}};
+        CHECK_INT(pyr_kv_write(writer->kv, writes, 3, NULL, NULL), PYR_OK);
+        writer->acknowledged = step;
+        if (step % (4 * WINDOW) == 0) { /* Lets compaction drop the tombstones. */
+            CHECK_INT(pyr_kv_snapshot(writer->kv, NULL), PYR_OK);
+            embed_trigger_cleanup(writer->kv);
+        }
+    }
+    return NULL;
+}
+
+/* Check that @view has exactly the keys of one step, which is at least @step_min. */
+static void expect_window(struct pyr_kv *view, int64_t step_min)
+{
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    int64_t last = 0;
+
+    CHECK_OK(pyr_kv_reader_open(view, &reader, &error), error);
+    if (pyr_kv_get(reader, "last", 4, &entry, NULL) == PYR_OK) {
+        memcpy(&last, entry.value, sizeof last);
+    }
+    CHECK(last >= step_min);
+    for (int64_t key = 1; key <= last + WINDOW; key++) {
+        bool is_found = pyr_kv_get(reader, &key, sizeof key, NULL, NULL) == PYR_OK;
+        CHECK_INT(is_found, key > last - WINDOW && key <= last);
+    }
+    pyr_kv_reader_close(reader);
+}
+
+/* Open views until the writer has made @steps steps. The WAL is recycled meanwhile, large batches
+ * bypass it, and segments are rolled and compacted (OFF-2). */
+static void read_beside_writer(int64_t steps)
+{
+    const char *dir = case_dir();
+    struct pyr_store *store = embed_open_store(dir);
+    struct window_writer writer = {0};
+    struct pyr_kv_options options;
+    pthread_t thread;
+    pyr_kv_options_init(&options);
+    options.segment_bytes = 1 << 20;
+    CHECK_OK(pyr_kv_open(store, "users", &options, &writer.kv, &error), error);
+    CHECK_INT(pthread_create(&thread, NULL, write_window, &writer), 0);
+
+    for (int64_t step = 0; step < steps;) {
+        step = writer.acknowledged;
+        struct pyr_kv *view = open_view(dir);
+        expect_window(view, step);
+        pyr_kv_close(view);
+    }
+
+    writer.is_stopping = true;
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    pyr_kv_close(writer.kv);
+    pyr_store_close(store);
+}
+
+TEST(kv_read_only, is_one_moment_of_a_table_that_is_being_written)
+{
+    read_beside_writer(450);
+}
+
+SLOW_TEST(kv_read_only, is_one_moment_of_a_table_that_is_written_for_long)
+{
+    read_beside_writer(10000);
+}
