@@ -24,8 +24,9 @@ from setuptools.command.build_ext import build_ext
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 INCLUDE = ROOT / "include"
+HERE = Path(__file__).resolve().parent
 WORK = ROOT / "build" / "python-package"
-SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer"))
+SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer")) + '#include "page.h"\n'
 MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY", "PYR_KV_KEEP_TTL")
 
 
@@ -66,9 +67,9 @@ def build_library():
 def read_declarations():
     """Return the preprocessed text of Pyralog's headers, without that of the system's headers."""
     lines, is_ours = [], False
-    for line in run("cc", "-E", "-D__attribute__(x)=", f"-I{INCLUDE}", "-", stdin=SOURCE).splitlines():
+    for line in run("cc", "-E", "-D__attribute__(x)=", f"-I{INCLUDE}", f"-I{HERE}", "-", stdin=SOURCE).splitlines():
         if marker := re.match(r'# \d+ "(.*)"', line):
-            is_ours = Path(marker[1]).parent.name == "pyralog"
+            is_ours = Path(marker[1]).parent in (INCLUDE / "pyralog", HERE)
         elif is_ours:
             lines.append(line)
     return "\n".join(lines + [f"static const int64_t {name};" for name in MACROS])
@@ -94,7 +95,7 @@ class BuildExtension(build_ext):
         ffi = cffi.FFI()
         ffi.cdef(read_declarations())
         ffi.set_source(extension.name, SOURCE)
-        extension.sources = [str(WORK / "native.c")]
+        extension.sources = [str(WORK / "native.c"), "page.c"]
         ffi.emit_c_code(extension.sources[0])
         super().build_extension(extension)
 
@@ -108,7 +109,7 @@ WORK.mkdir(parents=True, exist_ok=True)
 shutil.rmtree(WORK / "build", ignore_errors=True)  # It may have files for another architecture.
 setup(
     version=re.search(r"\bversion: '(.*?)'", (ROOT / "meson.build").read_text())[1],
-    ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
+    ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE), str(HERE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
     data_files=bundled_files(),
     cmdclass={"build_ext": BuildExtension},
     options={

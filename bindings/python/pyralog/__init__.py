@@ -5,7 +5,7 @@ from ._client import Client, Consumer, Producer, Setting
 from ._index import Index
 from ._log import Log, Reader
 from ._records import END, FIRST, Receipt, Record
-from ._store import Store
+from ._store import Store, list_tables, read_table
 from ._table import Entry, Scan, Table, Transaction
 from .errors import (
     BusyError,
@@ -75,4 +75,6 @@ __all__ = [
     "TooLargeError",
     "UnsupportedError",
     "VersionError",
+    "list_tables",
+    "read_table",
 ]

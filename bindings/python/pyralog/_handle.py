@@ -27,6 +27,16 @@ ERRORS = {kind.code: kind for kind in Error.__subclasses__()}
 # A long wait returns to Python this often, to notice Ctrl-C and close().
 WAIT_STEP_S = 0.1
 
+_process = object()  # Identifies this process, without the system call of os.getpid().
+
+
+def _after_fork() -> None:
+    global _process
+    _process = object()
+
+
+os.register_at_fork(after_in_child=_after_fork)
+
 
 def call(function: Any, *arguments: Any, allow: int = 0) -> bool:
     """Call a C function that takes a struct pyr_error. Return False for the code `allow`, and raise other errors."""
@@ -34,11 +44,15 @@ def call(function: Any, *arguments: Any, allow: int = 0) -> bool:
     code = function(*arguments, details)
     if code in (lib.PYR_OK, allow):
         return bool(code == lib.PYR_OK)
+    raise error_from_c(code, details)
+
+
+def error_from_c(code: int, details: Any) -> Error:
     name = ffi.string(lib.pyr_err_name(code)).decode()
     message = ffi.string(details.message) or ffi.string(lib.pyr_err_text(code))
     error = ERRORS.get(name, Error)(message.decode(errors="replace"))
     error.code = name
-    raise error
+    return error
 
 
 class Handle:
@@ -48,7 +62,7 @@ class Handle:
         self._kind, self._parent, self._is_shared, self._flush = kind, parent, is_shared, flush
         self._keep = keep  # Memory that the C handle points to.
         self._slot = ffi.new(f"struct pyr_{kind} **")
-        self._pid = os.getpid()
+        self._process = _process
         self._calls: dict[object, int] = {}  # The thread of each running call.
         self._children: set[Handle] = set()
         self._is_freeing = False
@@ -68,9 +82,9 @@ class Handle:
 
         parent.run(open_child)
 
-    def run(self, body: Callable[[Any], T]) -> T:
-        """Return body(pointer). The handle stays valid meanwhile, so `body` can copy the library's memory."""
-        if os.getpid() != self._pid:
+    def run(self, body: Callable[..., T], *arguments: Any) -> T:
+        """Return body(pointer, *arguments). The handle stays valid meanwhile, so `body` can copy the library's memory."""
+        if _process is not self._process:
             raise ForkedError(f"the {self._kind} was opened before fork(); open another one in the child process")
         token = object()
         try:
@@ -79,10 +93,11 @@ class Handle:
                 raise ClosedError(f"the {self._kind} is closed")
             if not self._is_shared and len(self._calls) > 1:
                 raise BusyError(f"another call on this {self._kind} is running; use it from one thread at a time")
-            return body(self._slot[0])
+            return body(self._slot[0], *arguments)
         finally:
             self._calls.pop(token, None)
-            self._free_if_unused()
+            if self.is_closed:
+                self._free_if_unused()
 
     def call(self, function: Any, *arguments: Any, allow: int = 0) -> bool:
         return self.run(lambda pointer: call(function, pointer, *arguments, allow=allow))
@@ -118,7 +133,7 @@ class Handle:
 
     def close(self) -> None:
         """Close this handle and its descendants, and wait for the calls of other threads to end."""
-        if os.getpid() != self._pid:
+        if _process is not self._process:
             return  # The handle belongs to the parent process.
         self._mark_closed()
         while not self._is_freed and not self._is_used_by(threading.get_ident()):

@@ -3,11 +3,12 @@
 
 import os
 from collections.abc import Sequence
+from functools import partial
 
-from ._handle import Resource
+from ._handle import Resource, call
 from ._index import Index
 from ._log import Log
-from ._native import lib
+from ._native import ffi, lib
 from ._options import Option, encode_name, make_options
 from ._table import Table
 
@@ -21,15 +22,36 @@ class Store(Resource):
     def __init__(self, path: "str | os.PathLike[str]", **options: Option) -> None:
         keep: list[object] = []
         super().__init__("store", None, lib.pyr_store_open, encode_name(path), make_options("pyr_store_options", options, keep), keep=keep)
+        self._path = os.path.abspath(path)
 
     def log(self, topic: str, partition: int = 0, **options: Option) -> Log:
         """Open or create a log. `options` are the fields of struct pyr_log_options."""
         keep: list[object] = []
         return Log(self, encode_name(topic), partition, make_options("pyr_log_options", options, keep))
 
-    def table(self, name: str, *, indexes: Sequence[Index] = (), **options: Option) -> Table:
+    def table(self, name: str, *, indexes: Sequence[Index] | None = None, **options: Option) -> Table:
         """Open or create a table. `options` are the fields of struct pyr_kv_options; is_ordered defaults to True.
 
-        The `indexes` are built now and are not stored, so pass them each time.
+        The store remembers the `indexes`. None keeps those of the last call, and a list replaces them.
         """
         return Table(self, lib.pyr_kv_open, name, {"is_ordered": True, **options}, indexes)
+
+    def tables(self) -> list[str]:
+        """Return the names of the tables, sorted."""
+        return list_tables(self._path)
+
+
+def list_tables(path: "str | os.PathLike[str]") -> list[str]:
+    """Return the sorted names of the tables in the store at `path`, which another process may have open."""
+    slot = ffi.new("struct pyr_kv_list **")
+    call(lib.pyr_kv_list, encode_name(path), slot)
+    with ffi.gc(slot[0], lib.pyr_kv_list_free) as tables:
+        return [ffi.string(name).decode() for name in tables.names[0 : tables.count]]
+
+
+def read_table(path: "str | os.PathLike[str]", name: str, *, indexes: Sequence[Index] | None = None, **options: Option) -> Table:
+    """Return a read-only copy of a table as it is now. Another process may have the store at `path` open.
+
+    The other arguments are those of Store.table.
+    """
+    return Table(None, partial(lib.pyr_kv_open_read_only, encode_name(path)), name, {"is_ordered": True, **options}, indexes)

@@ -12,8 +12,12 @@ from ._index import Index, index_from_c, indexes_to_c
 from ._log import Reader
 from ._native import ffi, lib
 from ._options import Option, encode_name, make_options
+from ._page import look_up, read_page
 from ._records import END, Data, Receipt, copy_bytes, receipt_from_c, to_c
 from .errors import ConditionError, InvalidError, UnsupportedError
+
+# A scan reads ahead. Its pages start small, because the caller may want only a few entries.
+FIRST_PAGE_SIZE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,10 +33,16 @@ def _entry_from_c(entry: Any) -> Entry:
     return Entry(copy_bytes(entry.key, entry.key_bytes), copy_bytes(entry.value, entry.value_bytes), entry.version)
 
 
+def _encode_key(key: object) -> bytes:
+    if isinstance(key, bytes):
+        return key
+    if isinstance(key, str):
+        return key.encode()
+    raise TypeError(f"a key must be bytes or str, not {type(key).__name__}")
+
+
 def _key_to_c(key: object, keep: list[object]) -> tuple[Any, int]:
-    if not isinstance(key, (bytes, str)):
-        raise TypeError(f"a key must be bytes or str, not {type(key).__name__}")
-    return to_c(key, keep)
+    return to_c(_encode_key(key), keep)
 
 
 def _range_to_c(prefix: Data, first: Data, end: Data, keep: list[object], **fields: int) -> Any:
@@ -60,23 +70,27 @@ class Scan(Resource, Iterator[Entry]):
     def __init__(self, table: Resource, key_range: Any, keep: list[object]) -> None:
         super().__init__("kv_reader", table, lib.pyr_kv_reader_open, is_shared=False, keep=[key_range, keep])
         self._has_ended = False
+        self._entries: Iterator[Entry] = iter(())  # The rest of the current page.
+        self._page_size = FIRST_PAGE_SIZE
         self._handle.call(lib.pyr_kv_scan, key_range)
 
     def __next__(self) -> Entry:
-        entry = None if self._has_ended else self._handle.run(self._read)
+        entry = None if self._handle.is_closed else next(self._entries, None)
         if entry is None:
-            self._has_ended = True
-            self.close()
-            raise StopIteration
+            self._entries = map(Entry, *self._read_page())
+            return next(self._entries)
         return entry
 
-    @staticmethod
-    def _read(reader: Any) -> Entry | None:
-        entry = ffi.new("struct pyr_kv_entry *")
-        if lib.pyr_kv_next(reader, entry):
-            return _entry_from_c(entry)
-        call(lib.pyr_kv_scan_error, reader)
-        return None
+    def _read_page(self) -> tuple[list[bytes], list[bytes], list[int]]:
+        """Return the next keys, values and versions. At the end, close the scan and return none."""
+        if self._has_ended:
+            return [], [], []
+        page = self._handle.run(read_page, self._page_size)
+        self._page_size = min(2 * self._page_size, lib.PAGE_ENTRIES_MAX)
+        if not page[0]:
+            self._has_ended = True
+            self.close()
+        return page
 
 
 class Transaction(Resource, MutableMapping[bytes, bytes]):
@@ -197,15 +211,16 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
 
 
 class Table(Resource, MutableMapping[bytes, bytes]):
-    """A mapping from bytes to bytes, in key order, as returned by Store.table and Client.table. Thread-safe.
+    """A mapping from bytes to bytes, in key order, as returned by Store.table, Client.table and read_table. Thread-safe.
 
     len() scans all keys. The inherited methods update, pop, setdefault and clear are not atomic.
     """
 
-    def __init__(self, parent: Resource, function: Any, name: str, options: Mapping[str, Option], indexes: Sequence[Index] = ()) -> None:
+    def __init__(self, parent: Resource | None, function: Any, name: str, options: Mapping[str, Option], indexes: Sequence[Index] | None = None) -> None:
         keep: list[object] = []
         c_options = make_options("pyr_kv_options", options, keep)
-        c_options.indexes, c_options.index_count = indexes_to_c(indexes, keep)
+        if indexes is not None:
+            c_options.indexes, c_options.index_count = indexes_to_c(indexes, keep)
         super().__init__("kv", parent, function, encode_name(name), c_options, flush=self._sync, keep=keep)
         self._name = name
 
@@ -216,19 +231,9 @@ class Table(Resource, MutableMapping[bytes, bytes]):
 
     def entry(self, key: Data) -> Entry | None:
         """Return the value and version of `key`, or None if the key does not exist."""
-        keep: list[object] = []
-        c_key = _key_to_c(key, keep)
-
-        def get(table: Any) -> Entry | None:
-            reader, entry = ffi.new("struct pyr_kv_reader **"), ffi.new("struct pyr_kv_entry *")
-            try:
-                call(lib.pyr_kv_reader_open, table, reader)
-                is_found = call(lib.pyr_kv_get, reader[0], *c_key, entry, allow=lib.PYR_ERR_NOT_FOUND)
-                return _entry_from_c(entry) if is_found else None
-            finally:
-                lib.pyr_kv_reader_close(reader[0])
-
-        return self._handle.run(get)
+        encoded = _encode_key(key)
+        found = self._handle.run(look_up, encoded, True)
+        return None if found is None else Entry(encoded, *found)
 
     def ttl(self, key: Data) -> float | None:
         """Return the seconds that `key` has left to live, or None if it never expires. Raises KeyError if it does not exist."""
@@ -339,7 +344,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         def copy(table: Any) -> None:
             log = lib.pyr_kv_log(table)
             if not log:
-                raise UnsupportedError(f"{self._name!r} is a served table; back it up with the command `pyralog backup`")
+                raise UnsupportedError(f"{self._name!r} is not a table of an open store; back up a served table with the command `pyralog backup`")
             call(lib.pyr_log_backup, log, encode_name(path))
 
         self._handle.run(copy)
@@ -360,10 +365,10 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         )
 
     def __getitem__(self, key: Data) -> bytes:
-        entry = self.entry(key)
-        if entry is None:
+        value: bytes | None = self._handle.run(look_up, _encode_key(key), False)
+        if value is None:
             raise KeyError(key)
-        return entry.value
+        return value
 
     def __setitem__(self, key: Data, value: Data) -> None:
         self.put(key, value)

@@ -183,3 +183,28 @@ def test_backup(store, client, name, tmp_path):
     client.create_table(name)
     with pytest.raises(pyralog.UnsupportedError, match="pyralog backup"):
         client.table(name).backup(tmp_path / "backup")
+
+
+def test_a_store_remembers_its_tables_and_can_be_read_while_in_use(tmp_path):
+    with pyralog.Store(tmp_path) as store:
+        with store.table("people", indexes=[pyralog.Index("city")]) as people:
+            people["ada"] = '{"city": "London"}'
+        people = store.table("people")
+        people["alan"] = '{"city": "Wilmslow"}'
+        assert store.tables() == pyralog.list_tables(tmp_path) == ["people"]
+
+        with pyralog.read_table(tmp_path, "people") as copy:
+            assert [entry.key for entry in copy.scan("W", index="city")] == [b"alan"]
+            with pytest.raises(pyralog.UnsupportedError):
+                copy["grace"] = "{}"
+        people.close()
+        assert store.table("people", indexes=[]).indexes == []
+
+
+def test_a_scan_returns_entries_of_any_size_across_pages(tmp_path):
+    expected = {b"%04d" % number: b"v" * (400_000 if number % 300 == 7 else number % 5) for number in range(700)}
+    with pyralog.Store(tmp_path) as store:
+        table = store.table("sizes")
+        first = table.write(expected).offset
+        assert list(table.scan()) == [pyralog.Entry(key, value, first + int(key)) for key, value in expected.items()]
+        assert all(table[key] == value for key, value in expected.items())
