@@ -26,7 +26,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 INCLUDE = ROOT / "include"
 HERE = Path(__file__).resolve().parent
 WORK = ROOT / "build" / "python-package"
-SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer")) + '#include "page.h"\n'
+SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer")) + "#include <page.h>\n"
 MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY", "PYR_KV_KEEP_TTL")
 
 
@@ -109,7 +109,9 @@ WORK.mkdir(parents=True, exist_ok=True)
 shutil.rmtree(WORK / "build", ignore_errors=True)  # It may have files for another architecture.
 setup(
     version=re.search(r"\bversion: '(.*?)'", (ROOT / "meson.build").read_text())[1],
-    ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE), str(HERE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
+    ext_modules=[
+        Extension("pyralog._native", [], include_dirs=[str(INCLUDE), str(HERE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)
+    ],
     data_files=bundled_files(),
     cmdclass={"build_ext": BuildExtension},
     options={

@@ -216,7 +216,9 @@ class Table(Resource, MutableMapping[bytes, bytes]):
     len() scans all keys. The inherited methods update, pop, setdefault and clear are not atomic.
     """
 
-    def __init__(self, parent: Resource | None, function: Any, name: str, options: Mapping[str, Option], indexes: Sequence[Index] | None = None) -> None:
+    def __init__(
+        self, parent: Resource | None, function: Any, name: str, options: Mapping[str, Option], indexes: Sequence[Index] | None = None
+    ) -> None:
         keep: list[object] = []
         c_options = make_options("pyr_kv_options", options, keep)
         if indexes is not None:
@@ -344,7 +346,9 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         def copy(table: Any) -> None:
             log = lib.pyr_kv_log(table)
             if not log:
-                raise UnsupportedError(f"{self._name!r} is not a table of an open store; back up a served table with the command `pyralog backup`")
+                raise UnsupportedError(
+                    f"{self._name!r} is not a table of an open store; back up a served table with the command `pyralog backup`"
+                )
             call(lib.pyr_log_backup, log, encode_name(path))
 
         self._handle.run(copy)
