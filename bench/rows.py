@@ -36,7 +36,7 @@ import itertools
 from cluster import forward, system_calls
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
-from common.programs import FORWARD, LINKS, LOAD, SQL, TAIL, TCP
+from common.programs import FORWARD, LINKS, LOAD, PYTHON, SQL, TAIL, TCP
 from peers.disks import Cell
 from tables.sql import QUERIES
 
@@ -422,6 +422,7 @@ ROWS += [
     )
     for figure in ("YCSB A", "YCSB B", "YCSB C")
 ]
+ROWS += [entry("E7", f"from Python, {name}", PYTHON, "ratio<=0.333", program_case="tables", figure=name) for name in ("get", "scanned row")]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 
 
@@ -592,7 +593,11 @@ ROWS += [
 ]
 ROWS += on_disk("D3", "10 records/s of 200 B", (Cell("card"), "trickle", False), {PER_DAY: "value<=4.5"})
 ROWS += on_disk(
-    "D3", "the same with a sync interval", (Cell("card"), "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s")
+    "D3",
+    "the same with a sync interval",
+    (Cell("card"), "trickle", True),
+    {PER_DAY: "value<=0.6"},
+    dict.fromkeys(UNSYNCED_SIDES, "every 10 s"),
 )
 ROWS += on_disk("D3", "ten idle consumers", (Cell("card"), "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
 ROWS += on_disk("D4", "a fifth of its rate with retention", (Cell("card"), "paced"), {"p99": "ratio<=5"})

@@ -12,11 +12,13 @@ import time
 from pathlib import Path
 
 from cluster import forward, instructions, links, system_calls, tail
-from tables import sql
+from compat.programs import RELEASES, build_commit
+from tables import from_python, sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve()
 LOAD, TCP, SQL, TAIL, LINKS, FORWARD = "pyralog-load", "plain TCP", "pyralog sql", "tail", "links", "forward"
+PYTHON = "from Python"
 SECONDS, SECONDS_MAX = 2, 600
 
 
@@ -55,7 +57,7 @@ def execute(words, seconds_max=None, environment=None):
 
 def build(names):
     """Build pyralog, pyralog-load and the programs @names. Return the names of those that this machine cannot build."""
-    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD}
+    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD, PYTHON}
 
     def unknown():
         targets = {line.split(":")[0] for line in execute(["ninja", "-C", BUILD, "-t", "targets", "all"]).splitlines()}
@@ -80,6 +82,9 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
         return run_load(case, options.dir, environment or {}, seconds, wrapper)
     if name == SQL:
         return list(sql.run(BUILD / "src" / "cli" / "pyralog", environment["PYRALOG_NODE"]))
+    if name == PYTHON:
+        old_build = build_commit(RELEASES["0.4.0"], "release").parents[2]
+        return list(from_python.run(execute, {ROOT: BUILD, old_build.parent: old_build}, options.dir))
     if name == TAIL:
         return tail.run(options.dir, seconds)
     if name == instructions.PROGRAM:

@@ -171,7 +171,9 @@ class Nodes:
         bytes_per_s = PACED_SHARE * self.model.bytes_per_s
         tail.fill(self.servers.disks[0].place / "durable")
         with self._topic(PACED_PARTITIONS, RETENTION) as topic:
-            bare_ms = statistics.median(tail.durable_writes(self.servers.disks[0].place / "durable", bytes_per_s / 4, 3))  # They must not queue.
+            bare_ms = statistics.median(
+                tail.durable_writes(self.servers.disks[0].place / "durable", bytes_per_s / 4, 3)
+            )  # They must not queue.
             # With its headers, a record has the size of the bare write. It exceeds batch.size, so the producer does not linger.
             line, _ = self._steady(topic, "produce", round(bytes_per_s / tail.BATCH_BYTES), tail.BATCH_BYTES - 200, "random")
         return {"p99": line | kafka.figure(line["p99"], "us") | {"against": "a bare durable write", "against_value": round(1000 * bare_ms)}}
