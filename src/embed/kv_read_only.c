@@ -22,7 +22,7 @@ static enum pyr_err replay_live_log(struct pyr_kv *view,
         TRY(kv_engine_replay(&view->engine, batches, INT64_MAX, &view->offset_end, reterr));
         TRY(live_log_next(live, &batches, reterr));
     }
-    return PYR_OK;
+    return kv_engine_end_load(&view->engine, reterr);
 }
 
 static enum pyr_err load_view(struct pyr_kv *view,
