@@ -336,7 +336,8 @@ PYR_API void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_in
 /** Return the partition of @kv that holds @key. Thread-safe. */
 PYR_API uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_bytes);
 
-/** Close @kv, as pyr_log_close closes a log. Does nothing if @kv is NULL. All readers must be
+/** Close @kv, as pyr_log_close closes a log. If the log is much larger than the live data, it is
+ * compacted first. Does nothing if @kv is NULL. All readers must be
  * closed first, and no other call on @kv may be in progress. */
 PYR_API void pyr_kv_close(struct pyr_kv *kv);
 
@@ -410,8 +411,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
  * Write a snapshot of the table, so that the next pyr_kv_open loads it and replays only the records
  * that follow. Blocks the caller, but not other readers or writers. Thread-safe.
  *
- * Snapshots are also written automatically: from time to time by a background thread while the
- * table is being written to, and by pyr_kv_close after many changes.
+ * This is rarely needed, because a compacted log loads about as fast. A table whose log is much
+ * larger than its memory writes snapshots automatically. Any other table removes its snapshot again
+ * after many changes.
  *
  * Errors: PYR_ERR_DISK_FULL if the free disk space is less than twice the table's memory;
  * PYR_ERR_UNSUPPORTED if the log was appended to or trimmed directly, bypassing the table. On

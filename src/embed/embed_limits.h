@@ -34,10 +34,22 @@
 /* Default memory limit of a table: about seven million 16-byte keys with 100-byte values. */
 #define KV_TABLE_BYTES_DEFAULT ((uint64_t)(1024 * MIB))
 
-/* A key-value table is snapshotted once its log has grown by both this amount and the size of the
- * last snapshot. When the table is closed, both thresholds are a quarter as large. */
+/* A snapshot of a table is considered once its log has grown by both KV_SAVE_BYTES and the table's
+ * size in memory. When the table is closed, both thresholds are a quarter as large. The snapshot is
+ * written if the log is KV_SAVE_LOG_FACTOR times that size. */
 #define KV_SAVE_BYTES       ((uint64_t)(64 * MIB))
 #define KV_SAVE_CLOSE_SHARE 4
+#define KV_SAVE_LOG_FACTOR  2
+
+/* A table is at rest if its log has grown by less than 1/KV_REST_SHARE in KV_REST_MS. */
+#define KV_REST_MS    1000
+#define KV_REST_SHARE 1000
+
+/* A table with less than this on disk is not worth compacting at rest. */
+#define KV_DISK_BYTES_IGNORED ((uint64_t)(4 * MIB))
+
+/* What the log stores for a small record besides its key and value, if it has a batch to itself. */
+#define KV_RECORD_OVERHEAD_BYTES_MAX 73
 
 /* Key and value bytes that a transaction may read and write (its writes form one batch), and
  * maximum attempts on conflict. */

@@ -38,6 +38,20 @@
 
 struct kv_loaded;
 
+/* The state of kv_disk.c. Guarded by the table lock. */
+struct kv_disk {
+    uint64_t log_bytes;          /* The log's size when it was measured, plus the writes since. */
+    uint64_t measured_bytes;     /* That size without those writes. */
+    uint64_t preallocated_bytes; /* The disk space that the log held for future writes then. */
+    uint64_t kept_bytes;         /* The excess that the last compaction at rest could not remove. */
+    uint64_t interval_bytes;     /* The writes after which a snapshot is considered. */
+    bool needs_snapshot;         /* Even the compacted log is much larger than a snapshot. */
+    bool is_snapshot_requested;  /* The application may have asked for the present snapshot. */
+    bool is_running;             /* The background thread has work. */
+    bool has_thread;             /* That thread was started and must be joined. */
+    pthread_t thread;
+};
+
 struct pyr_kv {
     struct served_table *served; /* NULL for an embedded table. */
     bool is_view;                /* A read-only copy of a table, which never changes. */
@@ -68,10 +82,8 @@ struct pyr_kv {
     int64_t snapshot_version; /* Log offset at which replay starts after loading the snapshot. */
     uint64_t snapshot_bytes;  /* Size of the last snapshot. */
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
-    pthread_t snapshot_thread;
-    bool has_snapshot_thread;    /* The snapshot thread was started and must be joined. */
-    atomic_bool is_snapshotting; /* The snapshot thread is running. */
-    atomic_bool is_closing;      /* Asks the snapshot thread to stop. */
+    struct kv_disk disk;
+    atomic_bool is_closing; /* Asks the background thread to stop. */
 };
 
 struct pyr_kv_reader {
@@ -192,13 +204,30 @@ bool kv_load_snapshot(struct pyr_kv *kv,
                       const struct kv_table_options *table_options,
                       const struct pyr_kv_options *options);
 
-/** Start a background snapshot if enough has been written since the last one. The caller holds the
- * table lock. */
-void kv_snapshot_if_due(struct pyr_kv *kv);
+/** Write a snapshot like pyr_kv_snapshot. @is_requested says that the application has asked for it.
+ * The caller holds no lock. */
+MUST_CHECK enum pyr_err kv_write_snapshot(struct pyr_kv *kv,
+                                          bool is_requested,
+                                          struct pyr_error *reterr);
 
-/** Cancel any background snapshot, and write a final snapshot if enough was written to the log
- * since the last one. No other call may be in progress. */
-void kv_snapshot_on_close(struct pyr_kv *kv);
+/** Remove the table's snapshot, if it has one, and let compaction remove the tombstones that were
+ * written so far. The caller holds no lock. */
+void kv_remove_snapshot(struct pyr_kv *kv);
+
+/** Keep compaction from removing values that a reader may still load from the log. The caller holds
+ * the table lock. */
+void kv_limit_compaction(struct pyr_kv *kv);
+
+/** Measure the files of the table, which has just been loaded, and start any work that is due. */
+void kv_disk_on_open(struct pyr_kv *kv);
+
+/** Count the engine's write, which was just appended, and start any background work that is due.
+ * The caller holds the table lock. */
+void kv_disk_on_write(struct pyr_kv *kv);
+
+/** Stop the background work, then compact the log if it is oversized, and write a snapshot if that
+ * is due. No other call may be in progress. */
+void kv_disk_on_close(struct pyr_kv *kv);
 
 /** Return the client's part of @watch, or NULL if its table is embedded. */
 struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch);

@@ -19,8 +19,11 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
 }
 
 /* Apply the log's records to the key-value table. Start at @offset_end, the end of the records that
- * the table already covers (EMB-7). */
-static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
+ * the table already covers (EMB-7). @is_bulk selects kv_bulk_load. */
+static enum pyr_err replay_log(struct pyr_kv *kv,
+                               int64_t offset_end,
+                               bool is_bulk,
+                               struct pyr_error *reterr)
 {
     struct pyr_reader *reader = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, offset_end, &reader, reterr);
@@ -28,16 +31,23 @@ static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr
         const void *data = NULL;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
-        if (err == PYR_OK) {
-            err = kv_engine_replay(&kv->engine, (struct bytes){data, bytes}, INT64_MAX, &offset_end,
-                                   reterr);
-            kv->bytes_since_snapshot += bytes;
+        const struct bytes batches = {data, bytes};
+        if (err == PYR_OK && is_bulk) {
+            err = kv_bulk_load(&kv->engine, batches, &offset_end, reterr);
+        } else if (err == PYR_OK) {
+            err = kv_engine_replay(&kv->engine, batches, INT64_MAX, &offset_end, reterr);
         }
+        kv->bytes_since_snapshot += bytes;
     }
     pyr_reader_close(reader);
     kv->offset_end = offset_end;
-    /* The read times out at the end of the log. */
-    return err == PYR_ERR_TIMEOUT ? kv_engine_end_load(&kv->engine, reterr) : err;
+    if (err != PYR_ERR_TIMEOUT) { /* The read times out at the end of the log. */
+        return err;
+    }
+    if (is_bulk) {
+        TRY(kv_bulk_load_finish(&kv->engine, offset_end, reterr));
+    }
+    return kv_engine_end_load(&kv->engine, reterr);
 }
 
 /* Build the table from its snapshot and the tail of the log, or else from the whole log. */
@@ -62,10 +72,11 @@ static enum pyr_err load_table(struct pyr_kv *kv,
     store_unlock(store);
     kv->is_complete = true;
     if (kv_load_snapshot(kv, &options, effective)) {
-        return replay_log(kv, kv->snapshot_version, reterr);
+        return replay_log(kv, kv->snapshot_version, false, reterr);
     }
     TRY(kv_engine_init(&kv->engine, &options, effective->indexes, effective->index_count, reterr));
-    return replay_log(kv, kv->offset_start, reterr);
+    kv_bulk_load_begin(&kv->engine);
+    return replay_log(kv, kv->offset_start, true, reterr);
 }
 
 /* Empty a table that is used as a cache, because its contents exceed the memory limit that it was
@@ -121,7 +132,7 @@ static enum pyr_err open_log(struct pyr_store *store,
     log_options.segment_bytes = options->segment_bytes;
     log_options.compression = options->compression;
     log_options.is_compacted = true;
-    /* A table's tombstones are purged once a snapshot covers them, never by age. */
+    /* kv_disk.c decides when a table's tombstones are purged. Their age does not matter. */
     log_options.compaction.delete_retention_ms = PYR_FOREVER;
     TRY(pyr_store_log(store, name, 0, &log_options, ret_log, reterr));
     (*ret_log)->allows_keyless = true;
@@ -178,6 +189,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     kv->opened_at = kv->offset_end;
     io_mutex_init(&kv->lock, kv->log->store->io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&kv->snapshot_lock, NULL);
+    kv_disk_on_open(kv);
     *ret_kv = kv;
     return PYR_OK;
 
@@ -222,7 +234,7 @@ void pyr_kv_close(struct pyr_kv *kv)
         return;
     }
     if (!kv->is_view) {
-        kv_snapshot_on_close(kv);
+        kv_disk_on_close(kv);
     }
     kv_engine_deinit(&kv->engine);
     if (!kv->is_view) {

@@ -17,11 +17,13 @@ static enum pyr_err replay_live_log(struct pyr_kv *view,
     struct bytes batches;
 
     view->offset_end = live->log->offset_start;
+    kv_bulk_load_begin(&view->engine);
     TRY(live_log_next(live, &batches, reterr));
     while (batches.count > 0) {
-        TRY(kv_engine_replay(&view->engine, batches, INT64_MAX, &view->offset_end, reterr));
+        TRY(kv_bulk_load(&view->engine, batches, &view->offset_end, reterr));
         TRY(live_log_next(live, &batches, reterr));
     }
+    TRY(kv_bulk_load_finish(&view->engine, view->offset_end, reterr));
     return kv_engine_end_load(&view->engine, reterr);
 }
 

@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Decides when to snapshot a table, and whether a snapshot matches the log. The snapshot is the
- * file "table" in the log's directory; see kv/snapshot_format.h for how it works.
- *
- * A background thread writes a snapshot once the log has grown by the size of the last snapshot.
- * This bounds the replay after a crash, and keeps snapshot I/O below log I/O. Closing the table
- * also writes a snapshot, if the log has grown by at least a quarter of that size.
+ * Writes and loads the snapshot of a table, and decides whether it matches the log. The snapshot is
+ * the file "table" in the log's directory; see kv/snapshot_format.h for how it works. kv_disk.c
+ * decides when to write one.
  *
  * After a snapshot, compaction may remove the tombstones below its offset, because the next open
  * will not replay them. A snapshot older than a removed tombstone is therefore unusable, and the
@@ -20,7 +17,6 @@
 
 #include "base/assert.h"
 #include "embed/kv.h"
-#include "io/system.h"
 #include "kv/snapshot_format.h"
 
 /* A table's snapshot is written only if the free disk space is at least this many times the table's
@@ -183,16 +179,8 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
     return PYR_OK;
 }
 
-enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
+enum pyr_err kv_write_snapshot(struct pyr_kv *kv, bool is_requested, struct pyr_error *reterr)
 {
-    if (kv->served) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "cannot snapshot a served table: its nodes write snapshots automatically");
-    }
-    TRY(kv_check_fork(kv, reterr));
-    if (kv->is_view) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a read-only view of a table");
-    }
     int error = pthread_mutex_lock(&kv->snapshot_lock);
     ASSERT(error == 0);
     kv_lock(kv);
@@ -218,6 +206,7 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
     if (slot) {
         kv_table_remove_reader(kv->table, slot);
     }
+    kv->disk.is_snapshot_requested = is_requested;
     kv->bytes_since_snapshot += has_changes ? 0 : bytes_new;
     kv_unlock(kv);
     error = pthread_mutex_unlock(&kv->snapshot_lock);
@@ -225,49 +214,38 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
     return err;
 }
 
-/* -- Automatic snapshots -- */
-
-static void *snapshot_thread_main(void *arg)
+enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
 {
-    struct pyr_kv *kv = arg;
-    (void)!pyr_kv_snapshot(kv, NULL); /* A failure only makes the next open slower. */
-    atomic_store_explicit(&kv->is_snapshotting, false, memory_order_release);
-    return NULL;
+    if (kv->served) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot snapshot a served table: its nodes write snapshots automatically");
+    }
+    TRY(kv_check_fork(kv, reterr));
+    if (kv->is_view) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a read-only view of a table");
+    }
+    return kv_write_snapshot(kv, true, reterr);
 }
 
-static void join_snapshot_thread(struct pyr_kv *kv)
+void kv_remove_snapshot(struct pyr_kv *kv)
 {
-    if (kv->has_snapshot_thread) {
-        int error = pthread_join(kv->snapshot_thread, NULL);
-        ASSERT(error == 0);
-        kv->has_snapshot_thread = false;
-    }
-}
+    char path[PATH_BYTES_MAX];
+    snapshot_path(kv, path);
+    int error = pthread_mutex_lock(&kv->snapshot_lock);
+    ASSERT(error == 0);
+    /* If the file stays, or returns after a crash, KV-15 decides whether it is still valid. */
+    (void)!io_remove(kv->log->store->io, path);
+    kv_lock(kv);
+    int64_t offset = kv_table_visible_end(kv->table);
+    kv->snapshot_version = 0;
+    kv->snapshot_bytes = 0;
+    kv->bytes_since_snapshot = 0;
+    kv_unlock(kv);
 
-void kv_snapshot_if_due(struct pyr_kv *kv)
-{
-    bool is_due =
-        kv->bytes_since_snapshot >= KV_SAVE_BYTES && kv->bytes_since_snapshot >= kv->snapshot_bytes;
-    if (!is_due || atomic_load_explicit(&kv->is_snapshotting, memory_order_acquire)) {
-        return;
-    }
-    join_snapshot_thread(kv); /* The previous thread has already finished. */
-    atomic_store_explicit(&kv->is_snapshotting, true, memory_order_relaxed);
-    kv->has_snapshot_thread =
-        kernel_thread_start(&kv->snapshot_thread, "pyr-snapshot", snapshot_thread_main, kv) == 0;
-    if (!kv->has_snapshot_thread) {
-        atomic_store_explicit(&kv->is_snapshotting, false, memory_order_relaxed);
-        kv->bytes_since_snapshot = 0;
-    }
-}
-
-void kv_snapshot_on_close(struct pyr_kv *kv)
-{
-    atomic_store_explicit(&kv->is_closing, true, memory_order_relaxed);
-    join_snapshot_thread(kv);
-    atomic_store_explicit(&kv->is_closing, false, memory_order_relaxed);
-    if (kv->bytes_since_snapshot >= KV_SAVE_BYTES / KV_SAVE_CLOSE_SHARE &&
-        kv->bytes_since_snapshot >= kv->snapshot_bytes / KV_SAVE_CLOSE_SHARE) {
-        (void)!pyr_kv_snapshot(kv, NULL);
-    }
+    store_lock(kv->log->store);
+    log_flush_for_readers(kv->log);
+    partition_purge_below(kv->log->partition, MIN(offset, kv->log->partition->offset_committed));
+    store_unlock(kv->log->store);
+    error = pthread_mutex_unlock(&kv->snapshot_lock);
+    ASSERT(error == 0);
 }

@@ -45,9 +45,8 @@ static enum pyr_err append_staged(struct pyr_kv *kv,
     ASSERT(ret_receipt->offset >= kv->offset_end);
     kv->is_complete = kv->is_complete && ret_receipt->offset == kv->offset_end;
     kv->offset_end = ret_receipt->offset_end;
-    kv->bytes_since_snapshot += write->bytes;
     kv_engine_confirm(&kv->engine, ret_receipt->offset);
-    kv_snapshot_if_due(kv);
+    kv_disk_on_write(kv);
     return PYR_OK;
 }
 
@@ -104,6 +103,16 @@ static enum pyr_err stage_writes(struct pyr_kv *kv,
     return PYR_OK;
 }
 
+void kv_limit_compaction(struct pyr_kv *kv)
+{
+    if (kv->is_larger_than_memory) {
+        /* Pinned readers may need overwritten values from the log. */
+        int64_t horizon = kv_table_horizon(kv->table);
+        atomic_store_explicit(&kv->log->partition->compaction_end, horizon > 0 ? horizon : 1,
+                              memory_order_relaxed);
+    }
+}
+
 static enum pyr_err stage_and_append(struct pyr_kv *kv,
                                      const struct kv_write_call *call,
                                      struct pyr_receipt *ret_receipt,
@@ -114,12 +123,7 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
         prefetch_key(kv, call, index);
     }
     kv_engine_prune(engine);
-    if (kv->is_larger_than_memory) {
-        /* Pinned readers may need overwritten values from the log. */
-        int64_t horizon = kv_table_horizon(kv->table);
-        atomic_store_explicit(&kv->log->partition->compaction_end, horizon > 0 ? horizon : 1,
-                              memory_order_relaxed);
-    }
+    kv_limit_compaction(kv);
     (void)sweep(kv, KV_SWEEP_GROUPS_WRITE);
     enum pyr_err err = stage_writes(kv, call, reterr);
     if (err != PYR_OK || engine->write.record_count == 0) {

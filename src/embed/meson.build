@@ -4,6 +4,7 @@ embed_sources = files(
   'backup.c',
   'delete.c',
   'find_time.c',
+  'kv_disk.c',
   'kv_open.c',
   'kv_as_of.c',
   'kv_catalog.c',

@@ -271,3 +271,21 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan);
 
 /** End @scan and free its memory. Safe on a zeroed struct. */
 void kv_scan_end(struct kv_scan *scan);
+
+/* -- Loading a whole log -- */
+
+/** Prepare the new @engine, whose table has the option is_loading, for kv_bulk_load. It must have
+ * no readers until kv_bulk_load_finish. */
+void kv_bulk_load_begin(struct kv_engine *engine);
+
+/** Like kv_engine_replay, but faster. After an error, @engine must be discarded. */
+MUST_CHECK enum pyr_err kv_bulk_load(struct kv_engine *engine,
+                                     struct bytes batches,
+                                     int64_t *offset_end,
+                                     struct pyr_error *reterr);
+
+/** Build the indexes, and publish the records below @offset_end. An ordered table briefly needs 16
+ * bytes per key beyond its limit. After PYR_ERR_NO_MEMORY, @engine must be discarded. */
+MUST_CHECK enum pyr_err kv_bulk_load_finish(struct kv_engine *engine,
+                                            int64_t offset_end,
+                                            struct pyr_error *reterr);

@@ -50,6 +50,8 @@ struct kv_table {
     struct kv_index index;
     struct kv_order order;
     bool is_ordered;
+    bool is_order_deferred; /* The table is being loaded, and becomes ordered at the end. */
+    struct kv_live live;
     struct kv_table *primary;
     /* Caches only: why keys were removed, by key hash, to explain later misses; see cache.c. */
     _Atomic uint16_t *removed;
@@ -211,3 +213,7 @@ MUST_CHECK enum pyr_err kv_table_restore(struct kv_table *table,
                                          uint64_t hash,
                                          const struct kv_change *change,
                                          int64_t version);
+
+/** Remove @key, which has @hash, from @table, which has no readers and no old versions. Returns
+ * false if out of memory. */
+bool kv_table_forget(struct kv_table *table, uint64_t hash, struct bytes key);

@@ -634,3 +634,58 @@ bool kv_order_defragment(struct kv_order *order)
     order->position = next ? copy_separator(order, next) : NULL;
     return order->position != NULL;
 }
+
+/* -- Building -- */
+
+/* Six levels of full nodes hold more keys than the hash index can. The last level holds the
+ * root. */
+enum { BUILT_LEVELS_MAX = 7 };
+
+/* Turn the contents at @level of @levels into a node, and add that to the level above. A content's
+ * first separator is the one that precedes the whole node. */
+static bool finish_level(struct kv_order *order, struct content *levels, uint32_t level)
+{
+    ASSERT(level + 1 < BUILT_LEVELS_MAX);
+    struct content *content = &levels[level];
+    struct content *parent = &levels[level + 1];
+    struct update update = {.order = order};
+
+    content->level = (uint16_t)level;
+    parent->rows[parent->count] = make_order_node(&update, content, 0, content->count);
+    parent->separators[parent->count++] = content->separators[0];
+    content->count = 0;
+    return !update.has_failed;
+}
+
+bool kv_order_build(struct kv_order *order, const struct kv_order_row *rows, size_t count)
+{
+    ASSERT(count > 0);
+    struct content levels[BUILT_LEVELS_MAX] = {0};
+    bool has_memory = true;
+    uint32_t top = 1; /* The level whose only row will be the root. */
+
+    for (size_t first = 0; first < count && has_memory; first += ROWS) {
+        for (size_t index = first; index < MIN(first + ROWS, count); index++) {
+            levels[0].rows[levels[0].count++] = rows[index].entry;
+        }
+        struct update update = {.order = order};
+        if (first > 0) {
+            levels[0].separators[0] = make_separator(&update, kv_entry_key(rows[first - 1].entry),
+                                                     kv_entry_key(rows[first].entry));
+        }
+        has_memory = !update.has_failed && finish_level(order, levels, 0);
+        for (uint32_t level = 1; has_memory && levels[level].count == ROWS; level++) {
+            has_memory = finish_level(order, levels, level);
+            top = MAX(top, level + 1);
+        }
+    }
+    for (uint32_t level = 1; has_memory && (level < top || levels[top].count > 1); level++) {
+        has_memory = levels[level].count == 0 || finish_level(order, levels, level);
+        top = MAX(top, level + 1);
+    }
+    if (has_memory) {
+        kv_pool_free(order->pool, atomic_load_explicit(&order->root, memory_order_relaxed));
+        atomic_store_explicit(&order->root, levels[top].rows[0], memory_order_release);
+    }
+    return has_memory;
+}

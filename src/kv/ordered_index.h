@@ -71,6 +71,17 @@ bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epoch
  * memory. Queues up to KV_ORDER_RETIRED_MAX allocations for deferred freeing. Writer only. */
 bool kv_order_add(struct kv_order *order, struct kv_entry *entry);
 
+/* An entry that is being sorted. */
+struct kv_order_row {
+    uint64_t
+        prefix; /* Eight bytes of the key, which the sort compares without reading the entry. */
+    struct kv_entry *entry;
+};
+
+/** Fill the empty index @order, which has no readers, with the @count sorted @rows. Returns false
+ * if out of memory, and the index then stays empty. */
+bool kv_order_build(struct kv_order *order, const struct kv_order_row *rows, size_t count);
+
 /** Replace the entry @from with @to, which has the same key. Writer only. */
 void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struct kv_entry *to);
 

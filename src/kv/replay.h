@@ -55,6 +55,13 @@ bool kv_replay_open_batch(struct kv_replay *replay);
  * call. */
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
 
+/** Return whether the next call of kv_replay_next may free the current record. If not, the record
+ * is valid for as long as the batches are. */
+static inline bool kv_replay_frees_record(const struct kv_replay *replay)
+{
+    return replay->decompressed != NULL;
+}
+
 /**
  * Finish @replay, possibly early. Sets @ret_offset_end to the end of the last fully consumed batch,
  * even on failure.

@@ -245,6 +245,20 @@ static void track_expiry(struct kv_table *table, uint64_t hash, const struct kv_
     }
 }
 
+/* Count @entry as the newest version of its key (@sign is 1), or no longer (@sign is -1). */
+static void count_live(struct kv_table *table, const struct kv_entry *entry, int sign)
+{
+    if (!entry->is_deleted) {
+        table->live.keys += (uint64_t)sign;
+        table->live.bytes += (uint64_t)sign * (entry->key_bytes + kv_entry_value_bytes(entry));
+    }
+}
+
+struct kv_live kv_table_live(const struct kv_table *table)
+{
+    return table->live;
+}
+
 void kv_table_replace(struct kv_table *table,
                       uint64_t hash,
                       struct kv_entry *from,
@@ -252,6 +266,8 @@ void kv_table_replace(struct kv_table *table,
 {
     ASSERT(from != to);
     track_expiry(table, hash, to);
+    count_live(table, from, -1);
+    count_live(table, to, 1);
     kv_index_replace(&table->index, hash, from, to);
     if (table->is_ordered) {
         kv_order_replace(&table->order, from, to);
@@ -289,11 +305,13 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
         kv_table_retire(table, entry);
         return false;
     }
+    count_live(table, entry, 1);
     return true;
 }
 
 static void remove_from_indexes(struct kv_table *table, struct kv_entry *entry)
 {
+    count_live(table, entry, -1);
     kv_index_remove(&table->index, kv_hash(table->seed, kv_entry_key(entry)), entry);
     if (table->is_ordered) {
         kv_order_remove(&table->order, entry);
@@ -380,6 +398,23 @@ enum pyr_err kv_table_restore(struct kv_table *table,
     }
     atomic_store_explicit(&entry->version, version, memory_order_release);
     return add_to_indexes(table, hash, entry) ? PYR_OK : PYR_ERR_NO_MEMORY;
+}
+
+bool kv_table_forget(struct kv_table *table, uint64_t hash, struct bytes key)
+{
+    struct kv_entry *entry = kv_index_find(&table->index, hash, key);
+    if (!entry) {
+        return true;
+    }
+    ASSERT(!kv_entry_previous(entry));
+    kv_epochs_collect(&table->epochs, false);
+    if (!kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
+        return false;
+    }
+    kv_defragment_pay(&table->defragment, kv_entry_bytes(entry));
+    remove_from_indexes(table, entry);
+    kv_table_retire(table, entry);
+    return true;
 }
 
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version)

@@ -292,3 +292,12 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
 /** Release all entries returned to the reader that owns @slot, so that their memory can be
  * reclaimed. */
 void kv_table_release(struct kv_reader_slot *slot);
+
+/* The newest contents of a table. */
+struct kv_live {
+    uint64_t keys;  /* Includes expired keys that are not deleted yet. */
+    uint64_t bytes; /* The size of the keys and values, including the values on disk. */
+};
+
+/** Return how much data @table holds. Writer only. */
+struct kv_live kv_table_live(const struct kv_table *table);

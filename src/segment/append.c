@@ -127,6 +127,9 @@ static enum pyr_err create_segment_files(struct segment_append *job)
     struct io_file *file = NULL;
     segment_log_path(path, job->dir, job->info.identity.offset_base);
     segment_path_join(prepared, job->dir, SEGMENT_PREPARED_FILE_NAME);
+    if (job->has_prepared && job->part_count == 0 && io_remove(job->io, prepared) == 0) {
+        job->has_prepared = false; /* The log is idle, and may not need that space for long. */
+    }
     bool is_prepared = job->has_prepared && io_rename(job->io, prepared, path) == 0;
     if (is_prepared) {
         job->has_prepared = false;

@@ -409,6 +409,17 @@ void segment_log_roll_soon(struct segment_log *log)
     log->bypass.is_closing = true;
 }
 
+uint64_t segment_log_preallocated_bytes(const struct segment_log *log)
+{
+    const struct segment *last = segment_log_last(log);
+    int64_t bytes = log->has_prepared ? MIN(log->bytes_max, log->files->allocate_bytes_max) : 0;
+
+    if (last && last->state == SEGMENT_STATE_OPEN) {
+        bytes += MAX(last->info.bytes_allocated - (int64_t)last->info.end.position, 0);
+    }
+    return (uint64_t)bytes;
+}
+
 size_t segment_log_segments(const struct segment_log *log)
 {
     return log->count;

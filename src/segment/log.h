@@ -236,6 +236,9 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset);
 /** Start a new segment with the next append, or as soon as SEG-18 allows. */
 void segment_log_roll_soon(struct segment_log *log);
 
+/** Return about how much disk space @log has allocated for future appends. */
+uint64_t segment_log_preallocated_bytes(const struct segment_log *log);
+
 /** Return the number of segments. */
 size_t segment_log_segments(const struct segment_log *log);
 

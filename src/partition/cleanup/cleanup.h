@@ -26,5 +26,14 @@ MUST_CHECK enum pyr_err partition_delete_before(struct partition *partition,
 /** For the next few seconds, compact every log that has new records, to free disk space. */
 void shard_hurry_compaction(struct shard *shard);
 
+/** Work toward sealing the segments of the unreplicated @partition below @offset_end, which frees
+ * their preallocated space. Return true if that is done, or has failed. Until then, the caller must
+ * call this again whenever the shard has made progress. */
+bool partition_poll_roll(struct partition *partition, int64_t offset_end);
+
+/** Like partition_poll_roll, but also compact those segments, and remove the tombstones that
+ * partition_purge_below() allows. */
+bool partition_poll_compaction(struct partition *partition, int64_t offset_end);
+
 /** Return how many WAL files were found deleted or truncated since the last call. */
 uint32_t shard_take_lost_wal_count(struct shard *shard);

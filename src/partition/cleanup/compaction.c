@@ -593,6 +593,73 @@ static void compactions_start(struct shard *shard)
     }
 }
 
+static bool can_clean(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+
+    return !partition->is_deleting && shard_health(shard, NULL) == PYR_OK &&
+           shard_space(shard, NULL) == PYR_OK && flush_check_shortage(shard, NULL) == PYR_OK;
+}
+
+bool partition_poll_roll(struct partition *partition, int64_t offset_end)
+{
+    ASSERT(!partition->is_replicated);
+    ASSERT(offset_end <= partition->offset_committed);
+
+    struct shard *shard = partition->shard;
+
+    if (partition->checkpoint.durable.segment >= offset_end || !can_clean(partition)) {
+        return true;
+    }
+    if (segment_log_end(partition->segments).segment < offset_end) {
+        if (partition->offset_written < offset_end) {
+            shard_flush_request(shard);
+        } else if (!partition->works[WORK_APPEND]) {
+            segment_log_roll_soon(partition->segments);
+            flush_roll_now(partition);
+        }
+    } else if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        flush_roll_idle(partition); /* This syncs a new segment that is still empty. */
+        if (segment_log_synced(partition->segments).segment >= offset_end ||
+            partition->offset_synced < partition->offset_end) {
+            shard_checkpoint_request(shard);
+        }
+    }
+    return false;
+}
+
+bool partition_poll_compaction(struct partition *partition, int64_t offset_end)
+{
+    struct shard *shard = partition->shard;
+    bool has_failed = partition->cleaned.failed_ms > 0 &&
+                      !has_passed(partition, partition->cleaned.failed_ms, COMPACT_RETRY_MS);
+    if (has_failed || !can_clean(partition)) {
+        return true;
+    }
+    if (!partition_poll_roll(partition, offset_end) || partition->compaction.job ||
+        shard->cleaner.running == compactions_max(shard)) {
+        return false;
+    }
+    int64_t limit = MIN(compaction_limit(partition), offset_end);
+    if (segment_compact_dirty(partition->segments, partition->cleaned.end, limit).bytes == 0) {
+        /* Tombstones take a checkpoint and a second compaction. */
+        cache_evict_below(&partition->cached, partition->cleaned.end);
+        int64_t purged_to = partition->cleaned.tombstones_purged_to;
+        int64_t purge_end = MIN(checkpoint_purge_offset(partition), offset_end);
+        if (purged_to >= MIN(purge_end, partition->compaction.tombstones_end)) {
+            return true;
+        }
+        if (partition->checkpoint.durable.tombstone_purge < purge_end) {
+            if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+                shard_checkpoint_request(shard);
+            }
+            return false;
+        }
+    }
+    compaction_start(partition);
+    return !partition->compaction.job;
+}
+
 static void compactions_continue(struct shard *shard)
 {
     /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its
