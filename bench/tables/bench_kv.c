@@ -25,6 +25,8 @@ struct pyralog_table {
     struct pyr_store *store;
     struct pyr_kv *kv;
     struct contender_plan plan;
+    struct pyr_kv_options options;
+    struct pyralog_table *second; /* Another table in the same store, or NULL. */
 };
 
 static void open_table(struct pyralog_table *pyralog_table,
@@ -48,6 +50,7 @@ static void open_table(struct pyralog_table *pyralog_table,
         kv_options.memory_warm_bytes = 0;
         kv_options.is_larger_than_memory = true;
     }
+    pyralog_table->options = kv_options;
     struct pyr_error error;
     bench_must(pyr_store_open(path, &store_options, &pyralog_table->store, &error), &error, "open");
     bench_must(pyr_kv_open(pyralog_table->store, "bench", &kv_options, &pyralog_table->kv, &error),
@@ -68,6 +71,19 @@ static void *ours_open(const struct bench_options *options, struct contender_pla
     return pyralog_table;
 }
 
+static void *ours_add_table(void *store)
+{
+    struct pyralog_table *first = store;
+    struct pyr_error error;
+    first->second = calloc(1, sizeof *first->second);
+    if (!first->second) {
+        bench_fail("no memory");
+    }
+    bench_must(pyr_kv_open(first->store, "second", &first->options, &first->second->kv, &error),
+               &error, "open");
+    return first->second;
+}
+
 static void ours_shut(void *store)
 {
     const struct pyralog_table *pyralog_table = store;
@@ -84,6 +100,10 @@ static void ours_reopen(void *store, const struct bench_options *options)
 static void ours_close(void *store, const struct bench_options *options)
 {
     struct pyralog_table *pyralog_table = store;
+    if (pyralog_table->second) {
+        pyr_kv_close(pyralog_table->second->kv);
+        free(pyralog_table->second);
+    }
     pyr_kv_close(pyralog_table->kv);
     pyr_store_close(pyralog_table->store);
     bench_remove(options, DIR_NAME);
@@ -196,6 +216,7 @@ int main(int argument_count, char **arguments)
         .has_memory_limit = true,
         .open = ours_open,
         .close = ours_close,
+        .add_table = ours_add_table,
         .put = ours_put,
         .settle = ours_settle,
         .shut = ours_shut,

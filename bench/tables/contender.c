@@ -11,6 +11,7 @@
 
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/macros.h"
 #include "common/team.h"
 
 enum { THREADS = 2, MANY_THREADS = 64, SLICE = 12800, MIXED = 5 };
@@ -292,6 +293,59 @@ static void *open_unsynced(const struct bench_options *options, uint64_t keys, b
         (struct contender_plan){.keys = keys, .is_ordered = is_ordered, .sync = PYR_SYNC_OS});
 }
 
+/* One thread's share of a load. */
+struct loader {
+    void *store;
+    uint64_t first;
+    uint64_t end;
+};
+
+static void *run_loader(void *ctx)
+{
+    const struct loader *loader = ctx;
+    for (uint64_t number = loader->first; number < loader->end; number++) {
+        uint8_t key[CONTENDER_KEY_BYTES];
+        key_of(number, key);
+        contender->put_alone(loader->store, key, value, sizeof value);
+    }
+    return NULL;
+}
+
+/* Put a million keys into a new store, from @threads threads, and return the rate. */
+static double load_rate(const struct bench_options *options, uint64_t threads, bool has_two_tables)
+{
+    void *store = open_unsynced(options, has_two_tables ? MILLION / 2 : MILLION, false);
+    void *tables[THREADS] = {store, has_two_tables ? contender->add_table(store) : store};
+    struct loader loaders[THREADS];
+    pthread_t running[THREADS];
+    uint64_t begin_ns = bench_begin();
+    for (uint64_t index = 0; index < threads; index++) {
+        uint64_t share = MILLION / threads;
+        loaders[index] = (struct loader){tables[index], index * share, (index + 1) * share};
+        if (pthread_create(&running[index], NULL, run_loader, &loaders[index]) != 0) {
+            bench_fail("cannot create a thread");
+        }
+    }
+    for (uint64_t index = 0; index < threads; index++) {
+        (void)pthread_join(running[index], NULL);
+    }
+    double rate = bench_rate(MILLION, bench_end(begin_ns));
+    contender->close(store, options);
+    return rate;
+}
+
+static void writers(const char *name, const struct bench_options *options)
+{
+    (void)name;
+    (void)load_rate(options, 1, false); /* The first load of a process is slower. */
+    double single = load_rate(options, 1, false);
+    print("put, one thread", single, 0, "os");
+    if (contender->add_table) {
+        print("put, two threads on two tables", load_rate(options, THREADS, true), single, "os");
+    }
+    print("put, two threads on one table", load_rate(options, THREADS, false), single, "os");
+}
+
 /* Report the time to reopen @store and its memory overhead per key. */
 static void report_reopen_and_memory(void *store,
                                      const struct bench_options *options,
@@ -570,9 +624,10 @@ int contender_main(int argument_count, char **arguments, const struct contender 
     static const struct bench_case others[] = {
         {"mix of 100 B to 10 KB, 2 threads", mix_sizes},
         {"each put by itself", policies},
+        {"writers", writers},
         {"read of values of 1 MiB", large_values},
     };
-    struct bench_case all[8];
+    struct bench_case all[COUNT_OF(cases) + COUNT_OF(others) + 1];
     size_t count = sizeof cases / sizeof cases[0];
     memcpy(all, cases, sizeof cases);
     if (chosen->put_alone) {

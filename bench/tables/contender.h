@@ -36,6 +36,8 @@ struct contender {
     bool has_memory_limit; /* The store obeys memory_bytes of the plan. */
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
+    /* Return a second table in @store, which can be passed to `put`, and closes with @store. */
+    void *(*add_table)(void *store);
     void (*put)(void *store, const uint8_t *key, const uint8_t *value);
     void (*settle)(void *store); /* Wait for background work after the last put. */
     void (*shut)(void *store);   /* Close the store but keep its files. */
