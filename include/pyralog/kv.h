@@ -383,6 +383,24 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
                                                   struct pyr_error *reterr);
 
 /**
+ * Delete the keys that a scan of @range (NULL for all keys) returns, and store their number in
+ * @ret_count, which may be NULL. The time is proportional to that number. Thread-safe.
+ *
+ * The call is not atomic. It is a series of atomic writes, each of which deletes up to 1,000 keys
+ * of one partition, in the order of the scan. Readers can see the states in between, and an error
+ * or a crash can leave one; then repeat the call. Every key that exists from the start of the call
+ * gets deleted, but a key that another thread writes meanwhile may exist afterward. To delete a
+ * range atomically, scan and delete it in a transaction.
+ *
+ * Errors: those of pyr_kv_reader_open, pyr_kv_scan and pyr_kv_write; PYR_ERR_INVALID if @range
+ * names an index. A full table accepts the call, unless a snapshot keeps the deleted values.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
+                                                        const struct pyr_kv_range *range,
+                                                        uint64_t *ret_count,
+                                                        struct pyr_error *reterr);
+
+/**
  * Atomically add @amount to the counter stored at @key, and return the new value in @ret_sum, which
  * may be NULL. A missing key counts as 0. A counter that has a TTL keeps its expiry time.
  *

@@ -184,6 +184,11 @@ MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv *kv,
 /** Free the values in @list. */
 void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list);
 
+/** Like pyr_kv_reader_open, for a reader that must not read from a replica that is behind. */
+MUST_CHECK enum pyr_err kv_reader_open_current(struct pyr_kv *kv,
+                                               struct pyr_kv_reader **ret_reader,
+                                               struct pyr_error *reterr);
+
 /** End the current scan of @reader, if any. */
 void kv_reader_end_scan(struct pyr_kv_reader *reader);
 

@@ -53,6 +53,18 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
     return PYR_OK;
 }
 
+enum pyr_err kv_reader_open_current(struct pyr_kv *kv,
+                                    struct pyr_kv_reader **ret_reader,
+                                    struct pyr_error *reterr)
+{
+    TRY(pyr_kv_reader_open(kv, ret_reader, reterr));
+    if (kv->served && kv->served->level == PYR_LEVEL_LOCAL) {
+        const struct pyr_kv_read_options options = {.level = PYR_LEVEL_LEADER};
+        pyr_kv_reader_set_options(*ret_reader, &options);
+    }
+    return PYR_OK;
+}
+
 void pyr_kv_reader_close(struct pyr_kv_reader *reader)
 {
     if (!reader || kv_check_fork(reader->kv, NULL) != PYR_OK) {

@@ -94,7 +94,8 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                               struct pyr_error *reterr)
 {
     struct pyr_kv_reader *reader = NULL;
-    TRY(pyr_kv_reader_open(kv, &reader, reterr));
+    /* A read-only commit validates nothing, so the snapshot must not be a stale replica's. */
+    TRY(kv_reader_open_current(kv, &reader, reterr));
     struct io *io = kv_io(kv);
     struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, _Alignof(struct pyr_kv_txn));
     if (!txn) {
@@ -106,10 +107,6 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     txn->copies_entries = kv->served || kv->is_larger_than_memory;
     txn->partition = -1;
     if (kv->served) {
-        /* A read-only commit validates nothing, so the snapshot must not be a stale replica's. */
-        enum pyr_level level = kv->served->level;
-        level = level == PYR_LEVEL_LOCAL ? PYR_LEVEL_LEADER : level;
-        served_reader_set_options(reader->served, &(struct pyr_kv_read_options){.level = level});
         served_set_pinned(reader->served, true);
     } else {
         txn->version = pyr_kv_pin(reader);

@@ -568,6 +568,24 @@ static void check_ttls(struct fixture *fixture)
     CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_INVALID);
 }
 
+/* The rows are in all partitions, and are more than one chunk. */
+static void check_delete_range(struct fixture *fixture)
+{
+    struct pyr_kv_range range = {.prefix = key_of("row/"), .is_backward = true, .limit = 10};
+    uint64_t count = 0;
+    OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
+    CHECK_INT(count, 10);
+    expect(fixture, "row/1490", NULL);
+    range = (struct pyr_kv_range){.first = key_of("row/0001"), .end = key_of("row/1489")};
+    OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
+    CHECK_INT(count, 1488);
+    range = (struct pyr_kv_range){.prefix = key_of("row/")};
+    OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
+    CHECK_INT(count, 2);
+    range.index = "rank";
+    CHECK_INT(pyr_kv_delete_range(fixture->kv, &range, NULL, NULL), PYR_ERR_INVALID);
+}
+
 static void check_scenarios(struct fixture *fixture)
 {
     OK(pyr_kv_reader_open(fixture->kv, &fixture->reader, &fixture->error));
@@ -603,6 +621,7 @@ TEST(table_api, works_on_an_embedded_table)
     OK(pyr_store_open(case_dir(), NULL, &store, &fixture->error));
     OK(pyr_kv_open(store, "users", &options, &fixture->kv, &fixture->error));
     check_scenarios(fixture);
+    check_delete_range(fixture);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);
     options.segment_bytes = SEGMENT_BYTES_MIN;
@@ -921,8 +940,10 @@ TEST(table_api, works_on_a_served_table)
     check_increments_count_once(fixture);
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);
+    check_delete_range(fixture);
     check_served_compaction(fixture);
     check_copied_options(fixture);
+    fill_rows(fixture, (struct pyr_kv_key[ROWS]){{0}});
     check_deleted_table(fixture, options.dir);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);

@@ -213,7 +213,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
 class Table(Resource, MutableMapping[bytes, bytes]):
     """A mapping from bytes to bytes, in key order, as returned by Store.table, Client.table and read_table. Thread-safe.
 
-    len() scans all keys. The inherited methods update, pop, setdefault and clear are not atomic.
+    len() scans all keys. The inherited methods update, pop and setdefault are not atomic.
     """
 
     def __init__(
@@ -280,6 +280,20 @@ class Table(Resource, MutableMapping[bytes, bytes]):
             write.value, write.value_bytes = to_c(value, keep)
         self._handle.call(lib.pyr_kv_write, writes, len(writes), receipt)
         return receipt_from_c(receipt)
+
+    def delete_range(self, prefix: Data = b"", *, first: Data = b"", end: Data = b"") -> int:
+        """Delete the keys that scan() returns for these bounds, and return their number.
+
+        This is not atomic: keys are deleted in order, up to 1,000 at a time. After an error or a crash, call it again.
+        """
+        keep: list[object] = []
+        count = ffi.new("uint64_t *")
+        self._handle.call(lib.pyr_kv_delete_range, _range_to_c(prefix, first, end, keep), count)
+        return int(count[0])
+
+    def clear(self) -> None:
+        """Delete all keys, like delete_range."""
+        self.delete_range()
 
     def add(self, key: Data, amount: int = 1) -> int:
         """Atomically add to the counter at `key`, an 8-byte big-endian integer, and return the sum."""

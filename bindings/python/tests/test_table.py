@@ -47,6 +47,14 @@ def test_conditions_and_counters(table):
     assert [table.add("count"), table.add("count", -3)] == [1, -2]
 
 
+def test_delete_range(table):
+    table.update({"a1": "", "a2": "", "b": "", "c": "", "d": ""})
+    assert [table.delete_range("a"), table.delete_range("a"), table.delete_range(first="b1", end="d")] == [2, 0, 1]
+    assert list(table) == [b"b", b"d"]
+    table.clear()
+    assert not table
+
+
 def test_leases(table):
     with table.transaction() as txn:
         txn.put("lease", "ann", ttl=3600)

@@ -42,7 +42,7 @@ foreach backend, suites : backend_suites
 endforeach
 # Table tests. Some of them fork, so they are not in the threads suite.
 kv_tests = executable('test_embed_kv', 'test_kv.c', 'test_kv_cache.c', 'test_kv_model.c',
-  'test_kv_clock.c', 'test_kv_full.c', 'test_kv_disk.c', 'test_kv_txn.c',
+  'test_kv_clock.c', 'test_kv_delete_range.c', 'test_kv_full.c', 'test_kv_disk.c', 'test_kv_txn.c',
   dependencies: [embed_case_dep, dep_threads])
 foreach backend, suites : backend_suites
   test('embed_kv_' + backend, kv_tests, env: {'PYRALOG_TEST_BACKEND': backend},
