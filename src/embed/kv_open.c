@@ -135,6 +135,9 @@ static enum pyr_err open_log(struct pyr_store *store,
     /* kv_disk.c decides when a table's tombstones are purged. Their age does not matter. */
     log_options.compaction.delete_retention_ms = PYR_FOREVER;
     TRY(pyr_store_log(store, name, 0, &log_options, ret_log, reterr));
+    store_lock((*ret_log)->store);
+    (*ret_log)->partition->cached.is_rarely_read = !options->is_larger_than_memory;
+    store_unlock((*ret_log)->store);
     (*ret_log)->allows_keyless = true;
     (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
     return PYR_OK;

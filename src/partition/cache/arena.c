@@ -6,6 +6,7 @@
 #include "partition/cache/arena.h"
 
 #include "base/assert.h"
+#include "io/memory.h"
 
 ASSERT_STATIC(ARENA_UNITS_MAX *ARENA_UNIT_BYTES == CACHE_ARENA_BYTES_MAX, "units make an arena");
 ASSERT_STATIC(1 << (ARENA_LISTS - 2) == ARENA_UNITS_MAX, "a list for each number of units");
@@ -304,6 +305,8 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
 
     free_remove(arenas, block);
     arenas->bytes -= arena->bytes;
+    /* The C library might keep the pages. */
+    io_discard_pages((struct bytes_mut){arena->data, arena->bytes});
     io_free(arenas->io, arena->data);
     io_free(arenas->io, arena);
 }

@@ -485,6 +485,23 @@ void cache_evict_below(struct cache_log *log, int64_t offset)
     }
 }
 
+void cache_drop_flushed(struct cache *cache, struct cache_log *log, bool is_busy)
+{
+    while (log->first && list_is_linked(&log->first->evict_link)) {
+        if (log->first == log->last && (is_busy || !log->last->block)) {
+            break;
+        }
+        if (log->first == log->last) {
+            log_shrink_chunk_bytes(log);
+            cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
+        }
+        log_drop_first(log);
+    }
+    if (cache->bytes_unwritten == 0) {
+        arena_trim(&cache->arenas, cache->arenas.bytes_used);
+    }
+}
+
 size_t cache_chunk_needed(size_t bytes)
 {
     ASSERT(bytes <= SIZE_MAX / 2);

@@ -119,6 +119,9 @@ struct cache_log {
     size_t bytes;
     size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     size_t chunk_bytes;     /* Preferred size of the next chunk. */
+    /* The log's owner keeps the records in memory itself, so they are not kept here once flushed;
+     * see cache_drop_flushed(). The owner sets this. */
+    bool is_rarely_read;
     /* Number of internal entries in the whole log: entries that consumers never see, such as the
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */
@@ -214,6 +217,11 @@ void cache_follow_budget(struct cache *cache);
 
 /** Evict the flushed chunks of @log that start below @offset. */
 void cache_evict_below(struct cache_log *log, int64_t offset);
+
+/** Drop the flushed chunks of @log. The last one stays for readers that follow the log's end,
+ * unless it would keep an arena allocated for a log that is not @is_busy. If no log has unflushed
+ * data, also free the arenas that a backlog has taken. */
+void cache_drop_flushed(struct cache *cache, struct cache_log *log, bool is_busy);
 
 /** Return a free block of cache memory whose pages a background job should fault in, or NULL if
  * none is needed. May grow the cache. The caller must give the block back with

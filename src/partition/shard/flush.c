@@ -411,6 +411,9 @@ static void append_apply(struct shard *shard, struct work *work)
         shard_wake_replica(partition);
     }
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
+    if (partition->cached.is_rarely_read) {
+        cache_drop_flushed(&shard->cache, &partition->cached, partition->flush.is_large);
+    }
     count_ready_bytes(partition);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "io/memory.h"
 
 /* Minimum table size, regardless of the memory limit. */
 enum { ROWS_MIN = 1024 };
@@ -27,6 +28,9 @@ enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t byt
 
 void offset_map_deinit(struct offset_map *map)
 {
+    if (map->rows) { /* The C library might keep the pages. */
+        io_discard_pages((struct bytes_mut){(void *)map->rows, map->row_count * sizeof *map->rows});
+    }
     io_free(map->io, map->rows);
     map->rows = NULL;
 }

@@ -84,6 +84,26 @@ TEST(cache_reserve, fails_instead_of_dropping_unflushed_data)
 }
 
 /* Recovery raises the limit like this, if the WAL is from a larger cache. */
+TEST(cache_drop_flushed, frees_all_memory_once_the_log_is_quiet)
+{
+    struct fixture fixture;
+    setup(&fixture, 256 * MIB);
+    put_range(&fixture, 64 * KIB, 0, 400);
+
+    cache_mark_written(&fixture.cache, &fixture.log, 200 * 64 * KIB);
+    cache_drop_flushed(&fixture.cache, &fixture.log, true);
+    CHECK(cache_first(&fixture.log) > 180 && cache_first(&fixture.log) <= 200); /* CCH-2 */
+
+    cache_mark_written(&fixture.cache, &fixture.log, fixture.log.bytes_unwritten);
+    cache_drop_flushed(&fixture.cache, &fixture.log, true);
+    CHECK(cache_first(&fixture.log) > 380);
+    CHECK_INT(cache_footprint(&fixture.cache), CACHE_ARENA_BYTES_MAX);
+
+    cache_drop_flushed(&fixture.cache, &fixture.log, false);
+    CHECK_INT(cache_footprint(&fixture.cache), 0);
+    teardown(&fixture);
+}
+
 TEST(cache_reserve, works_without_arenas_after_the_limit_is_raised)
 {
     struct fixture fixture;
