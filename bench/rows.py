@@ -350,7 +350,8 @@ ROWS += [
 ]
 
 HASH = {"peer_hash": "a bare hash table"}
-STORES = {"peer_lmdb": "LMDB", "peer_rocksdb_kv": "RocksDB"}
+LMDB = {"peer_lmdb": "LMDB"}
+STORES = LMDB | {"peer_rocksdb_kv": "RocksDB"}
 MIX = "80 % get, 20 % put"
 
 
@@ -374,9 +375,9 @@ def table(row, case, figure, rivals, aim="", theirs=None, **times):
 
 
 for keys in ("1 M keys", "10 M keys"):
-    ROWS += table("L1", keys, "get", HASH | STORES, peer_hash=0.8, peer_lmdb=5)
-    ROWS += table("L1", keys, "get, zipf", HASH | STORES)
-    ROWS += table("L1", keys, "get by 64", HASH | STORES, theirs="get", peer_hash=0.8, peer_lmdb=5)
+    ROWS += table("E1", keys, "get", HASH | STORES, peer_hash=0.8, peer_lmdb=5)
+    ROWS += table("E1", keys, "get, zipf", HASH | STORES)
+    ROWS += table("E1", keys, "get by 64", HASH | STORES, theirs="get", peer_hash=0.8, peer_lmdb=5)
     ROWS += table("E2", keys, "put", HASH | STORES, peer_rocksdb_kv=5)
     ROWS += table("L3", keys, MIX, STORES, "value>885000")
     ROWS += table("L3", keys, f"{MIX}, zipf", STORES)
@@ -385,6 +386,11 @@ for keys in ("1 M keys", "10 M keys"):
     ROWS += table("L4", keys, f"{MIX}, 2 threads", STORES, "value>1400000")
     ROWS += table("L4", keys, f"{MIX}, zipf, 2 threads", STORES)
     ROWS += table("L13", keys, "memory beside key and value", HASH, "value<64")
+for key_bytes in (16, 21, 32):
+    for figure in (f"get, {key_bytes} B", f"get beside a writer, {key_bytes} B"):
+        ROWS += table("E1", "key sizes", figure, LMDB, "ratio>=0.77" if key_bytes > 16 else "", peer_lmdb=5)
+ROWS += table("E1", "1 M keys in order", "scan", LMDB, peer_lmdb=1)
+ROWS += table("E4", "memory after the load", "memory after the load", STORES, "ratio<=1.7")
 ROWS += table("L12", "10 M keys", "open again", {}, "value<5")
 for policy in ("always", "always, 2 threads", "always, 64 threads", "batch", "batch, 2 threads", "os", "os, 2 threads"):
     ROWS += table("E2", "each put by itself", f"put, {policy}", STORES)

@@ -65,7 +65,7 @@ static void *ours_open(const struct bench_options *options, struct contender_pla
     }
     bench_remove(options, DIR_NAME);
     pyralog_table->plan = plan;
-    open_table(pyralog_table, options, plan.keys * WARM_BYTES_A_KEY);
+    open_table(pyralog_table, options, plan.is_cold ? 0 : plan.keys * WARM_BYTES_A_KEY);
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
     bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
     return pyralog_table;
@@ -110,13 +110,17 @@ static void ours_close(void *store, const struct bench_options *options)
     free(pyralog_table);
 }
 
-static void ours_put(void *store, const uint8_t *key, const uint8_t *value)
+static void ours_put_sized(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value)
 {
     const struct pyralog_table *pyralog_table = store;
     struct pyr_error error;
-    bench_must(pyr_kv_put(pyralog_table->kv, key, CONTENDER_KEY_BYTES, value, CONTENDER_VALUE_BYTES,
-                          &error),
+    bench_must(pyr_kv_put(pyralog_table->kv, key, key_bytes, value, CONTENDER_VALUE_BYTES, &error),
                &error, "put");
+}
+
+static void ours_put(void *store, const uint8_t *key, const uint8_t *value)
+{
+    ours_put_sized(store, key, CONTENDER_KEY_BYTES, value);
 }
 
 static void ours_settle(void *store)
@@ -148,11 +152,15 @@ static void ours_reader_close(void *reader)
     pyr_kv_reader_close(reader);
 }
 
-static const uint8_t *ours_get(void *reader, const uint8_t *key)
+static const uint8_t *ours_get_sized(void *reader, const uint8_t *key, size_t key_bytes)
 {
     struct pyr_kv_entry entry;
-    return pyr_kv_get(reader, key, CONTENDER_KEY_BYTES, &entry, NULL) == PYR_OK ? entry.value
-                                                                                : NULL;
+    return pyr_kv_get(reader, key, key_bytes, &entry, NULL) == PYR_OK ? entry.value : NULL;
+}
+
+static const uint8_t *ours_get(void *reader, const uint8_t *key)
+{
+    return ours_get_sized(reader, key, CONTENDER_KEY_BYTES);
 }
 
 static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES])
@@ -225,6 +233,8 @@ int main(int argument_count, char **arguments)
         .reader_open = ours_reader_open,
         .reader_close = ours_reader_close,
         .get = ours_get,
+        .put_sized = ours_put_sized,
+        .get_sized = ours_get_sized,
         .get_batch = ours_get_batch,
         .scan = ours_scan,
         .put_alone = ours_put_alone,

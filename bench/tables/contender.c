@@ -4,10 +4,12 @@
 #include <inttypes.h>
 #include <math.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -412,6 +414,134 @@ static void run_in_order(const struct bench_options *options, uint64_t keys)
     contender->close(store, options);
 }
 
+static double resident_bytes(void)
+{
+    char text[128] = "";
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (!file || !fgets(text, sizeof text, file) || !strchr(text, ' ')) {
+        bench_fail("cannot read /proc/self/statm");
+    }
+    (void)fclose(file);
+    return strtod(strchr(text, ' '), NULL) * (double)sysconf(_SC_PAGESIZE);
+}
+
+/* Report the resident memory of the whole process, two seconds after a load has settled. */
+static void memory_after_load(const char *name, const struct bench_options *options)
+{
+    void *store = contender->open(
+        options, (struct contender_plan){.keys = MILLION, .sync = PYR_SYNC_OS, .is_cold = true});
+    (void)fill(store, MILLION);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_sec = 2}, NULL);
+    bench_print(&(struct bench_result){
+        .name = name,
+        .value = resident_bytes(),
+        .unit = "bytes",
+        .against = "the live data",
+        .against_value = (double)(MILLION * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES))});
+    contender->close(store, options);
+}
+
+/* -- Keys of other sizes -- */
+
+struct sized_store {
+    void *store;
+    size_t key_bytes;
+    atomic_bool should_stop;
+};
+
+static void sized_key_of(uint64_t number, uint8_t key[CONTENDER_KEY_BYTES_MAX])
+{
+    key_of(number, key);
+    key_of(number, key + CONTENDER_KEY_BYTES);
+}
+
+static void put_sized(const struct sized_store *sized, uint64_t number)
+{
+    uint8_t key[CONTENDER_KEY_BYTES_MAX];
+    sized_key_of(number, key);
+    contender->put_sized(sized->store, key, sized->key_bytes, value);
+}
+
+static void *overwrite_until_stopped(void *ctx)
+{
+    struct sized_store *sized = ctx;
+    uint64_t state = SPREAD;
+    while (!atomic_load(&sized->should_stop)) {
+        put_sized(sized, draw(&state, MILLION));
+    }
+    contender->settle(sized->store);
+    return NULL;
+}
+
+/* Return the gets per second of CPU time. The keys are built ahead in small groups, because a CPU
+ * stalls on a load that spans two recent stores, which would affect only some key sizes. */
+static double sized_get_rate(const struct sized_store *sized, double seconds)
+{
+    void *reader = contender->reader_open(sized->store);
+    uint64_t state = SPREAD + 1;
+    uint64_t count = 0;
+    uint64_t begin_ns = processor_ns();
+    while (count % SLICE != 0 || (double)(processor_ns() - begin_ns) < seconds * 1e9) {
+        uint8_t keys[CONTENDER_BATCH][CONTENDER_KEY_BYTES_MAX];
+        for (int index = 0; index < CONTENDER_BATCH; index++) {
+            sized_key_of(draw(&state, MILLION), keys[index]);
+        }
+        if (count % SLICE == 0 && contender->refresh) {
+            contender->refresh(reader);
+        }
+        for (int index = 0; index < CONTENDER_BATCH; index++) {
+            const uint8_t *found = contender->get_sized(reader, keys[index], sized->key_bytes);
+            if (!found || *found != value[0]) {
+                bench_fail("a stored key was not found");
+            }
+        }
+        count += CONTENDER_BATCH;
+    }
+    double rate = bench_rate(count, processor_ns() - begin_ns);
+    contender->reader_close(reader);
+    return rate;
+}
+
+static void key_sizes(const char *name, const struct bench_options *options)
+{
+    static const struct {
+        size_t key_bytes;
+        const char *names[2];
+    } rows[] = {
+        {16, {"get, 16 B", "get beside a writer, 16 B"}},
+        {21, {"get, 21 B", "get beside a writer, 21 B"}},
+        {32, {"get, 32 B", "get beside a writer, 32 B"}},
+    };
+
+    (void)name;
+    double shortest[2] = {0};
+    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
+        struct sized_store sized = {.store = open_unsynced(options, MILLION, false),
+                                    .key_bytes = rows[row].key_bytes};
+        for (uint64_t number = 0; number < MILLION; number++) {
+            put_sized(&sized, number);
+        }
+        contender->settle(sized.store);
+        double rates[2] = {sized_get_rate(&sized, options->seconds / 2)};
+        pthread_t writer;
+        if (pthread_create(&writer, NULL, overwrite_until_stopped, &sized) != 0) {
+            bench_fail("cannot create a thread");
+        }
+        rates[1] = sized_get_rate(&sized, options->seconds / 2);
+        atomic_store(&sized.should_stop, true);
+        (void)pthread_join(writer, NULL);
+        for (size_t kind = 0; kind < 2; kind++) {
+            bench_print(&(struct bench_result){.name = rows[row].names[kind],
+                                               .value = rates[kind],
+                                               .unit = "keys/s",
+                                               .against = row > 0 ? "keys of 16 B" : NULL,
+                                               .against_value = shortest[kind]});
+            shortest[kind] = row > 0 ? shortest[kind] : rates[kind];
+        }
+        contender->close(sized.store, options);
+    }
+}
+
 /* -- Values of other sizes -- */
 
 /* One thread of the mixed workload. */
@@ -616,6 +746,7 @@ static void ten_million_in_order(const char *name, const struct bench_options *o
 int contender_main(int argument_count, char **arguments, const struct contender *chosen)
 {
     static const struct bench_case cases[] = {
+        {"memory after the load", memory_after_load}, /* First, while the process is new. */
         {"1 M keys", one_million},
         {"10 M keys", ten_million},
         {"1 M keys in order", one_million_in_order},
@@ -627,12 +758,15 @@ int contender_main(int argument_count, char **arguments, const struct contender 
         {"writers", writers},
         {"read of values of 1 MiB", large_values},
     };
-    struct bench_case all[COUNT_OF(cases) + COUNT_OF(others) + 1];
+    struct bench_case all[COUNT_OF(cases) + COUNT_OF(others) + 2];
     size_t count = sizeof cases / sizeof cases[0];
     memcpy(all, cases, sizeof cases);
     if (chosen->put_alone) {
         memcpy(all + count, others, sizeof others);
         count += sizeof others / sizeof others[0];
+    }
+    if (chosen->get_sized) {
+        all[count++] = (struct bench_case){"key sizes", key_sizes};
     }
     if (chosen->has_memory_limit) {
         all[count++] = (struct bench_case){"four times the memory limit", larger_than_memory};

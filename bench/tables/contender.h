@@ -18,9 +18,10 @@
 
 #include "common/bench.h"
 
-#define CONTENDER_KEY_BYTES   ((size_t)16)
-#define CONTENDER_VALUE_BYTES ((size_t)100)
-#define CONTENDER_BATCH       64 /* Keys per batched get. */
+#define CONTENDER_KEY_BYTES     ((size_t)16)
+#define CONTENDER_VALUE_BYTES   ((size_t)100)
+#define CONTENDER_KEY_BYTES_MAX ((size_t)32)
+#define CONTENDER_BATCH         64 /* Keys per batched get. */
 
 /* Parameters for opening a store. */
 struct contender_plan {
@@ -29,6 +30,7 @@ struct contender_plan {
     enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
     /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
     uint64_t memory_bytes;
+    bool is_cold; /* The store must not allocate memory in advance. */
 };
 
 /* The operations of a key-value store. Unsupported ones are NULL. */
@@ -54,6 +56,9 @@ struct contender {
      * visible to a reader; scan up to @count keys from @key and return the count. */
     void (*put_alone)(void *store, const uint8_t *key, const uint8_t *value, size_t value_bytes);
     void (*refresh)(void *reader);
+    /* Like put and get, for a key of up to CONTENDER_KEY_BYTES_MAX. */
+    void (*put_sized)(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value);
+    const uint8_t *(*get_sized)(void *reader, const uint8_t *key, size_t key_bytes);
     uint64_t (*scan_some)(void *reader, const uint8_t *key, uint64_t count);
 };
 

@@ -84,18 +84,23 @@ static void lmdb_close(void *store, const struct bench_options *options)
     free(lmdb);
 }
 
-static void lmdb_put(void *store, const uint8_t *key, const uint8_t *value)
+static void lmdb_put_sized(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value)
 {
     struct lmdb *lmdb = store;
     if (!lmdb->writing) {
         must(mdb_txn_begin(lmdb->env, NULL, 0, &lmdb->writing));
     }
-    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val name = {key_bytes, bytes_unconst(key)};
     MDB_val data = {CONTENDER_VALUE_BYTES, bytes_unconst(value)};
     must(mdb_put(lmdb->writing, lmdb->table, &name, &data, 0));
     if (++lmdb->puts == PUTS_A_TRANSACTION) {
         commit(lmdb);
     }
+}
+
+static void lmdb_put(void *store, const uint8_t *key, const uint8_t *value)
+{
+    lmdb_put_sized(store, key, CONTENDER_KEY_BYTES, value);
 }
 
 static void *lmdb_reader_open(void *store)
@@ -117,13 +122,18 @@ static void lmdb_reader_close(void *opened)
     free(reader);
 }
 
-static const uint8_t *lmdb_get(void *opened, const uint8_t *key)
+static const uint8_t *lmdb_get_sized(void *opened, const uint8_t *key, size_t key_bytes)
 {
     const struct lmdb_reader *reader = opened;
-    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val name = {key_bytes, bytes_unconst(key)};
     MDB_val data;
     int error = mdb_get(reader->txn, reader->table, &name, &data);
     return error == 0 ? data.mv_data : NULL;
+}
+
+static const uint8_t *lmdb_get(void *opened, const uint8_t *key)
+{
+    return lmdb_get_sized(opened, key, CONTENDER_KEY_BYTES);
 }
 
 static void lmdb_put_alone(void *store,
@@ -191,6 +201,8 @@ int main(int argument_count, char **arguments)
         .reader_open = lmdb_reader_open,
         .reader_close = lmdb_reader_close,
         .get = lmdb_get,
+        .put_sized = lmdb_put_sized,
+        .get_sized = lmdb_get_sized,
         .scan = lmdb_scan,
         .put_alone = lmdb_put_alone,
         .refresh = lmdb_refresh,
