@@ -104,7 +104,7 @@ uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
     }
     /* The checkpoint must finish long before the WAL is full. */
     uint64_t bytes = MAX(shard->position_end, checkpoint->position) - checkpoint->position;
-    uint32_t by_bytes = backlog_of(bytes, checkpoint->wal_file_bytes);
+    uint32_t by_bytes = backlog_of(bytes, checkpoint->spread_bytes);
     uint32_t by_age = disk_scheduler_backlog_by_age(
         &shard->dir->scheduler, now_ns - checkpoint->start_ns, checkpoint->spread_ns);
     return MAX(by_bytes, by_age);
@@ -199,10 +199,22 @@ static bool checkpoint_is_due(struct shard *shard)
     return 2 * files > usage.files_max && files > 1;
 }
 
+/* Return how much may be appended before a checkpoint that starts now runs at full speed: half of
+ * the space that the WAL has left. A busy disk needs that long to flush many logs without starving
+ * the appends. A WAL that follows the load is meant to stay short, and gets one file. */
+static uint64_t spread_bytes(const struct shard *shard, const struct wal_usage *usage)
+{
+    if (shard->wal_load.file_bytes > 0) {
+        return shard->wal_load.file_bytes;
+    }
+    uint32_t files_taken = MIN(usage->files_used + WAL_FILES_RESERVED, usage->files_max);
+    return MAX(usage->file_bytes, (usage->files_max - files_taken) * usage->file_bytes / 2);
+}
+
 static void checkpoint_start(struct shard *shard)
 {
     uint64_t interval_ns = paced_interval_ns(shard);
-    shard->checkpoint.spread_ns = MAX(interval_ns / 4, CHECKPOINT_SPREAD_NS);
+    shard->checkpoint.spread_ns = MAX(interval_ns / 2, CHECKPOINT_SPREAD_NS);
     shard->checkpoint.paced_ns = 0;
     shard->checkpoint.deadline_ns = 0;
     shard->checkpoint.is_wanted = false;
@@ -214,10 +226,7 @@ static void checkpoint_start(struct shard *shard)
      * the WAL for its own use and changes no log. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    shard->checkpoint.wal_file_bytes = usage.file_bytes;
-    if (shard->wal_load.file_bytes > 0) {
-        shard->checkpoint.wal_file_bytes = shard->wal_load.file_bytes;
-    }
+    shard->checkpoint.spread_bytes = spread_bytes(shard, &usage);
     shard->checkpoint.position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         checkpoint_cover(partition);

@@ -161,9 +161,10 @@ struct shard_checkpoint {
     struct partition *next; /* The next log that must be flushed for the running checkpoint. */
     uint64_t retry_ns;
     uint64_t start_ns;
-    uint64_t wal_file_bytes;
-    uint64_t spread_ns; /* The running checkpoint may spread its I/O over this time. */
-    uint64_t paced_ns;  /* A checkpoint that is not urgent does not start before this time. */
+    /* The running checkpoint may spread its I/O over this many bytes of appends, and this time. */
+    uint64_t spread_bytes;
+    uint64_t spread_ns;
+    uint64_t paced_ns; /* A checkpoint that is not urgent does not start before this time. */
     /* Deadline for the next checkpoint, so that no append goes too long without one; 0 if nothing
      * was appended since the last checkpoint. */
     uint64_t deadline_ns;
