@@ -3,9 +3,13 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "io/full_io.h"
+#include "io/ops.h"
 
 int io_path_read(struct io *io,
                  const char *path,
@@ -81,6 +85,23 @@ bool io_path_is_short(struct io *io, const char *path, int64_t bytes)
 
     int errnum = io_stat(io, path, &stat);
     return errnum == ENOENT || (errnum == 0 && stat.bytes < bytes);
+}
+
+bool io_path_is_replaced(struct io *io, const char *path, struct io_file *file)
+{
+    return io->ops->look_up(io, path, file) == ESTALE;
+}
+
+void io_path_make_absolute(const char *path, char *ret_path)
+{
+    size_t bytes = strlen(path) + 1;
+    char *end = ret_path;
+    ASSERT(bytes < PATH_BYTES_MAX);
+
+    if (path[0] != '/' && getcwd(ret_path, PATH_BYTES_MAX - bytes)) {
+        end = stpcpy(ret_path + strlen(ret_path), "/");
+    }
+    memcpy(end, path, bytes);
 }
 
 enum pyr_err io_dir_list(struct io *io,

@@ -35,6 +35,13 @@ MUST_CHECK enum pyr_err io_path_replace(struct io *io,
  * neither, and gives false. */
 bool io_path_is_short(struct io *io, const char *path, int64_t bytes);
 
+/** Return whether @path now names another file than the open @file. */
+bool io_path_is_replaced(struct io *io, const char *path, struct io_file *file);
+
+/** Write @path to @ret_path, which has PATH_BYTES_MAX bytes, with the working directory before it
+ * if it is relative and the two fit. */
+void io_path_make_absolute(const char *path, char *ret_path);
+
 /** Call io_list(), and describe a failure in @reterr. */
 MUST_CHECK enum pyr_err io_dir_list(struct io *io,
                                     const char *dir,

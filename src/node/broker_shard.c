@@ -168,10 +168,11 @@ static void report_lost_wal_files(struct broker_shard *broker)
     uint32_t count = shard_take_lost_wal_count(broker->shard);
 
     if (count > 0) {
-        broker_log_warning(broker, "wal_repaired",
-                           "replacing %s that another program has deleted or truncated; make sure "
-                           "that nothing else changes the data directory",
-                           plural(count, "WAL file").text);
+        broker_log_warning(
+            broker, "wal_repaired",
+            "replacing %s that another program has deleted, replaced or truncated; make sure "
+            "that nothing else changes the data directory",
+            plural(count, "WAL file").text);
     }
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the WAL files that something else has deleted or truncated, and takes them out of use.
- * Writes to such a file still succeed, but replay would not find them.
+ * Finds the WAL files that something else has deleted, replaced or truncated, and takes them out of
+ * use. Writes to such a file still succeed, but replay would not find them.
  *
  * A lost file gets no further flushes. Once a checkpoint has freed it, a new file is created in its
  * slot. A spare file is freed at once.
@@ -47,8 +47,9 @@ static void check_run(struct io_job *job)
         struct wal_file *file = &wal->files.rows[index];
         char path[PATH_BYTES_MAX];
         wal_files_path(&wal->files, file->slot, path);
-        file->has_failed_check =
-            has_lost_checkpoint || io_path_is_short(wal->io, path, (int64_t)file->bytes);
+        file->has_failed_check = has_lost_checkpoint ||
+                                 io_path_is_short(wal->io, path, (int64_t)file->bytes) ||
+                                 io_path_is_replaced(wal->io, path, file->file);
         has_lost_any |= file->has_failed_check;
     }
     if (has_lost_any) {

@@ -168,6 +168,7 @@ static void check_wrong_devices(struct sim_disk *old, struct sim_disk *foreign)
     copy_dir(current, "/wal", "/wal");
     copy_dir(old, "/data", "/data");
     check_refusal("/wal", "the data directory is stale");
+    check_refusal("/wal", "and lose every later record");
     sim_damage_delete_tree(first_disk(), "/data");
     check_refusal("/wal", "belongs to another data directory"); /* FLD-8 */
 
@@ -289,6 +290,27 @@ TEST(wal_dir, a_running_node_replaces_a_deleted_checkpoint)
     cluster_sim_run(fixture.cluster, 3 * NS_PER_S);
     cluster_sim_crash(fixture.cluster, 0);
     start_with("/wal");
+    check_and_stop();
+}
+
+TEST(wal_dir, a_running_node_leaves_files_that_were_replaced_by_copies)
+{
+    start_fixture(1);
+    struct sim_disk *copy = sim_disk_copy(first_disk());
+    char path[PATH_BYTES_MAX];
+    size_t index = 0;
+    while (!is_file_under(copy, index++, "/wal/", path) || !strstr(path, ".wal")) {
+    }
+    *strrchr(path, '/') = '\0';
+
+    copy_dir(copy, path, path);
+    check_no_failure(damage_fixture_write(&fixture));
+    cluster_sim_run(fixture.cluster, 3 * NS_PER_S);
+    check_no_failure(damage_fixture_write(&fixture));
+
+    cluster_sim_crash(fixture.cluster, 0);
+    start_with("/wal");
+    sim_disk_destroy(copy);
     check_and_stop();
 }
 
