@@ -64,6 +64,19 @@ class WalDir(unittest.TestCase):
         self.assertIn("wal_moved", self.node.log.read_text())
         self.check_records()
 
+    def test_read_only(self):
+        """wal dir: the WAL on a read-only device is not given up, and a copy of it has all records"""
+        self.node.kill()
+        subprocess.run(["mount", "-o", "remount,ro", self.disk.place], check=True)
+        self.assertEqual(run_offline("log", "verify", self.node.data).returncode, 0)
+        self.assertNotEqual(run_offline("log", "repair", "--accept-loss", self.node.data).returncode, 0)
+
+        self.set_wal_dir("")
+        self.assertIn("copy the WAL directory", self.refusal())
+        self.set_wal_dir(shutil.copytree(self.disk.place, self.node.directory / "copy"))
+        self.cluster.start()
+        self.check_records()
+
     def test_unmounted(self):
         """wal dir: a node stops when the device is unmounted, and starts only once it is back"""
         subprocess.run(["umount", "--lazy", self.disk.place], check=True)

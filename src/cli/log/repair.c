@@ -54,13 +54,18 @@ static enum pyr_err give_up_wal_dir(const struct cli_session *session,
     if (session->is_json) {
         struct json json = json_start(stdout);
         json_put_text(&json, "lost_wal_dir", lost.path);
+        json_put_bool(&json, "is_rolled_back", dir->is_older_than_wal);
         json_finish(&json);
         return PYR_OK;
     }
     (void)printf(
         "gave up the WAL in %s\nStart the node with an empty directory in storage.wal.dir, or "
-        "without that setting.\nThen run 'pyralog why' to see whether records are lost.\n",
-        lost.path);
+        "without that setting.\n%s\n",
+        lost.path,
+        dir->is_older_than_wal ? "This data directory is an old one. A single node has lost all "
+                                 "later records, and will use their\noffsets again. In a cluster, "
+                                 "give the node an empty data directory instead."
+                               : "Then run 'pyralog why' to see whether records are lost.");
     return PYR_OK;
 }
 
@@ -147,7 +152,7 @@ static const struct args_option log_repair_table[] = {
 
 const struct args_command log_repair_command = {
     .words = "pyralog log repair",
-    .summary = "repair the damaged records of an embedded store",
+    .summary = "repair an embedded store, or give up a lost WAL device",
     .usage = LINES("pyralog log repair [--backup=DIR] [--accept-loss] DIR"),
     .about = LINES(
         "Reads each log and table of the embedded store in DIR, which must not be in use. Damaged",
@@ -155,9 +160,8 @@ const struct args_command log_repair_command = {
         "the damaged bytes are moved to the log's quarantine directory. Without options, it lists",
         "the first damaged offsets of each log. For a node, see pyralog topic accept-loss.",
         "",
-        "If DIR belongs to a node whose storage.wal.dir is missing or stale, --accept-loss gives "
-        "up",
-        "that WAL, so that the node can start again."),
+        "If DIR belongs to a node whose storage.wal.dir is missing or stale, --accept-loss",
+        "gives up that WAL, so that the node can start again."),
     OPTIONS(log_repair_table, struct pyr_repair_options),
     .operand = "DIR",
     .examples = LINES("pyralog log repair --backup=/mnt/backup ./data",

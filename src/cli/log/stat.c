@@ -71,8 +71,10 @@ static void stat_json(const struct offline *offline)
     json_finish(&json);
 }
 
-static void wal_print(const struct offline_wal *wal, uint32_t index)
+static void wal_print(const struct offline *offline, uint32_t index)
 {
+    const struct offline_wal *wal = &offline->wals[index];
+
     (void)printf("WAL %" PRIu32 "\n", index);
     if (!wal->inspect) {
         (void)printf("  CORRUPT     %s; run 'pyralog log verify'\n", wal->end.reason);
@@ -89,7 +91,10 @@ static void wal_print(const struct offline_wal *wal, uint32_t index)
                  format_count(wal->end.position).text);
     if (wal->end.is_corrupt) {
         (void)printf("  CORRUPT     %s\n", wal->end.reason);
-        (void)printf("              the next start skips the damage, and keeps what is intact\n");
+        if (offline->dir.wal_dir_error.code == PYR_OK) {
+            (void)printf(
+                "              the next start skips the damage, and keeps what is intact\n");
+        }
     } else {
         (void)printf("  last stop   %s%s%s%s\n", wal->was_clean ? "clean" : "unclean",
                      wal->end.reason[0] ? " (" : "", wal->end.reason,
@@ -130,7 +135,7 @@ static void stat_text(const struct offline *offline)
         (void)printf("  quarantine  %s\n", format_count(offline->quarantined).text);
     }
     for (uint32_t index = 0; index < offline->wal_count; index++) {
-        wal_print(&offline->wals[index], index);
+        wal_print(offline, index);
     }
     if (offline->log_count == 0) {
         (void)printf("no logs\n");

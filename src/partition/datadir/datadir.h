@@ -92,6 +92,7 @@ struct dir {
     struct wal_dir other_wal_dir;
     /* Why `wal_dir` cannot be used. Only a read-only open succeeds in spite of that. */
     struct pyr_error wal_dir_error;
+    bool is_older_than_wal; /* The reason is that this directory was rolled back. */
 };
 
 struct dir_options {

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "io/by_path.h"
 #include "io/dir_guard.h"
 #include "io/mirror.h"
 #include "partition/datadir/ballast.h"
@@ -28,7 +29,10 @@ struct wal_marker {
 
 static uint32_t data_path_crc(const struct dir *dir)
 {
-    return checksum_crc32c(0, bytes_of_text(dir->path));
+    char path[PATH_BYTES_MAX];
+
+    io_path_make_absolute(dir->path, path);
+    return checksum_crc32c(0, bytes_of_text(path));
 }
 
 /* The numbers have a fixed width, so that the file can be overwritten on a full disk (TWIN-4). */
@@ -119,7 +123,7 @@ static bool has_current_id(const struct wal_marker *marker, const struct dir *di
 /* -- The current WAL directory -- */
 
 /* Check that dir->wal_dir.path leads to the WAL directory of the last start (FLD-7). */
-static enum pyr_err check_current(const struct dir *dir,
+static enum pyr_err check_current(struct dir *dir,
                                   struct wal_marker *ret_marker,
                                   struct pyr_error *reterr)
 {
@@ -150,6 +154,7 @@ static enum pyr_err check_current(const struct dir *dir,
                        path);
     }
     if (ret_marker->counter > counter + 1) {
+        dir->is_older_than_wal = true;
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "the data directory is stale: it is from before the last start with WAL "
                        "directory '%.120s'",
@@ -158,8 +163,28 @@ static enum pyr_err check_current(const struct dir *dir,
     return PYR_OK;
 }
 
+/* A device that the kernel has made read-only cannot be locked, but its WAL can still be read. */
+static enum pyr_err lock_wal_dir(struct dir *dir,
+                                 struct io_loop *loop,
+                                 bool is_read_only,
+                                 struct pyr_error *reterr)
+{
+    struct pyr_error error;
+
+    enum pyr_err err = marked_dir_lock(loop, dir->wal_dir.path, &dir->wal_dir.lock, &error);
+    bool is_unwritable = err != PYR_OK && err != PYR_ERR_LOCKED && !err_is_shortage(err);
+    if (err == PYR_OK || (is_unwritable && is_read_only)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, err, "%.300s%s", error.message,
+                   is_unwritable ? ". If that device is failing, copy the WAL directory to another "
+                                   "one, and set storage.wal.dir to the copy"
+                                 : "");
+}
+
 static enum pyr_err lock_current(struct dir *dir,
                                  struct io_loop *loop,
+                                 bool is_read_only,
                                  struct wal_marker *ret_marker,
                                  struct pyr_error *reterr)
 {
@@ -169,7 +194,7 @@ static enum pyr_err lock_current(struct dir *dir,
      * process with a copy of the data directory may have held the lock. */
     enum pyr_err err = check_current(dir, ret_marker, &error);
     if (err == PYR_OK) {
-        TRY(marked_dir_lock(loop, dir->wal_dir.path, &dir->wal_dir.lock, reterr));
+        TRY(lock_wal_dir(dir, loop, is_read_only, reterr));
         err = check_current(dir, ret_marker, &error);
     }
     if (err == PYR_OK) {
@@ -177,6 +202,13 @@ static enum pyr_err lock_current(struct dir *dir,
     }
     if (err == PYR_ERR_VERSION || err_is_shortage(err)) {
         return err_set(reterr, err, "%s", error.message);
+    }
+    if (dir->is_older_than_wal) {
+        return err_set(reterr, err,
+                       "%.220s. Mount the current one. To go on with this one, and lose every "
+                       "later record, run 'pyralog log "
+                       "repair --accept-loss %.120s' (see docs/guides/recovery.md)",
+                       error.message, dir->path);
     }
     return err_set(reterr, err,
                    "%.220s. Mount the right devices. If the WAL is gone for good, run 'pyralog log "
@@ -326,7 +358,7 @@ static enum pyr_err prepare_move(struct dir *dir,
 {
     if (dir_has_wal_dir(dir)) {
         struct wal_marker marker;
-        TRY_WRAP(lock_current(dir, loop, &marker, reterr), reterr,
+        TRY_WRAP(lock_current(dir, loop, false, &marker, reterr), reterr,
                  "storage.wal.dir has changed, but the WAL cannot be moved");
         /* A node that runs on a copy of a data directory must not take the original's WAL away. */
         if (marker.data_path_crc != data_path_crc(dir)) {
@@ -356,7 +388,7 @@ enum pyr_err wal_dir_open(struct dir *dir,
         return PYR_OK;
     }
     if (options->is_read_only) {
-        (void)!lock_current(dir, loop, &marker, &dir->wal_dir_error);
+        (void)!lock_current(dir, loop, true, &marker, &dir->wal_dir_error);
         return PYR_OK;
     }
     if (!path) {
@@ -372,7 +404,7 @@ enum pyr_err wal_dir_open(struct dir *dir,
         TRY(prepare_move(dir, loop, options, reterr));
     } else if (dir_has_wal_dir(dir)) {
         (void)snprintf(dir->wal_dir.path, sizeof dir->wal_dir.path, "%s", path);
-        TRY(lock_current(dir, loop, &marker, reterr));
+        TRY(lock_current(dir, loop, false, &marker, reterr));
     }
     return wal_dir_start(dir, reterr);
 }
