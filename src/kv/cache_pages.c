@@ -12,6 +12,8 @@ struct kv_page {
     size_t bytes;          /* Page size, including this header. */
     size_t end;            /* Offset in the page of the next allocation. */
     uint64_t live;         /* Size of the entries that have not been freed. */
+    uint64_t held;         /* The part of `live` that only idle readers reference. */
+    bool is_detached;      /* In the list of detached pages instead, and not charged. */
 };
 
 ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
@@ -59,6 +61,9 @@ void kv_pages_deinit(struct kv_pages *pages)
     LIST_FOREACH (node, &pages->full) {
         free_page(pages, container_of(node, struct kv_page, link));
     }
+    LIST_FOREACH (node, &pages->detached) {
+        io_free(pages->pool->io, container_of(node, struct kv_page, link));
+    }
     if (pages->filling) {
         free_page(pages, pages->filling);
     }
@@ -97,6 +102,25 @@ static void release(struct kv_pages *pages, struct kv_page *page)
     pages->spare_bytes += page->bytes;
     uint64_t wanted = (2 * pages->page_bytes) + (pages->filled_bytes / KV_DRAIN_SHARE);
     trim_to(pages, MAX(wanted, pages->prefault_bytes));
+}
+
+/* Take the full @page out of use if its only entries are those of idle readers, or if it has
+ * none. */
+static void release_if_unused(struct kv_pages *pages, struct kv_page *page)
+{
+    if (page->live > page->held) {
+        return;
+    }
+    unlink_page(pages, page);
+    if (page->live == 0) {
+        release(pages, page);
+        return;
+    }
+    pages->filled_bytes -= page->end - PAGE_HEADER_BYTES;
+    pages->live_bytes -= page->live;
+    kv_pool_uncharge(pages->pool, page->bytes);
+    page->is_detached = true;
+    list_push_back(&pages->detached, &page->link);
 }
 
 /* -- Allocation -- */
@@ -156,10 +180,9 @@ static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool use_r
         append(pages, page);
         return page;
     }
-    if (page && filling && filling->live > 0) {
+    if (page && filling) {
         append(pages, filling);
-    } else if (page && filling) {
-        release(pages, filling);
+        release_if_unused(pages, filling);
     }
     pages->filling = page ? page : filling;
     return page;
@@ -182,17 +205,36 @@ void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve)
     return memory;
 }
 
-void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry)
+static struct kv_page *page_of(const struct kv_pages *pages, struct kv_entry *entry)
 {
-    struct kv_page *page =
-        (void *)((uint8_t *)entry - ((uintptr_t)entry & (pages->page_bytes - 1)));
+    return (void *)((uint8_t *)entry - ((uintptr_t)entry & (pages->page_bytes - 1)));
+}
+
+void kv_pages_hold(struct kv_pages *pages, struct kv_entry *entry)
+{
+    struct kv_page *page = page_of(pages, entry);
+    page->held += align_up(kv_entry_bytes(entry), ENTRY_ALIGNMENT);
+    ASSERT(page->held <= page->live);
+    if (page != pages->filling) {
+        release_if_unused(pages, page);
+    }
+}
+
+void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry, bool is_held)
+{
+    struct kv_page *page = page_of(pages, entry);
     uint64_t bytes = align_up(kv_entry_bytes(entry), ENTRY_ALIGNMENT);
     ASSERT(page->live >= bytes);
     page->live -= bytes;
-    pages->live_bytes -= bytes;
-    if (page->live == 0 && page != pages->filling) {
-        unlink_page(pages, page);
-        release(pages, page);
+    page->held -= is_held ? bytes : 0;
+    if (!page->is_detached) {
+        pages->live_bytes -= bytes;
+        if (page != pages->filling) {
+            release_if_unused(pages, page);
+        }
+    } else if (page->live == 0) {
+        list_remove(&page->link);
+        io_free(pages->pool->io, page);
     }
 }
 

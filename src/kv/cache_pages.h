@@ -37,6 +37,7 @@ struct kv_pages {
     size_t page_bytes;       /* A power of two. */
     struct kv_page *filling; /* The page being filled; not in any list. */
     struct list full;        /* Oldest first. */
+    struct list detached;    /* Pages that only idle readers reference; see kv_pages_hold. */
     struct kv_page *spare;
     uint64_t spare_bytes;
     uint64_t prefault_bytes; /* This much spare memory is kept even if the pages in use are few. */
@@ -57,8 +58,13 @@ void kv_pages_deinit(struct kv_pages *pages);
  * @use_reserve allows exceeding the memory limit. */
 void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve);
 
-/** Free @entry. It stays readable until its page is reclaimed. */
-void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry);
+/** Note that only an idle reader still references @entry. A page with no other entries stops
+ * counting against the limit, because a few readers could otherwise hold all pages (KV-19). */
+void kv_pages_hold(struct kv_pages *pages, struct kv_entry *entry);
+
+/** Free @entry. It stays readable until its page is reclaimed. @is_held says whether it was passed
+ * to kv_pages_hold. */
+void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry, bool is_held);
 
 /** Return whether memory is low enough that the cache should evict. */
 bool kv_pages_need_eviction(const struct kv_pages *pages);

@@ -8,9 +8,12 @@
 #include "io/grow.h"
 #include "io/system.h"
 
-/* Allocations are 16-byte aligned, so the low bit of a pointer that awaits freeing is used as a
- * tag. If the bit is set, the allocation must be freed with kv_pages_free. */
-enum { PAGED_TAG = 1 };
+/* Allocations are 16-byte aligned, so the low bits of a pointer that awaits freeing are tags. */
+enum {
+    PAGED_TAG = 1, /* The allocation must be freed with kv_pages_free. */
+    HELD_TAG = 2,  /* It has also been passed to kv_pages_hold. */
+    RETIRED_TAGS = PAGED_TAG | HELD_TAG,
+};
 
 /* The bit that marks a hazard pointer as the address of a struct kv_hazard_list. */
 enum { LIST_TAG = 2 };
@@ -179,11 +182,26 @@ void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, si
 
 static void free_retired(struct kv_epochs *epochs, uint8_t *memory)
 {
-    if ((uintptr_t)memory % 2 == PAGED_TAG) {
-        kv_pages_free(epochs->pages, (void *)(memory - PAGED_TAG));
+    uintptr_t tags = (uintptr_t)memory & RETIRED_TAGS;
+    if (tags & PAGED_TAG) {
+        kv_pages_free(epochs->pages, (void *)(memory - tags), tags & HELD_TAG);
     } else {
         kv_pool_free(epochs->retired.pool, memory);
     }
+}
+
+/* Retire @memory again, because a hazard pointer protects it. Returns false if out of memory. */
+static bool retire_again(struct kv_epochs *epochs, uint8_t *memory)
+{
+    if (!kv_queue_reserve(&epochs->retired, epochs->reserved + 1)) {
+        return false;
+    }
+    if (((uintptr_t)memory & RETIRED_TAGS) == PAGED_TAG) {
+        kv_pages_hold(epochs->pages, (void *)(memory - PAGED_TAG));
+        memory += HELD_TAG;
+    }
+    kv_queue_push(&epochs->retired, memory, (int64_t)kv_epochs_now(epochs));
+    return true;
 }
 
 /* Return the epoch from which @slot protects all retired memory. */
@@ -213,7 +231,7 @@ static int compare_addresses(const void *left, const void *right)
 
 static bool is_hazard(const struct hazard_set *set, const void *memory)
 {
-    uintptr_t address = (uintptr_t)memory & ~(uintptr_t)PAGED_TAG;
+    uintptr_t address = (uintptr_t)memory & ~(uintptr_t)RETIRED_TAGS;
     return set->count > 0 && !MUTANT(kv_ignores_hazards) &&
            bsearch(&address, set->addresses, set->count, sizeof address, compare_addresses);
 }
@@ -222,15 +240,12 @@ static bool is_hazard(const struct hazard_set *set, const void *memory)
  * in the current epoch. */
 static void free_before(struct kv_epochs *epochs, uint64_t oldest, const struct hazard_set *hazards)
 {
-    uint64_t now = kv_epochs_now(epochs);
     const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
     while (item && (uint64_t)item->number < oldest) { /* KV-6 */
         void *memory = item->pointer;
         if (!is_hazard(hazards, memory)) {
             free_retired(epochs, memory);
-        } else if (kv_queue_reserve(&epochs->retired, epochs->reserved + 1)) {
-            kv_queue_push(&epochs->retired, memory, (int64_t)now);
-        } else {
+        } else if (!retire_again(epochs, memory)) {
             break;
         }
         kv_queue_pop(&epochs->retired);

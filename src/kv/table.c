@@ -293,7 +293,7 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
     if (!kv_index_add(&table->index, hash, entry)) {
         kv_table_count_entry(table, entry, -1);
         if (kv_entry_is_paged(entry)) {
-            kv_pages_free(&table->pages, entry);
+            kv_pages_free(&table->pages, entry, false);
         } else {
             kv_pool_free(&table->pool, entry);
         }

@@ -713,6 +713,44 @@ TEST(kv_cache, keeps_hot_keys)
     io_destroy(io);
 }
 
+/* KV-19: the results of one batched lookup are spread over every page of the cache. */
+TEST(kv_cache, is_not_filled_by_an_idle_reader)
+{
+    enum { KEPT = 10000, EVERY = 100 };
+
+    struct io *io = case_io();
+    struct kv_table *table = make(io, (uint64_t)2 << 20, true);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
+    int64_t version = 0;
+    uint64_t number = 0;
+    uint8_t data[KEPT / EVERY][16] = {{0}};
+    struct bytes keys[KEPT / EVERY];
+    const struct kv_entry *entries[KEPT / EVERY];
+    for (; number < KEPT; number++) {
+        put_in_cache(table, &version, number, 100);
+        put_be64(data[number / EVERY], number);
+        keys[number / EVERY] = (struct bytes){data[number / EVERY], 16};
+    }
+    CHECK(kv_table_get_many(table, slot, keys, KEPT / EVERY, entries) > KEPT / EVERY / 2);
+
+    for (; number < (uint64_t)5 * KEPT; number++) {
+        put_in_cache(table, &version, number, 100);
+    }
+
+    struct kv_table_stat stat;
+    kv_table_stat(table, &stat);
+    CHECK(stat.keys > KEPT / 2);
+    for (size_t index = 0; index < KEPT / EVERY; index++) {
+        CHECK(!entries[index] || bytes_equal(kv_entry_key(entries[index]), keys[index]));
+    }
+    kv_table_release(slot);
+    for (; number < (uint64_t)6 * KEPT; number++) {
+        put_in_cache(table, &version, number, 100);
+    }
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
 /* When the value size changes, the whole cache must be reusable for the new size. */
 TEST(kv_cache, reuses_memory_across_value_lengths)
 {
