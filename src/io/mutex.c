@@ -9,12 +9,10 @@
 /* A site records the stack of this many waits, and from then on of one wait in this many. */
 #define SAMPLE_INTERVAL 64
 
-/* A thread that finds a table's lock taken watches it this long, and may then sleep this long. */
+/* A thread that finds a table's lock taken watches it for WATCH_NS. It may then sleep for
+ * BACK_OFF_NS, and try to take the lock for WATCH_NS again. */
 #define WATCH_NS    (4 * NS_PER_US)
 #define BACK_OFF_NS (100 * NS_PER_US)
-
-/* After that sleep, it tries this long to get the lock between two writes of the other thread. */
-#define TAKE_OVER_NS (20 * NS_PER_US)
 
 static void add_acquisitions(struct usage_source *source, struct usage *usage)
 {
@@ -86,7 +84,7 @@ static bool back_off_and_lock(struct io_mutex *mutex)
         return false;
     }
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
-    until_ns = kernel_now_mono_ns(mutex->io) + TAKE_OVER_NS;
+    until_ns = kernel_now_mono_ns(mutex->io) + WATCH_NS;
     while (kernel_now_mono_ns(mutex->io) < until_ns) {
         if (pthread_mutex_trylock(&mutex->mutex) == 0) {
             return true;
