@@ -41,7 +41,7 @@ static enum pyr_err acquire_view(struct pyr_log *log,
         log_flush_for_readers(log);
     }
     if (offset >= log->partition->offset_committed) {
-        /* The WAL is full, and the batch becomes readable only when the WAL has taken it. */
+        /* The batch waits for its fsync, or the disk is full, which the sync reports. */
         store_unlock(log->store);
         TRY(pyr_log_sync(log, reterr));
         store_lock(log->store);

@@ -111,8 +111,8 @@ bool log_is_blocked_on_disk_full(const struct pyr_log *log);
 
 /** Close the batch that is being filled, so that its records become readable (EMB-6). This is
  * needed only if the sync policy lets appends return before they reach the disk; otherwise it does
- * nothing. If the WAL is full, the records stay unreadable until it has space. The caller holds the
- * store lock. */
+ * nothing. If the WAL is full, this waits for space, unless the disk is full too. The caller holds
+ * the store lock, which is released during the wait. */
 void log_flush_for_readers(struct pyr_log *log);
 
 /** Make the new @reader fail instead of missing a purged tombstone, even at the log start. */

@@ -61,12 +61,22 @@ struct pyr_reader {
 
 void log_flush_for_readers(struct pyr_log *log)
 {
-    bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
-    if (log_has_open_batch(log) && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
-        /* Make sure that a thread runs the event loop, so that the WAL syncs the batch on time. */
-        shard_kick(log->partition->shard);
-        store_ensure_driver(log->store);
+    struct partition *partition = log->partition;
+    if (!log_has_open_batch(log) || partition->options.policy == PARTITION_POLICY_ALWAYS) {
+        return;
     }
+
+    /* Only this batch matters. While the lock is released, another thread may seal it and open the
+     * next one. */
+    int64_t batch_offset = partition->offset_end;
+    while (partition->offset_end == batch_offset && log_seal(log, NULL) == PYR_ERR_BUSY &&
+           !log_is_blocked_on_disk_full(log)) {
+        store_wait_for_space(log->store, partition->shard);
+    }
+
+    /* Make sure that a thread runs the event loop, so that the WAL syncs the batch on time. */
+    shard_kick(partition->shard);
+    store_ensure_driver(log->store);
 }
 
 static void run_release(struct pyr_reader *reader)

@@ -497,6 +497,21 @@ TEST(reader, sees_all_acknowledged_records)
     }
 }
 
+/* EMB-6, while the appends outrun the disk and fill the WAL. */
+TEST(reader, sees_acknowledged_records_while_the_wal_is_full)
+{
+    struct pyr_log *log = lazy_open(PYR_SYNC_OS);
+    struct pyr_error error;
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
+    for (int64_t end = 5; end <= 2000; end += 5) {
+        embed_append_large(log, 5);
+        CHECK_OK(pyr_reader_seek(reader, PYR_READ_END, &error), error);
+        CHECK_INT(pyr_reader_position(reader).offset, end);
+    }
+    pyr_reader_close(reader);
+    pyr_log_close(log);
+}
+
 /* EMB-6: PYR_READ_END, seeks and deletes all take the open batch into account. */
 TEST(reader, positions_relative_to_acknowledged_records)
 {
