@@ -12,6 +12,7 @@ struct reading {
     struct load_target *target;
     struct target_reader *reader;
     uint32_t partition;
+    struct target_bounds bounds; /* The offsets that random reads choose from. */
 };
 
 /* Read up to @count records when they are due, and record the latency. Return PYR_ERR_TIMEOUT if
@@ -27,10 +28,8 @@ static enum pyr_err read_some(struct load_worker *worker,
     uint64_t due_ns = worker_due_ns(worker);
     worker_sleep_until(worker, due_ns);
     if (worker->workers->options->order == LOAD_ORDER_RANDOM) {
-        struct target_bounds bounds = {.first = 0};
-        TRY(ops->bounds(reading->target, reading->partition, &bounds, reterr));
-        ASSERT(bounds.first < bounds.committed);
-        int64_t offset = prng_between(&worker->prng, bounds.first, bounds.committed - 1);
+        const struct target_bounds *bounds = &reading->bounds;
+        int64_t offset = prng_between(&worker->prng, bounds->first, bounds->committed - 1);
         TRY(ops->reader_seek(reading->reader, offset, reterr));
     }
     for (; records < count; records++) {
@@ -46,9 +45,20 @@ static enum pyr_err read_some(struct load_worker *worker,
     return PYR_OK;
 }
 
+static enum pyr_err read_bounds(struct reading *reading, struct pyr_error *reterr)
+{
+    struct load_target *target = reading->target;
+    TRY(target->ops->bounds(target, reading->partition, &reading->bounds, reterr));
+    if (reading->bounds.first == reading->bounds.committed) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the partition is empty; fill it with pyralog-load --mode=append first");
+    }
+    return PYR_OK;
+}
+
 /* Read existing records, for one pass or until the run ends. */
 static enum pyr_err read_stored(struct load_worker *worker,
-                                const struct reading *reading,
+                                struct reading *reading,
                                 struct pyr_error *reterr)
 {
     const struct load_options *options = worker->workers->options;
@@ -63,6 +73,8 @@ static enum pyr_err read_stored(struct load_worker *worker,
             count = worker_claim_records(worker);
         } else if (err == PYR_ERR_TIMEOUT && !is_random && !is_one_pass) {
             err = reading->target->ops->reader_seek(reading->reader, PYR_READ_FIRST, reterr);
+        } else if (err == PYR_ERR_OUT_OF_RANGE && is_random && !worker_should_stop(worker)) {
+            err = read_bounds(reading, reterr); /* Retention has deleted the record. */
         }
     }
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
@@ -106,17 +118,12 @@ static enum pyr_err read_partition(struct load_worker *worker,
                                    struct pyr_error *reterr)
 {
     struct load_target *target = reading->target;
-    struct target_bounds bounds = {.first = 0};
     if (worker->workers->options->mode == LOAD_MODE_MIXED) {
         TRY(target->ops->reader_open(target, reading->partition, PYR_READ_END, &reading->reader,
                                      reterr));
         return read_tail(worker, reading, reterr);
     }
-    TRY(target->ops->bounds(target, reading->partition, &bounds, reterr));
-    if (bounds.first == bounds.committed) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "the partition is empty; fill it with pyralog-load --mode=append first");
-    }
+    TRY(read_bounds(reading, reterr));
     TRY(target->ops->reader_open(target, reading->partition, PYR_READ_FIRST, &reading->reader,
                                  reterr));
     return read_stored(worker, reading, reterr);
