@@ -28,7 +28,7 @@ enum pyr_err saved_result_parse(const char *name,
     const cJSON *format = cJSON_GetObjectItemCaseSensitive(kept.root, "format");
     bool has_figures = cJSON_HasObjectItem(kept.root, "append") ||
                        cJSON_HasObjectItem(kept.root, "read") ||
-                       cJSON_HasObjectItem(kept.root, "table");
+                       cJSON_HasObjectItem(kept.root, "all");
     bool is_ours = cJSON_IsString(program) && strcmp(program->valuestring, "pyralog-load") == 0;
     if (!is_ours || !cJSON_IsNumber(format) || format->valueint != 1 || !has_figures) {
         saved_result_free(&kept);
@@ -79,7 +79,8 @@ enum figure_kind {
 
 struct figure {
     const char *name;
-    /* Name of the JSON field. For FIGURE_TIME, the field is in the "latency_ns" object. */
+    /* Name of the JSON field. For FIGURE_TIME, the field is in the "latency_ns" object, if the role
+     * has one. */
     const char *field;
     enum figure_kind kind;
     bool can_fail; /* KPT-1 */
@@ -96,7 +97,22 @@ static const struct figure compared_figures[] = {
     {"max", "max", FIGURE_TIME, false},
 };
 
-static const char *const roles[] = {"append", "read", "table"};
+/* The objects of a result that have figures: the writers, the readers, all operations on a table,
+ * and each kind of them. */
+static const char *const roles[] = {"append", "read",   "all",  "get",
+                                    "put",    "insert", "scan", "change"};
+
+/* Return figure @index of @role. The throughput of a table is in operations. */
+static struct figure figure_of(const char *role, size_t index)
+{
+    struct figure figure = compared_figures[index];
+    bool is_log = strcmp(role, "append") == 0 || strcmp(role, "read") == 0;
+    if (figure.kind == FIGURE_RATE && !is_log) {
+        figure.name = "ops/s";
+        figure.field = strcmp(role, "all") == 0 ? figure.field : "operations_per_second";
+    }
+    return figure;
+}
 
 /* Return the metric @figure (such as records/s) of the writers or readers (@role) in the saved
  * result @kept, or a negative number if it is absent. */
@@ -105,8 +121,8 @@ static double figure_value(const struct saved_result *kept,
                            const struct figure *figure)
 {
     const cJSON *tally = cJSON_GetObjectItemCaseSensitive(kept->root, role);
-    const cJSON *holder =
-        figure->kind == FIGURE_TIME ? cJSON_GetObjectItemCaseSensitive(tally, "latency_ns") : tally;
+    const cJSON *latency = cJSON_GetObjectItemCaseSensitive(tally, "latency_ns");
+    const cJSON *holder = figure->kind == FIGURE_TIME && latency ? latency : tally;
     const cJSON *value = cJSON_GetObjectItemCaseSensitive(holder, figure->field);
     return cJSON_IsNumber(value) && value->valuedouble >= 0 ? value->valuedouble : -1;
 }
@@ -115,7 +131,7 @@ double saved_result_score(const struct saved_result *result, bool is_latency)
 {
     const struct figure p99 = {.field = "p99", .kind = FIGURE_TIME};
     const char *role = cJSON_HasObjectItem(result->root, "read") ? "read" : "append";
-    role = cJSON_HasObjectItem(result->root, "table") ? "table" : role;
+    role = cJSON_HasObjectItem(result->root, "all") ? "all" : role;
     double value = figure_value(result, role, is_latency ? &p99 : &compared_figures[0]);
     return is_latency && value > 0 ? 1 / value : fmax(value, 0);
 }
@@ -158,7 +174,8 @@ static void compare_role(const struct saved_result *before,
 {
     (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "CHANGE");
     for (size_t index = 0; index < COUNT_OF(compared_figures); index++) {
-        const struct figure *figure = &compared_figures[index];
+        const struct figure row = figure_of(role, index);
+        const struct figure *figure = &row;
         double values[] = {figure_value(before, role, figure), figure_value(now, role, figure)};
         if (values[0] <= 0 || values[1] < 0) {
             continue;
@@ -205,6 +222,27 @@ static const char *text_of_field(const struct saved_result *kept, const char *na
     return cJSON_IsString(value) ? value->valuestring : "unknown";
 }
 
+static bool have_role(const struct saved_result *before,
+                      const struct saved_result *now,
+                      const char *role)
+{
+    return cJSON_HasObjectItem(before->root, role) && cJSON_HasObjectItem(now->root, role);
+}
+
+enum pyr_err saved_result_check_comparable(const struct saved_result *before,
+                                           const struct saved_result *now,
+                                           struct pyr_error *reterr)
+{
+    for (size_t index = 0; index < COUNT_OF(roles); index++) {
+        if (have_role(before, now, roles[index])) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "'%s' and '%s' have no figures in common; use the same --mode or --table",
+                   before->name, now->name);
+}
+
 void saved_result_compare(const struct saved_result *before,
                           const struct saved_result *now,
                           FILE *out)
@@ -213,17 +251,16 @@ void saved_result_compare(const struct saved_result *before,
                   text_of_field(before, "started"), now->name, text_of_field(now, "started"));
     print_differences(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
                       cJSON_GetObjectItemCaseSensitive(now->root, "options"), out);
-    static const char *const others[] = {"version", "files", "acknowledged"};
+    static const char *const others[] = {"version", "files", "policy", "acknowledged"};
     for (size_t index = 0; index < COUNT_OF(others); index++) {
         const char *old = text_of_field(before, others[index]);
         const char *new = text_of_field(now, others[index]);
-        if (strcmp(old, new) != 0) {
+        if (cJSON_HasObjectItem(before->root, others[index]) && strcmp(old, new) != 0) {
             (void)fprintf(out, "  %-12s \"%s\" in A, \"%s\" in B\n", others[index], old, new);
         }
     }
     for (size_t index = 0; index < COUNT_OF(roles); index++) {
-        if (cJSON_HasObjectItem(before->root, roles[index]) &&
-            cJSON_HasObjectItem(now->root, roles[index])) {
+        if (have_role(before, now, roles[index])) {
             compare_role(before, now, roles[index], out);
         }
     }
@@ -239,8 +276,9 @@ static int add_regressions(const struct saved_result *before,
                            struct strbuf *worse)
 {
     int count = 0;
-    for (const struct figure *figure = compared_figures;
-         figure < compared_figures + COUNT_OF(compared_figures); figure++) {
+    for (size_t index = 0; index < COUNT_OF(compared_figures); index++) {
+        const struct figure row = figure_of(role, index);
+        const struct figure *figure = &row;
         double old = figure_value(before, role, figure);
         double new = figure_value(now, role, figure);
         double change = figure->can_fail && old > 0 && new >= 0 ? change_percent(old, new) : 0;

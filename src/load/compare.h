@@ -44,6 +44,11 @@ void saved_result_free(struct saved_result *saved_result);
  * are any and otherwise of the writers or the table. Return 0 if nothing was measured. */
 double saved_result_score(const struct saved_result *result, bool is_latency);
 
+/** Return PYR_ERR_INVALID unless @before and @now both measured appends, reads or a table. */
+MUST_CHECK enum pyr_err saved_result_check_comparable(const struct saved_result *before,
+                                                      const struct saved_result *now,
+                                                      struct pyr_error *reterr);
+
 /** Print the figures of @before and @now side by side, and the options that differ. */
 void saved_result_compare(const struct saved_result *before,
                           const struct saved_result *now,

@@ -164,7 +164,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         const struct load_totals *tally = &demo->result->tallies[LANE_ROLE_WRITER];
         report_workload(&demo->options, &demo->stats->description);
         report_tally(tally);
-        report_over_time(tally);
+        report_over_time(tally, "records");
         char text[128];
         (void)snprintf(text, sizeof text,
                        "process %ld was killed while appending, after %s records were acknowledged",

@@ -57,16 +57,13 @@ static void put_latency(struct json *json, const struct histogram *latency)
 
 static void put_tally(struct json *json, const char *name, const struct load_totals *tally)
 {
-    double seconds = tally_seconds(tally);
-
     json_begin_object(json, name);
-    json_put_double(json, "seconds", seconds, 6);
+    json_put_double(json, "seconds", tally_seconds(tally), 6);
     json_put_uint(json, "operations", tally->latency.count);
     json_put_uint(json, "records", tally->records);
     json_put_uint(json, "bytes", tally->bytes);
-    json_put_double(json, "records_per_second", seconds > 0 ? (double)tally->records / seconds : 0,
-                    3);
-    json_put_double(json, "bytes_per_second", seconds > 0 ? (double)tally->bytes / seconds : 0, 1);
+    json_put_double(json, "records_per_second", tally_rate(tally, tally->records), 3);
+    json_put_double(json, "bytes_per_second", tally_rate(tally, tally->bytes), 1);
     put_latency(json, &tally->latency);
     json_begin_array(json, "over_time");
     for (uint64_t index = 0; index < tally->sample_count; index++) {
@@ -83,6 +80,39 @@ static void put_tally(struct json *json, const char *name, const struct load_tot
     }
     json_end(json);
     json_end(json);
+}
+
+static void put_table(struct json *json, const struct load_report *report)
+{
+    const struct load_options *options = report->options;
+    const struct load_totals *tally = &report->result->tallies[LANE_ROLE_WRITER];
+    const struct kv_result *table = report->table;
+
+    json_put_text(json, "table", load_mixes[options->table - 1].name);
+    json_put_text(json, "skew", load_skew_names[options->skew]);
+    json_put_int(json, "threads", options->threads);
+    json_put_uint(json, "keys", table->keys);
+    json_put_double(json, "operations_per_second", tally_rate(tally, tally->records), 1);
+    put_tally(json, "all", tally);
+    for (int op = 0; op < LOAD_OP_COUNT; op++) {
+        const struct histogram *latency = &table->latencies[op];
+        if (latency->count == 0) {
+            continue;
+        }
+        json_begin_object(json, load_op_names[op]);
+        json_put_uint(json, "operations", latency->count);
+        json_put_double(json, "operations_per_second", tally_rate(tally, latency->count), 1);
+        json_put_uint(json, "p50", histogram_percentile(latency, 50));
+        json_put_uint(json, "p99", histogram_percentile(latency, 99));
+        json_put_uint(json, "p99.9", histogram_percentile(latency, 99.9));
+        json_put_uint(json, "max", latency->max);
+        json_end(json);
+    }
+    if (table->is_cache) {
+        json_put_uint(json, "hits", table->stat.hits);
+        json_put_uint(json, "misses", table->stat.misses);
+        json_put_uint(json, "evicted", table->stat.keys_evicted);
+    }
 }
 
 static void put_options(struct json *json, const struct load_options *options)
@@ -106,6 +136,11 @@ static void put_options(struct json *json, const struct load_options *options)
     json_put_int(json, "duration_ns", options->duration_ns);
     json_put_int(json, "count", options->count);
     json_put_text(json, "order", options->order == LOAD_ORDER_RANDOM ? "random" : "sequential");
+    if (options->table > 0) {
+        json_put_text(json, "table", load_mixes[options->table - 1].name);
+        json_put_text(json, "skew", load_skew_names[options->skew]);
+        json_put_text(json, "preset", options->preset ? options->preset : "");
+    }
     if (options->cluster) {
         json_put_text(json, "cluster", options->cluster);
         json_put_text(json, "acks", acks[options->acks]);
@@ -137,6 +172,12 @@ static void put_environment(struct json *json, const struct load_report *report)
     json_end(json);
     json_put_text(json, "files", stats->description.place);
     json_put_text(json, "sync", stats->description.sync);
+    json_put_text(json, "policy", stats->description.policy);
+    if (options->cluster) {
+        json_put_uint(json, "replicas", stats->description.replicas);
+        json_put_uint(json, "write_quorum", stats->description.write_quorum);
+        json_put_uint(json, "read_quorum", stats->description.read_quorum);
+    }
     if (load_writer_count(options) > 0) {
         json_put_text(json, "acknowledged", stats->description.acknowledged);
     }
@@ -214,7 +255,9 @@ void report_json(const struct load_report *report, FILE *out)
         put_environment(&json, report);
         json_put_bool(&json, "interrupted", result->was_interrupted);
         json_put_int(&json, "unacknowledged", atomic_load(&report->stats->unacknowledged));
-        if (load_writer_count(report->options) > 0) {
+        if (report->table) {
+            put_table(&json, report);
+        } else if (load_writer_count(report->options) > 0) {
             put_tally(&json, "append", &result->tallies[LANE_ROLE_WRITER]);
         }
         if (load_reader_count(report->options) > 0) {
@@ -237,7 +280,8 @@ void report_json(const struct load_report *report, FILE *out)
 
 void report_csv(const struct load_report *report, FILE *out)
 {
-    static const char *const names[] = {[LANE_ROLE_WRITER] = "append", [LANE_ROLE_READER] = "read"};
+    const char *const names[] =
+        {[LANE_ROLE_WRITER] = report->table ? "all" : "append", [LANE_ROLE_READER] = "read"};
 
     (void)fprintf(out, "role,end_s,duration_s,records,bytes,records_per_second,bytes_per_second,"
                        "p50_us,p99_us,max_us\n");

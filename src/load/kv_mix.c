@@ -10,6 +10,9 @@
 /* Beyond this many keys, the Zipf distribution's normalizing sum is approximated by an integral. */
 enum { SUMMED_MAX = 10000 };
 
+const char *const load_op_names[LOAD_OP_COUNT] = {"get", "put", "insert", "scan", "change"};
+const char *const load_skew_names[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
+
 const struct load_mix load_mixes[] = {
     {"a", {50, 50, 0, 0, 0}, false}, /* Update heavy. */
     {"b", {95, 5, 0, 0, 0}, false},  /* Read mostly. */

@@ -47,6 +47,10 @@ struct load_generator {
     double eta;    /* The constant eta of the Zipf generator by Gray et al. */
 };
 
+/** The names of the operations and of the key distributions. */
+extern const char *const load_op_names[LOAD_OP_COUNT];
+extern const char *const load_skew_names[LOAD_SKEW_COUNT];
+
 /** The workloads for key-value tables, each with its percentages of gets, puts and other
  * operations. An entry without a name ends the array. */
 extern const struct load_mix load_mixes[];

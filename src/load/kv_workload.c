@@ -1,32 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The benchmark first fills its key-value table, unless an earlier run left enough keys. Each
- * thread then runs random operations, in the workload's proportions, and measures their latency.
- */
-#include <errno.h>
-#include <inttypes.h>
-#include <pthread.h>
-#include <stdatomic.h>
-#include <stdio.h>
+#include "load/kv_workload.h"
+
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include "admin/format.h"
-#include "base/histogram.h"
-#include "base/json.h"
 #include "base/time_units.h"
-#include "load/kv_mix.h"
 #include "load/preset.h"
-#include "load/run.h"
-#include "load/stats.h"
+#include "load/progress.h"
+#include "load/workers.h"
 
-enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
+enum {
+    FILL_BATCH = 1000,
+    SHARE_OF_MEMORY = 4,
+    /* Taking a lock for each operation would slow down an embedded table. So a thread adds its
+     * latencies to the run's statistics once it has this many, or after a millisecond. */
+    UNRECORDED_MAX = 256,
+};
 
 /* To read a value that is not in memory, a node reads the whole batch that wrote it. */
 #define FILL_SERVED_BYTES ((size_t)16 * 1024)
 
-static const char *const op_names[LOAD_OP_COUNT] = {"get", "put", "insert", "scan", "change"};
+/* The state of one thread. */
+struct worker {
+    struct kv_workload *workload;
+    struct pyr_kv_reader *reader;
+    struct load_generator draw;
+    struct histogram latencies[LOAD_OP_COUNT];
+    struct pyr_error error;
+};
 
 struct kv_workload {
     const struct load_options *options;
@@ -36,20 +37,10 @@ struct kv_workload {
     struct pyr_kv_info info;
     uint8_t *filler;
     struct fill_batch *fill_batch;
+    struct worker *workers;
     atomic_uint_fast64_t keys; /* The number of keys created so far. */
-    atomic_bool has_failed;
-    bool is_cache; /* Use the table as a cache: insert each key that a read misses. */
-};
-
-struct worker {
-    struct kv_workload *workload;
-    struct pyr_kv_reader *reader;
-    struct load_generator draw;
-    pthread_t thread;
-    bool is_started;
-    struct histogram latencies[LOAD_OP_COUNT];
-    enum pyr_err err; /* The error that stopped the thread. */
-    struct pyr_error error;
+    bool is_cache;             /* Use the table as a cache: insert each key that a read misses. */
+    struct kv_result result;
 };
 
 /* Return a write that stores a random value under @key. */
@@ -75,6 +66,7 @@ struct fill_batch {
 /* Write the keys that belong to @partition. A write cannot span partitions. */
 static enum pyr_err fill_partition(const struct kv_workload *workload,
                                    uint32_t partition,
+                                   int signal_fd,
                                    struct pyr_error *reterr)
 {
     struct fill_batch *batch = workload->fill_batch;
@@ -92,13 +84,15 @@ static enum pyr_err fill_partition(const struct kv_workload *workload,
         if (count == FILL_BATCH || bytes >= bytes_max || (count > 0 && number + 1 == wanted)) {
             TRY(pyr_kv_write(workload->kv, batch->writes, count, NULL, reterr));
             count = bytes = 0;
+            if (watch_signal_read(signal_fd)) {
+                return err_set(reterr, PYR_ERR_FAILED, "interrupted while filling the table");
+            }
         }
     }
     return PYR_OK;
 }
 
-/* Fill the table, unless it already has --keys keys. */
-static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
+enum pyr_err kv_workload_fill(struct kv_workload *workload, int signal_fd, struct pyr_error *reterr)
 {
     uint64_t wanted = (uint64_t)workload->options->keys;
     uint64_t keys = 0;
@@ -110,7 +104,7 @@ static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
     }
     for (uint32_t partition = 0; partition < workload->info.partitions && keys < wanted;
          partition++) {
-        TRY(fill_partition(workload, partition, reterr));
+        TRY(fill_partition(workload, partition, signal_fd, reterr));
     }
     atomic_store(&workload->keys, MAX(keys, wanted));
     return PYR_OK;
@@ -171,167 +165,57 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
     return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
 }
 
-static void *work(void *arg)
+void kv_workload_run(struct kv_workload *workload, struct load_worker *thread)
 {
-    struct worker *worker = arg;
-    struct kv_workload *workload = worker->workload;
-    uint64_t begin_ns = load_now_ns();
-    uint64_t stop_ns = begin_ns + (uint64_t)workload->options->duration_ns;
-    while (begin_ns < stop_ns && !atomic_load(&workload->has_failed)) {
+    struct worker *worker = &workload->workers[thread->number];
+    struct load_stats *stats = thread->workers->stats;
+    uint64_t latencies[UNRECORDED_MAX];
+    size_t count = 0;
+    uint64_t now_ns = load_now_ns();
+    uint64_t recorded_ns = now_ns;
+    /* Every thread makes at least one operation, however short the run is. */
+    do {
         enum load_op op = load_next_op(&worker->draw);
-        worker->err = run_op(worker, op);
-        if (worker->err != PYR_OK) {
-            atomic_store(&workload->has_failed, true);
-            return NULL;
+        if (run_op(worker, op) != PYR_OK) {
+            load_stats_fail(stats, &worker->error);
+            break;
         }
-        uint64_t end_ns = load_now_ns();
-        histogram_record(&worker->latencies[op], end_ns - begin_ns, 1);
-        begin_ns = end_ns;
-    }
+        uint64_t begin_ns = now_ns;
+        now_ns = load_now_ns();
+        histogram_record(&worker->latencies[op], now_ns - begin_ns, 1);
+        latencies[count++] = now_ns - begin_ns;
+        if (count == UNRECORDED_MAX || now_ns >= recorded_ns + NS_PER_MS) {
+            load_stats_record_all(thread->lane, latencies, count, now_ns);
+            count = 0;
+            now_ns = load_now_ns();
+            recorded_ns = now_ns;
+        }
+    } while (now_ns < thread->workers->stop_ns && !atomic_load(&stats->must_stop));
+    load_stats_record_all(thread->lane, latencies, count, now_ns);
     pyr_kv_release(worker->reader);
-    return NULL;
 }
 
-/* Run all @workers for the configured duration. */
-static enum pyr_err run(struct kv_workload *workload,
-                        struct worker *workers,
-                        struct pyr_error *reterr)
+const struct kv_result *kv_workload_finish(struct kv_workload *workload)
 {
-    const struct load_options *options = workload->options;
-    struct load_generator draw =
-        load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
-                          (uint64_t)options->keys, (uint64_t)options->seed);
-    enum pyr_err err = PYR_OK;
-    for (int64_t index = 0; index < options->threads && err == PYR_OK; index++) {
-        struct worker *worker = &workers[index];
-        worker->workload = workload;
-        worker->draw = draw;
-        worker->draw.prng = prng_of((uint64_t)options->seed, 2 + (uint64_t)index);
-        err = pyr_kv_reader_open(workload->kv, &worker->reader, reterr);
-        if (err == PYR_OK) {
-            int error = pthread_create(&worker->thread, NULL, work, worker);
-            worker->is_started = error == 0;
-            err = err_check_errno(reterr, error, "cannot start a worker thread");
+    struct kv_result *result = &workload->result;
+    for (int64_t index = 0; index < workload->options->threads; index++) {
+        for (int op = 0; op < LOAD_OP_COUNT; op++) {
+            histogram_merge(&result->latencies[op], &workload->workers[index].latencies[op]);
         }
     }
-    for (int64_t index = 0; index < options->threads; index++) {
-        struct worker *worker = &workers[index];
-        if (worker->is_started) {
-            (void)pthread_join(worker->thread, NULL);
-        }
-        pyr_kv_reader_close(worker->reader);
-        if (err == PYR_OK && worker->err != PYR_OK) {
-            *reterr = worker->error;
-            err = worker->err;
-        }
+    result->keys = atomic_load(&workload->keys);
+    result->is_cache = workload->is_cache;
+    if (workload->is_cache) {
+        pyr_kv_stat(workload->kv, &result->stat);
     }
-    return err;
+    return result;
 }
 
-/* -- The results -- */
+/* -- Opening and closing -- */
 
-static void print_op(struct json *json,
-                     const struct load_options *options,
-                     const char *name,
-                     const struct histogram *latency)
-{
-    double seconds = (double)options->duration_ns / (double)NS_PER_S;
-    double rate = (double)latency->count / seconds;
-    uint64_t p50 = histogram_percentile(latency, 50);
-    uint64_t p99 = histogram_percentile(latency, 99);
-    uint64_t p999 = histogram_percentile(latency, 99.9);
-    if (json) {
-        json_begin_object(json, name);
-        json_put_uint(json, "operations", latency->count);
-        json_put_double(json, "operations_per_second", rate, 1);
-        json_put_uint(json, "p50", p50);
-        json_put_uint(json, "p99", p99);
-        json_put_uint(json, "p99.9", p999);
-        json_put_uint(json, "max", latency->max);
-        json_end(json);
-    } else {
-        printf("%-7s %13s %10s %10s %10s %10s\n", name, format_rate(rate).text,
-               format_duration(p50).text, format_duration(p99).text, format_duration(p999).text,
-               format_duration(latency->max).text);
-    }
-}
-
-/* Print the hit rate if the table is a cache. */
-static void print_hits(struct json *json, const struct kv_workload *workload)
-{
-    struct pyr_kv_stat stat;
-    pyr_kv_stat(workload->kv, &stat);
-    uint64_t lookups = stat.hits + stat.misses;
-    double found = lookups > 0 ? (double)stat.hits * 100 / (double)lookups : 0;
-    if (workload->is_cache && json) {
-        json_put_uint(json, "hits", stat.hits);
-        json_put_uint(json, "misses", stat.misses);
-        json_put_uint(json, "evicted", stat.keys_evicted);
-    } else if (workload->is_cache) {
-        printf("\ncache hit rate %.1f %%, with %s keys\n", found, format_count(stat.keys).text);
-    }
-}
-
-static void print(const struct kv_workload *workload, struct worker *workers, struct json *json)
-{
-    const struct load_options *options = workload->options;
-    static const char *const skews[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
-    uint64_t operations = 0;
-    for (int op = 0; op < LOAD_OP_COUNT; op++) {
-        for (int64_t index = 1; index < options->threads; index++) {
-            histogram_merge(&workers[0].latencies[op], &workers[index].latencies[op]);
-        }
-        operations += workers[0].latencies[op].count;
-    }
-    double rate = (double)operations * (double)NS_PER_S / (double)options->duration_ns;
-    if (json) {
-        json_put_text(json, "table", load_mixes[options->table - 1].name);
-        json_put_text(json, "skew", skews[options->skew]);
-        json_put_int(json, "threads", options->threads);
-        json_put_uint(json, "keys", atomic_load(&workload->keys));
-        json_put_double(json, "operations_per_second", rate, 1);
-    } else {
-        printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
-               load_mixes[options->table - 1].name, format_count(atomic_load(&workload->keys)).text,
-               skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
-               format_rate(rate).text);
-        printf("%-7s %13s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
-    }
-    for (int op = 0; op < LOAD_OP_COUNT; op++) {
-        if (workers[0].latencies[op].count > 0) {
-            print_op(json, options, op_names[op], &workers[0].latencies[op]);
-        }
-    }
-    print_hits(json, workload);
-}
-
-/* Save the figures of all operations together for --tune, as compare.h reads them. print() has
- * merged the threads' @latencies. */
-static enum pyr_err save(const struct load_options *options,
-                         struct histogram *latencies,
-                         struct pyr_error *reterr)
-{
-    FILE *file = fopen(options->reports.texts[0], "we");
-    if (!file) {
-        return err_set_errno(reterr, errno, "create '%s'", options->reports.texts[0]);
-    }
-    for (int op = 1; op < LOAD_OP_COUNT; op++) {
-        histogram_merge(latencies, &latencies[op]);
-    }
-    double seconds = (double)options->duration_ns / (double)NS_PER_S;
-    struct json json = json_start(file);
-    json_put_text(&json, "program", "pyralog-load");
-    json_put_int(&json, "format", 1);
-    json_put_text(&json, "started", format_time((time(NULL) - (time_t)seconds) * 1000).text);
-    json_begin_object(&json, "table");
-    json_put_double(&json, "records_per_second", (double)latencies->count / seconds, 1);
-    print_op(&json, options, "latency_ns", latencies);
-    json_end(&json);
-    json_finish(&json);
-    return err_check_errno(reterr, fclose(file) == 0 ? 0 : errno, "save the result");
-}
-
-static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *reterr)
+static enum pyr_err open_table(struct kv_workload *workload,
+                               struct target_description *ret_words,
+                               struct pyr_error *reterr)
 {
     const struct load_options *options = workload->options;
     struct pyr_store_options store = load_store_options(options);
@@ -346,77 +230,95 @@ static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *r
     if (options->sync_text || !options->preset) {
         table.sync = options->sync;
         table.sync_interval_ms = options->sync_interval_ms;
+        table.write_through = options->write_through;
     }
     if (options->compression != 0) {
         table.compression = (enum pyr_compression)options->compression;
     }
     workload->is_cache = table.is_cache;
     TRY(pyr_store_open(options->dir, &store, &workload->store, reterr));
+    const struct pyr_log_options log = {.sync = table.sync,
+                                        .sync_interval_ms = table.sync_interval_ms,
+                                        .write_through = table.write_through != 0};
+    *ret_words = target_describe_store(workload->store, &log);
     return pyr_kv_open(workload->store, options->topic, &table, &workload->kv, reterr);
 }
 
 /* Connect to the served table, and create it if it does not exist. */
-static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error *reterr)
+static enum pyr_err connect_table(struct kv_workload *workload,
+                                  struct load_options *options,
+                                  struct target_description *ret_words,
+                                  struct pyr_error *reterr)
 {
-    const struct load_options *options = workload->options;
-    struct pyr_topic_options topic;
-    pyr_topic_options_init(&topic);
-    topic.partitions = options->partitions > 0 ? (uint32_t)options->partitions : 1;
-    topic.sync = options->sync;
-    topic.sync_interval_ms = options->sync_interval_ms;
-    topic.table.is_enabled = true;
     struct pyr_kv_options table;
     pyr_kv_options_init(&table);
     table.level = (enum pyr_level)options->level;
     TRY(load_connect(options, 1, &workload->client, reterr));
-    enum pyr_err err = pyr_topic_create(workload->client, options->topic, &topic, reterr);
-    if (err == PYR_ERR_EXISTS && (options->sync_text || options->partitions > 0)) {
-        return err_set(
-            reterr, PYR_ERR_INVALID,
-            "topic '%s' already exists; remove --sync and --partitions, or use another --topic",
-            options->topic);
-    }
-    TRY(err == PYR_ERR_EXISTS ? PYR_OK : err);
+    TRY(load_topic_prepare(workload->client, options, ret_words, reterr));
     return pyr_kv_connect(workload->client, options->topic, &table, &workload->kv, reterr);
 }
 
-static enum pyr_err measure(struct kv_workload *workload,
-                            struct worker *workers,
-                            struct pyr_error *reterr)
+static enum pyr_err prepare_threads(struct kv_workload *workload, struct pyr_error *reterr)
 {
-    struct prng prng = prng_of((uint64_t)workload->options->seed, 0);
-    size_t filler_bytes = (size_t)workload->options->record_bytes + 256;
+    const struct load_options *options = workload->options;
+    size_t filler_bytes = (size_t)options->record_bytes + 256;
     workload->filler = malloc(filler_bytes);
     workload->fill_batch = malloc(sizeof *workload->fill_batch);
-    if (!workers || !workload->filler || !workload->fill_batch) {
+    workload->workers = calloc((size_t)options->threads, sizeof *workload->workers);
+    if (!workload->workers || !workload->filler || !workload->fill_batch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the table workload");
     }
+    struct prng prng = prng_of((uint64_t)options->seed, 0);
     prng_fill(&prng, (struct bytes_mut){workload->filler, filler_bytes});
-    if (workload->options->cluster) {
-        TRY(connect_table(workload, reterr));
-    } else {
-        TRY(open_table(workload, reterr));
+    const struct load_generator draw =
+        load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
+                          (uint64_t)options->keys, (uint64_t)options->seed);
+    for (int64_t index = 0; index < options->threads; index++) {
+        struct worker *worker = &workload->workers[index];
+        worker->workload = workload;
+        worker->draw = draw;
+        worker->draw.prng = prng_of((uint64_t)options->seed, 2 + (uint64_t)index);
+        TRY(pyr_kv_reader_open(workload->kv, &worker->reader, reterr));
     }
-    TRY(fill(workload, reterr));
-    return run(workload, workers, reterr);
+    return PYR_OK;
 }
 
-enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr)
+enum pyr_err kv_workload_open(struct load_options *options,
+                              struct target_description *ret_words,
+                              struct kv_workload **ret_workload,
+                              struct pyr_error *reterr)
 {
-    const struct load_options *options = session->options;
-    struct kv_workload workload = {.options = options};
-    struct worker *workers = calloc((size_t)options->threads, sizeof *workers);
-    enum pyr_err err = measure(&workload, workers, reterr);
-    if (err == PYR_OK && workers) {
-        session->is_json = options->is_json;
-        print(&workload, workers, cli_json(session));
-        err = options->tune ? save(options, workers->latencies, reterr) : PYR_OK;
+    struct kv_workload *workload = calloc(1, sizeof *workload);
+    if (!workload) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the table workload");
     }
-    pyr_kv_close(workload.kv);
-    pyr_store_close(workload.store);
-    pyr_client_close(workload.client);
-    free(workers);
-    free(workload.filler);
-    free(workload.fill_batch);
-    return err;
+    workload->options = options;
+    enum pyr_err err = options->cluster ? connect_table(workload, options, ret_words, reterr)
+                                        : open_table(workload, ret_words, reterr);
+    if (err == PYR_OK) {
+        err = prepare_threads(workload, reterr);
+    }
+    if (err != PYR_OK) {
+        kv_workload_close(workload);
+        return err;
+    }
+    *ret_workload = workload;
+    return PYR_OK;
+}
+
+void kv_workload_close(struct kv_workload *workload)
+{
+    if (!workload) {
+        return;
+    }
+    for (int64_t index = 0; workload->workers && index < workload->options->threads; index++) {
+        pyr_kv_reader_close(workload->workers[index].reader);
+    }
+    pyr_kv_close(workload->kv);
+    pyr_store_close(workload->store);
+    pyr_client_close(workload->client);
+    free(workload->workers);
+    free(workload->filler);
+    free(workload->fill_batch);
+    free(workload);
 }

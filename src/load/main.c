@@ -21,9 +21,6 @@ static enum pyr_err run_mode(struct cli_session *session, struct pyr_error *rete
     if (options->tune != LOAD_GOAL_NONE) {
         return load_tune(session, reterr);
     }
-    if (options->table > 0) {
-        return load_table(session, reterr);
-    }
     if (options->is_demo) {
         return load_demo(session, reterr);
     }

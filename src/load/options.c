@@ -38,7 +38,6 @@ enum {
 static const char *const mode_names[] = {"append", "read", "mixed", "produce", "consume"};
 static const char *const table_names[] = {"none", "a", "b", "c", "d", "e", "f", "mixed"};
 static const char *const goal_names[] = {"none", "latency", "throughput"};
-static const char *const skew_names[] = {"zipf", "uniform"};
 static const char *const order_names[] = {"sequential", "random"};
 static const char *const backend_names[] = {"auto", "posix", "uring"};
 static const char *const acks_names[] = {"all", "leader", "none"};
@@ -97,7 +96,7 @@ static const struct args_option load_option_table[] = {
     {"sync", "POLICY", NULL,
      "sync policy: always (fsync before acknowledging), batch:5ms (fsync within that time), os "
      "(write to the kernel within 1 ms), or os-now (write to the kernel before acknowledging) "
-     "(default: always, or the policy of an existing topic)",
+     "(default: the policy of the topic or the cluster; always with --embedded)",
      ARGS_TEXT, FIELD(sync_text)},
     {"compression", "NAME", "none",
      "batch compression: none, lz4, or auto, which chooses LZ4 or zstd from the data; "
@@ -123,7 +122,7 @@ static const struct args_option load_option_table[] = {
      "reads, 50% transactions), or mixed (50% reads, 25% writes, 25% scans)",
      ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "Table workloads:"},
     {"skew", "NAME", "zipf", "key distribution: zipf (a few hot keys) or uniform", ARGS_CHOICE,
-     FIELD(skew), NAMES(skew_names)},
+     FIELD(skew), NAMES(load_skew_names)},
     {"preset", "FILE", NULL,
      "with --embedded, read store and table options from a file such as configs/tables/cache.json",
      ARGS_TEXT, FIELD(preset)},
@@ -227,13 +226,12 @@ const struct args_command load_command = {
 };
 
 ASSERT_STATIC(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2, "one name per mode, and two aliases");
-ASSERT_STATIC(COUNT_OF(skew_names) == LOAD_SKEW_COUNT, "one name per distribution");
 ASSERT_STATIC(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
 
 const char *load_mode_name(const struct load_options *options)
 {
     ASSERT(options->mode < LOAD_MODE_COUNT);
-    return mode_names[options->mode];
+    return options->table > 0 ? "table" : mode_names[options->mode];
 }
 
 /* Parse --sync: always, batch, batch:TIME, os or os-now. */
@@ -263,6 +261,7 @@ static enum pyr_err parse_sync(struct load_options *options, struct pyr_error *r
     const struct parse_range range = {NS_PER_MS, INT64_C(3600000) * NS_PER_MS};
     TRY_WRAP(parse_duration_ns(text + 6, range, &interval_ns, reterr), reterr, "--sync: batch");
     options->sync_interval_ms = (uint32_t)(interval_ns / NS_PER_MS);
+    options->has_sync_interval = true;
     return PYR_OK;
 }
 
@@ -310,27 +309,35 @@ static enum pyr_err check_target(const struct load_options *options, struct pyr_
     return PYR_OK;
 }
 
+/* Return whether @options include one that shapes the load on a log. */
+static bool has_log_options(const struct load_options *options)
+{
+    return options->mode != LOAD_MODE_APPEND || options->order != LOAD_ORDER_SEQUENTIAL ||
+           options->batch > 0 || options->async_max > 0 || options->rate > 0 ||
+           options->count > 0 || options->warmup_ns > 0;
+}
+
+static bool has_verify_options(const struct load_options *options)
+{
+    return options->must_verify || options->ack_file || options->verify_against;
+}
+
 static enum pyr_err check_table_options(const struct load_options *options,
                                         struct pyr_error *reterr)
 {
     if (options->table == 0 && options->preset) {
         return err_set(reterr, PYR_ERR_INVALID, "--preset requires --table");
     }
-    bool has_log_options = options->mode != LOAD_MODE_APPEND ||
-                           options->order != LOAD_ORDER_SEQUENTIAL || options->batch > 0 ||
-                           options->async_max > 0 || options->rate > 0 || options->count > 0 ||
-                           options->warmup_ns > 0 || options->acks != PYR_ACKS_ALL;
-    bool has_verify_options = options->must_verify || options->ack_file ||
-                              options->verify_against || options->reports.count > 0 ||
-                              options->baseline;
+    bool suits_only_logs =
+        has_log_options(options) || has_verify_options(options) || options->acks != PYR_ACKS_ALL;
     bool is_served = options->cluster || options->tune;
     bool suits_target =
         is_served ? !options->preset && options->compression == 0 && options->retention_bytes == 0
                   : options->dir && options->partitions == 0;
-    if (options->table > 0 && (!suits_target || has_log_options || has_verify_options)) {
+    if (options->table > 0 && (!suits_target || suits_only_logs)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--table accepts only --keys, --skew, --size, --threads, --duration, "
-                       "--topic, --seed, --sync and --json; "
+                       "--topic, --seed, --sync and the options for results; "
                        "with --embedded also --preset and storage options; with --cluster or "
                        "--tune also --partitions, --level and --timeout");
     }
@@ -444,8 +451,9 @@ static enum pyr_err check_result_options(struct load_options *options,
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare takes two results: pyralog-load --compare A.json B.json");
     }
-    if (options->is_compare && (options->dir || options->cluster || options->is_demo ||
-                                options->baseline || options->is_json || options->tune)) {
+    if (options->is_compare &&
+        (options->dir || options->cluster || options->is_demo || options->baseline ||
+         options->is_json || options->tune)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare can be combined only with --fail-over and --report");
     }

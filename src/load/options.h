@@ -98,6 +98,7 @@ struct load_options {
     double worse_max;     /* Largest allowed regression in percent, parsed from --fail-over. */
     enum pyr_sync sync;
     uint32_t sync_interval_ms;
+    bool has_sync_interval; /* --sync names the interval. */
     bool write_through;
     bool is_soak;
 };

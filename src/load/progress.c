@@ -66,11 +66,16 @@ static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
         return;
     }
     double second = (double)last->duration_ns / (double)NS_PER_S;
-    (void)fprintf(stderr, "\r\033[K  %4u s  %12s records/s  %10s/s  p50 %s  p99 %s  max %s",
-                  (unsigned)seconds, format_rate((double)last->records / second).text,
-                  format_bytes((uint64_t)((double)last->bytes / second)).text,
-                  format_duration(last->p50_ns).text, format_duration(last->p99_ns).text,
-                  format_duration(last->max_ns).text);
+    (void)fprintf(stderr, "\r\033[K  %4u s  %12s ", (unsigned)seconds,
+                  format_rate((double)last->records / second).text);
+    if (watch->options->table > 0) {
+        (void)fputs("operations/s", stderr);
+    } else {
+        (void)fprintf(stderr, "records/s  %10s/s",
+                      format_bytes((uint64_t)((double)last->bytes / second)).text);
+    }
+    (void)fprintf(stderr, "  p50 %s  p99 %s  max %s", format_duration(last->p50_ns).text,
+                  format_duration(last->p99_ns).text, format_duration(last->max_ns).text);
 }
 
 /* Read from the pipe. Return false at end of file or on an invalid line. */

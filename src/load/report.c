@@ -17,6 +17,15 @@ enum {
 
 /* -- The workload -- */
 
+void report_target(const struct load_options *options, const struct target_description *words)
+{
+    (void)printf("  %s %s\n", options->cluster ? "cluster   " : "storage   ", words->place);
+    (void)printf("  policy     %s\n", words->policy);
+    if (options->mode != LOAD_MODE_READ) {
+        (void)printf("  acked      %s\n", words->acknowledged);
+    }
+}
+
 void report_workload(const struct load_options *options, const struct target_description *words)
 {
     uint64_t threads = (uint64_t)options->threads;
@@ -46,10 +55,7 @@ void report_workload(const struct load_options *options, const struct target_des
         (void)printf(", target rate %s records/s", format_count((uint64_t)options->rate).text);
     }
     (void)printf("\n");
-    (void)printf("  %s %s\n", options->cluster ? "cluster   " : "storage   ", words->place);
-    if (options->mode != LOAD_MODE_READ) {
-        (void)printf("  acked      %s\n", words->acknowledged);
-    }
+    report_target(options, words);
 }
 
 /* -- Results -- */
@@ -57,8 +63,8 @@ void report_workload(const struct load_options *options, const struct target_des
 void report_tally(const struct load_totals *tally)
 {
     double seconds = tally_seconds(tally);
-    double rate = seconds > 0 ? (double)tally->records / seconds : 0;
-    double bytes = seconds > 0 ? (double)tally->bytes / seconds : 0;
+    double rate = tally_rate(tally, tally->records);
+    double bytes = tally_rate(tally, tally->bytes);
     const struct histogram *latency = &tally->latency;
 
     (void)printf("  throughput %s records/s, %s/s  (%s records in %.1f s)\n",
@@ -94,7 +100,7 @@ static struct load_sample samples_join(const struct load_totals *tally,
     return joined;
 }
 
-void report_over_time(const struct load_totals *tally)
+void report_over_time(const struct load_totals *tally, const char *unit)
 {
     uint64_t count = tally->sample_count;
     if (count < 3) {
@@ -117,8 +123,8 @@ void report_over_time(const struct load_totals *tally)
         if (row.duration_ns < SAMPLE_NS_MIN) {
             continue;
         }
-        (void)printf("    %5.0f s  %12s records/s  max %8s  %s\n", (double)row.end_ns / NS_PER_S,
-                     format_rate(rate * NS_PER_S).text, format_duration(row.max_ns).text,
+        (void)printf("    %5.0f s  %12s %s/s  max %8s  %s\n", (double)row.end_ns / NS_PER_S,
+                     format_rate(rate * NS_PER_S).text, unit, format_duration(row.max_ns).text,
                      format_bar(rate, best, BAR_COLUMNS).text);
     }
 }
@@ -221,6 +227,61 @@ static void report_soak(const struct soak *soak, const struct load_options *opti
     }
 }
 
+static void report_operation(const char *name,
+                             const struct histogram *latency,
+                             const struct load_totals *tally)
+{
+    (void)printf("  %-10s %12s %10s %10s %10s %10s\n", name,
+                 format_rate(tally_rate(tally, latency->count)).text,
+                 format_duration(histogram_percentile(latency, 50)).text,
+                 format_duration(histogram_percentile(latency, 99)).text,
+                 format_duration(histogram_percentile(latency, 99.9)).text,
+                 format_duration(latency->max).text);
+}
+
+static void report_table(const struct load_report *report)
+{
+    const struct load_options *options = report->options;
+    const struct load_totals *tally = &report->result->tallies[LANE_ROLE_WRITER];
+    const struct kv_result *table = report->table;
+
+    (void)printf("mix %s over %s keys, %s, %s: %s operations/s\n",
+                 load_mixes[options->table - 1].name, format_count(table->keys).text,
+                 load_skew_names[options->skew], plural((uint64_t)options->threads, "thread").text,
+                 format_rate(tally_rate(tally, tally->records)).text);
+    report_target(options, &report->stats->description);
+    (void)printf("  %-10s %12s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
+    for (int op = 0; op < LOAD_OP_COUNT; op++) {
+        if (table->latencies[op].count > 0) {
+            report_operation(load_op_names[op], &table->latencies[op], tally);
+        }
+    }
+    uint64_t lookups = table->stat.hits + table->stat.misses;
+    if (lookups > 0) {
+        (void)printf("  cache hit rate %.1f %%, with %s keys\n",
+                     100 * (double)table->stat.hits / (double)lookups,
+                     format_count(table->stat.keys).text);
+    }
+    report_over_time(tally, "operations");
+}
+
+static void report_log(const struct load_report *report)
+{
+    const struct load_options *options = report->options;
+    const struct load_totals *writers = &report->result->tallies[LANE_ROLE_WRITER];
+    const struct load_totals *readers = &report->result->tallies[LANE_ROLE_READER];
+    bool is_read = options->mode == LOAD_MODE_READ;
+
+    report_workload(options, &report->stats->description);
+    report_tally(is_read ? readers : writers);
+    report_over_time(is_read ? readers : writers, "records");
+    if (options->mode == LOAD_MODE_MIXED) {
+        (void)printf("read: %s; latency is from append to arrival\n",
+                     plural((uint64_t)options->readers, "thread").text);
+        report_tally(readers);
+    }
+}
+
 void report_print(const struct load_report *report)
 {
     const struct load_options *options = report->options;
@@ -229,22 +290,13 @@ void report_print(const struct load_report *report)
         report_json(report, stdout);
         return;
     }
-    if (report->result) {
-        const struct load_result *result = report->result;
-        const struct load_totals *writers = &result->tallies[LANE_ROLE_WRITER];
-        const struct load_totals *readers = &result->tallies[LANE_ROLE_READER];
-        bool is_read = options->mode == LOAD_MODE_READ;
-        report_workload(options, &report->stats->description);
-        report_tally(is_read ? readers : writers);
-        report_over_time(is_read ? readers : writers);
-        if (options->mode == LOAD_MODE_MIXED) {
-            (void)printf("read: %s; latency is from append to arrival\n",
-                         plural((uint64_t)options->readers, "thread").text);
-            report_tally(readers);
-        }
-        if (result->was_interrupted) {
-            report_interrupted(report);
-        }
+    if (report->table) {
+        report_table(report);
+    } else if (report->result) {
+        report_log(report);
+    }
+    if (report->result && report->result->was_interrupted) {
+        report_interrupted(report);
     }
     if (report->recovery && !report->result) {
         (void)printf("recovery:\n");

@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "load/kv_workload.h"
 #include "load/soak.h"
 
 /* The contents of a report. NULL parts are omitted. */
@@ -16,6 +17,7 @@ struct load_report {
     const struct load_options *options;
     const struct load_result *result; /* NULL if no load was generated. */
     const struct load_stats *stats;
+    const struct kv_result *table;
     const struct pyr_recovery *recovery;
     const struct verify_report *verify;
     const struct soak *soak;
@@ -28,20 +30,23 @@ void report_print(const struct load_report *report);
 void report_json(const struct load_report *report, FILE *out);
 
 /** Print @report to @out as CSV: a header, then for each second one row per role (writers,
- * readers). */
+ * readers, or the threads of a table workload). */
 void report_csv(const struct load_report *report, FILE *out);
 
 /** Print the throughput and latency lines for the writers or the readers. */
 void report_tally(const struct load_totals *tally);
 
-/** Print a bar chart of the throughput over time. */
-void report_over_time(const struct load_totals *tally);
+/** Print a bar chart of the throughput over time, in @unit per second. */
+void report_over_time(const struct load_totals *tally, const char *unit);
 
 /** Print what a recovery found. */
 void report_recovery(const struct pyr_recovery *recovery);
 
 /** Print what a verification found. */
 void report_verify(const struct verify_report *verify);
+
+/** Print the place, the policy and the acknowledgement guarantee of the target. */
+void report_target(const struct load_options *options, const struct target_description *words);
 
 /** Print a description of the workload and its target. */
 void report_workload(const struct load_options *options, const struct target_description *words);

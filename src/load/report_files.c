@@ -153,6 +153,9 @@ enum pyr_err results_check_baseline(const struct load_report *report,
     TRY(saved_result_read(options->baseline, &before, reterr));
     enum pyr_err err = report_to_result(report, "this run", &now, reterr);
     if (err == PYR_OK) {
+        err = saved_result_check_comparable(&before, &now, reterr);
+    }
+    if (err == PYR_OK) {
         if (!options->is_json) {
             (void)printf("compared:\n");
             saved_result_compare(&before, &now, stdout);
@@ -173,6 +176,9 @@ enum pyr_err results_compare(struct cli_session *session, struct pyr_error *rete
     size_t count = options->compared[1] ? 2 : 1;
     enum pyr_err err =
         count == 2 ? saved_result_read(options->compared[1], &results[1], reterr) : PYR_OK;
+    if (err == PYR_OK && count == 2) {
+        err = saved_result_check_comparable(&results[0], &results[1], reterr);
+    }
     if (options->tune != LOAD_GOAL_NONE) {
         results[0].name = "original";
         results[1].name = "tuned";

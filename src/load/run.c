@@ -22,6 +22,7 @@ struct run {
     struct acks acks;
     struct verify_report verify;
     struct soak *soak;
+    const struct kv_result *table;
     bool has_verified;
     int signal_fd;
     int ack_fd;
@@ -82,6 +83,9 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
     }
     workers_join(&run->workers);
     load_stats_finish(run->stats, run->result);
+    if (run->workers.table) {
+        run->table = kv_workload_finish(run->workers.table);
+    }
     if (is_soak) {
         soak_finish(run->soak, &run->result->tallies[LANE_ROLE_WRITER]);
     }
@@ -129,6 +133,9 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the latency histograms");
     }
     TRY(workers_open(options, run->stats, &run->workers, reterr));
+    if (run->workers.table) {
+        TRY(kv_workload_fill(run->workers.table, run->signal_fd, reterr));
+    }
     if (options->ack_file) {
         TRY(ack_file_open(options->ack_file, &run->ack_fd, reterr));
         run->workers.ack_fd = run->ack_fd;
@@ -150,6 +157,20 @@ static bool result_has_records(const struct load_result *result)
                       result->tallies[LANE_ROLE_READER].records > 0);
 }
 
+static struct load_report report_of(const struct run *run)
+{
+    const struct load_options *options = &run->options;
+    return (struct load_report){
+        .options = options,
+        .result = run->result,
+        .stats = run->stats,
+        .table = run->table,
+        .recovery = options->cluster || run->table ? NULL : &run->stats->recovery,
+        .verify = run->has_verified ? &run->verify : NULL,
+        .soak = options->must_verify ? run->soak : NULL,
+    };
+}
+
 /* Print and write the results of @run, and set the exit status. */
 static enum pyr_err run_report(const struct run *run,
                                bool is_complete,
@@ -157,14 +178,7 @@ static enum pyr_err run_report(const struct run *run,
                                struct pyr_error *reterr)
 {
     const struct load_options *options = &run->options;
-    const struct load_report report = {
-        .options = options,
-        .result = run->result,
-        .stats = run->stats,
-        .recovery = options->cluster ? NULL : &run->stats->recovery,
-        .verify = run->has_verified ? &run->verify : NULL,
-        .soak = options->must_verify ? run->soak : NULL,
-    };
+    const struct load_report report = report_of(run);
     report_print(&report);
     TRY(results_write(&report, reterr));
     int status = run->result->was_interrupted ? 1 : 0;
@@ -175,6 +189,18 @@ static enum pyr_err run_report(const struct run *run,
     bool has_failed = report.verify && !verify_has_passed(report.verify);
     *ret_status = has_failed ? err_exit_status(PYR_ERR_CORRUPT) : status;
     return PYR_OK;
+}
+
+static void run_close(struct run *run)
+{
+    workers_close(&run->workers);
+    if (run->ack_fd >= 0) {
+        (void)close(run->ack_fd);
+    }
+    acks_deinit(&run->acks);
+    soak_destroy(run->soak);
+    free(run->result);
+    load_stats_destroy(run->stats);
 }
 
 enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
@@ -189,14 +215,7 @@ enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
     } else if (result_has_records(run.result)) {
         (void)run_report(&run, false, &session->status, NULL);
     }
-    workers_close(&run.workers);
-    if (run.ack_fd >= 0) {
-        (void)close(run.ack_fd);
-    }
-    acks_deinit(&run.acks);
-    soak_destroy(run.soak);
-    free(run.result);
-    load_stats_destroy(run.stats);
+    run_close(&run);
     return err;
 }
 

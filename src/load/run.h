@@ -4,7 +4,7 @@
  */
 #pragma once
 
-#include "load/options.h"
+#include "load/stats.h"
 
 /** Run the workload, report the results, and verify if requested. */
 MUST_CHECK enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr);
@@ -12,9 +12,6 @@ MUST_CHECK enum pyr_err load_run(struct cli_session *session, struct pyr_error *
 /** Check that the store or cluster still holds the records listed in an earlier run's file of
  * acknowledgements. */
 MUST_CHECK enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *reterr);
-
-/** Fill a table with --keys keys, run a YCSB workload, and print the results. */
-MUST_CHECK enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr);
 
 /** Run the crash demo: append in a child process, kill it, recover and verify. */
 MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr);

@@ -99,6 +99,20 @@ void load_stats_record(struct load_lane *lane,
     lock_release(&lane->lock);
 }
 
+void load_stats_record_all(struct load_lane *lane,
+                           const uint64_t *latencies_ns,
+                           size_t count,
+                           uint64_t end_ns)
+{
+    lock_acquire(&lane->lock);
+    lane->records += count;
+    lane->end_ns = end_ns;
+    for (size_t index = 0; index < count; index++) {
+        histogram_record(&lane->latency, latencies_ns[index], 1);
+    }
+    lock_release(&lane->lock);
+}
+
 void load_stats_fail(struct load_stats *stats, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
@@ -287,6 +301,12 @@ struct load_sample tally_current_second(const struct load_totals *tally, uint64_
         .p99_ns = histogram_percentile(&tally->second_latency, 99),
         .max_ns = tally->second_latency.max,
     };
+}
+
+double tally_rate(const struct load_totals *tally, uint64_t count)
+{
+    double seconds = tally_seconds(tally);
+    return seconds > 0 ? (double)count / seconds : 0;
 }
 
 double tally_seconds(const struct load_totals *tally)

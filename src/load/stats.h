@@ -112,6 +112,12 @@ void load_stats_record(struct load_lane *lane,
                        uint64_t begin_ns,
                        uint64_t end_ns);
 
+/** Add @count operations of one record each to @lane. The last of them ended at @end_ns. */
+void load_stats_record_all(struct load_lane *lane,
+                           const uint64_t *latencies_ns,
+                           size_t count,
+                           uint64_t end_ns);
+
 /** Record a failure and tell all workers to stop. Only the first error is kept. */
 void load_stats_fail(struct load_stats *stats, const struct pyr_error *error);
 
@@ -133,6 +139,9 @@ struct load_sample tally_current_second(const struct load_totals *tally, uint64_
 
 /** Return the measured duration of @tally in seconds. */
 double tally_seconds(const struct load_totals *tally);
+
+/** Return @count per second of the measured duration of @tally, or 0 if nothing was measured. */
+double tally_rate(const struct load_totals *tally, uint64_t count);
 
 /** Return the monotonic clock in nanoseconds. */
 uint64_t load_now_ns(void);

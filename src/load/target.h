@@ -21,7 +21,12 @@ struct target_description {
     /* Report text that says when the target acknowledges an append, such as "once the record is on
      * stable storage". */
     char acknowledged[160];
-    char sync[24]; /* The policy, as --sync names it. */
+    char sync[24];    /* The policy, as --sync names it. */
+    char policy[128]; /* Report text with the sync policy and the quorums that are in force. */
+    /* The topic's replication factor and quorums; 0 for an embedded store. */
+    uint32_t replicas;
+    uint32_t write_quorum;
+    uint32_t read_quorum;
 };
 
 /* Records that a writer appends together. */
@@ -115,6 +120,17 @@ struct load_target {
     /* When this flag becomes true, blocked calls on the target return soon. May be NULL. */
     const atomic_bool *must_stop;
 };
+
+/** Create the topic of @options if needed, and check the options against it. Set
+ * options->partitions if it is 0. */
+MUST_CHECK enum pyr_err load_topic_prepare(struct pyr_client *api,
+                                           struct load_options *options,
+                                           struct target_description *ret_words,
+                                           struct pyr_error *reterr);
+
+/** Describe @store, and a log or table in it that has the sync options of @log. */
+struct target_description target_describe_store(struct pyr_store *store,
+                                                const struct pyr_log_options *log);
 
 /** Like target_open(), for a cluster. Creates the topic if needed, and sets options->partitions. */
 MUST_CHECK enum pyr_err target_cluster_open(struct load_options *options,

@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "admin/describe.h"
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -22,7 +21,6 @@
 #include "load/target.h"
 #include "record/compress.h"
 #include "record/public_record.h"
-#include "wire/topic_row.h"
 
 enum {
     CONNECTIONS_PER_NODE_MAX = 64,
@@ -246,8 +244,14 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
 {
     struct cluster_target *cluster = reader->cluster;
     struct client *client = cluster->api->client;
-    struct target_bounds bounds = {.first = 0};
-    TRY(cluster_bounds(&cluster->target, reader->partition, &bounds, reterr));
+    /* A random read takes one request, so it neither asks for the bounds nor fetches ahead. */
+    bool is_random = cluster->options->order == LOAD_ORDER_RANDOM &&
+                     cluster->options->mode == LOAD_MODE_READ && offset >= 0 &&
+                     offset < reader->offset_end;
+    struct target_bounds bounds = {.committed = reader->offset_end};
+    if (!is_random) {
+        TRY(cluster_bounds(&cluster->target, reader->partition, &bounds, reterr));
+    }
     struct client_reader_options options = {
         .partition = client_topic_partition(client, cluster->topic, reader->partition),
         .level = (enum pyr_level)cluster->options->level,
@@ -258,6 +262,9 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
                   : offset == PYR_READ_END ? bounds.committed
                                            : offset,
         .offset_end = reader->is_following ? 0 : bounds.committed};
+    if (is_random) {
+        options.offset_end = MIN(offset + cluster->options->batch, bounds.committed);
+    }
     client_reader_close(reader->reader);
     reader->reader = NULL;
     reader->offset_end = bounds.committed;
@@ -411,106 +418,14 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
                                 cluster->lane_count);
 }
 
-/* Create the topic. It is not an error if another client has just created it. */
-static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
-{
-    const struct load_options *options = cluster->options;
-    struct pyr_topic_options topic;
-    pyr_topic_options_init(&topic);
-    topic.partitions = (uint32_t)MAX(options->partitions, 1);
-    topic.sync = options->sync;
-    topic.sync_interval_ms = options->sync_interval_ms;
-    topic.segment_bytes = (uint64_t)options->segment_bytes;
-    topic.retention_bytes = (uint64_t)options->retention_bytes;
-    enum pyr_err err = pyr_topic_create(cluster->api, options->topic, &topic, reterr);
-    if (err == PYR_ERR_EXISTS) {
-        return client_topic_await_leaders(cluster->api->client, options->topic, reterr);
-    }
-    return err;
-}
-
-/* Describe @topic and its acknowledgement guarantee for the report. */
-static void describe_guarantees(struct cluster_target *cluster, const struct wire_topic *topic)
-{
-    static const char *const early[] = {
-        [PYR_ACKS_LEADER] = "when the leader has it in memory",
-        [PYR_ACKS_NONE] = "as soon as the record is sent, without waiting for a response",
-    };
-    const struct load_options *options = cluster->options;
-    struct target_description *words = &cluster->target.description;
-    const char *verb = topic->write_quorum == 1 ? "has it" : "have it";
-
-    (void)snprintf(words->place, sizeof words->place,
-                   "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " replica%s", options->topic,
-                   options->cluster, topic->partition_count, topic->partition_count == 1 ? "" : "s",
-                   topic->replication_factor, topic->replication_factor == 1 ? "" : "s");
-    (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
-    if (options->acks != PYR_ACKS_ALL) {
-        (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", early[options->acks]);
-        return;
-    }
-    int bytes =
-        snprintf(words->acknowledged, sizeof words->acknowledged,
-                 "when %" PRIu32 " of %" PRIu32 " replicas %s %s", topic->write_quorum,
-                 topic->replication_factor, verb,
-                 topic_number_of(topic, TOPIC_CONFIG_SYNC) == PYR_SYNC_ALWAYS ? "on stable storage"
-                                                                              : "in memory");
-    if (topic_number_of(topic, TOPIC_CONFIG_SYNC) != PYR_SYNC_ALWAYS) {
-        (void)snprintf(words->acknowledged + bytes, sizeof words->acknowledged - (size_t)bytes,
-                       ", synced within %" PRIu32 " ms",
-                       (uint32_t)topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS));
-    }
-}
-
-/* Fetch the topic's settings, check the options against them, and fill in the partition count. */
-static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_error *reterr)
-{
-    struct load_options *options = cluster->options;
-    struct client_call call;
-    enum pyr_err err = view_get_metadata(cluster->api->client, CLIENT_CONTROLLER, 0, options->topic,
-                                         &call, reterr);
-    if (err == PYR_OK) {
-        const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
-        describe_guarantees(cluster, topic);
-        if (options->partitions == 0) {
-            options->partitions = topic->partition_count;
-        }
-        if (topic->partition_count < options->partitions) {
-            err = err_set(reterr, PYR_ERR_INVALID, "--partitions: topic '%s' has %" PRIu32,
-                          options->topic, topic->partition_count);
-        } else if (options->sync_text &&
-                   topic_number_of(topic, TOPIC_CONFIG_SYNC) != (uint8_t)options->sync) {
-            err = err_set(reterr, PYR_ERR_INVALID,
-                          "--sync: topic '%s' already has the policy %s; remove --sync or use "
-                          "another --topic",
-                          options->topic, topic_sync(topic));
-        } else if (options->retention_bytes > 0 &&
-                   topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES) == 0 &&
-                   topic_number_of(topic, TOPIC_CONFIG_RETENTION_MS) == 0) {
-            err =
-                err_set(reterr, PYR_ERR_INVALID,
-                        "topic '%s' has no retention limit, so this run could fill the disks; use "
-                        "another --topic, or set one with pyralog topic alter",
-                        options->topic);
-        }
-    }
-    client_call_release(cluster->api->client, &call);
-    return err;
-}
-
 /* Connect to the cluster, create the topic if needed, and prepare the writers. */
 static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_error *reterr)
 {
-    const struct load_options *options = cluster->options;
+    struct load_options *options = cluster->options;
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
     cluster->timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
     TRY(load_connect(options, MIN(threads, CONNECTIONS_PER_NODE_MAX), &cluster->api, reterr));
-    enum pyr_err err = topic_describe(cluster, reterr);
-    if (err == PYR_ERR_NOT_FOUND && options->mode != LOAD_MODE_READ && !options->must_exist) {
-        TRY(topic_make(cluster, reterr));
-        err = topic_describe(cluster, reterr);
-    }
-    TRY(err);
+    TRY(load_topic_prepare(cluster->api, options, &cluster->target.description, reterr));
     TRY(client_topic_open(cluster->api->client, options->topic, 0, &cluster->topic, reterr));
     return lanes_make(cluster, reterr);
 }

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/strbuf.h"
 #include "base/time_units.h"
 #include "load/target.h"
 #include "server/resources.h"
@@ -169,28 +170,30 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* Describe the store and its acknowledgement guarantee for the report. */
-static void store_describe(struct store_target *store)
+struct target_description target_describe_store(struct pyr_store *store,
+                                                const struct pyr_log_options *log)
 {
-    const struct load_options *options = store->options;
-    struct target_description *words = &store->target.description;
-    const char *answered = "once the record is on stable storage";
+    struct target_description words = {.replicas = 0};
+    struct strbuf sync = strbuf_of(words.sync, sizeof words.sync);
+    struct strbuf when = strbuf_of(words.acknowledged, sizeof words.acknowledged);
 
-    (void)snprintf(words->place, sizeof words->place, "%s", pyr_store_describe(store->store));
-    (void)snprintf(words->sync, sizeof words->sync, "%s",
-                   options->sync_text ? options->sync_text : "always");
-    if (options->sync == PYR_SYNC_BATCH) {
-        (void)snprintf(words->acknowledged, sizeof words->acknowledged,
-                       "when it is in memory; it is fsynced within %" PRIu32 " ms",
-                       options->sync_interval_ms);
-        return;
+    if (log->sync == PYR_SYNC_BATCH) {
+        strbuf_format(&sync, "batch:%" PRIu32 "ms", log->sync_interval_ms);
+        strbuf_format(&when, "when it is in memory; it is fsynced within %" PRIu32 " ms",
+                      log->sync_interval_ms);
+    } else if (log->sync == PYR_SYNC_OS && log->write_through) {
+        strbuf_put(&sync, "os-now");
+        strbuf_put(&when, "once the record is in the OS page cache");
+    } else if (log->sync == PYR_SYNC_OS) {
+        strbuf_put(&sync, "os");
+        strbuf_put(&when, "once the record is in memory; it reaches the OS page cache within 1 ms");
+    } else {
+        strbuf_put(&sync, "always");
+        strbuf_put(&when, "once the record is on stable storage");
     }
-    if (options->sync == PYR_SYNC_OS) {
-        answered = options->write_through
-                       ? "once the record is in the OS page cache"
-                       : "once the record is in memory; it reaches the OS page cache within 1 ms";
-    }
-    (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", answered);
+    (void)snprintf(words.place, sizeof words.place, "%s", pyr_store_describe(store));
+    (void)snprintf(words.policy, sizeof words.policy, "sync %s", words.sync);
+    return words;
 }
 
 static enum pyr_err target_store_open(const struct load_options *options,
@@ -221,7 +224,8 @@ static enum pyr_err target_store_open(const struct load_options *options,
         return err;
     }
     pyr_store_recovery(store->store, &store->target.recovery);
-    store_describe(store);
+    const struct pyr_log_options log = load_log_options(options);
+    store->target.description = target_describe_store(store->store, &log);
     *ret_target = &store->target;
     return PYR_OK;
 }

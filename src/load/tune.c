@@ -80,10 +80,8 @@ static enum pyr_err child_run(struct tuner *tuner,
     options->reports = (struct args_list){.texts = {tuner->paths[0]}, .count = 1};
     options->cluster = dev_cluster_client_address(cluster, 0);
     options->profile = (struct client_profile){.addresses = options->cluster};
-    options->sync = (enum pyr_sync)config->topic.sync;
-    options->sync_interval_ms = (uint32_t)config->topic.sync_interval_ms;
     options->is_quiet = true;
-    return (options->table > 0 ? load_table : load_run)(tuner->session, reterr);
+    return load_run(tuner->session, reterr);
 }
 
 /* Return whether @child succeeded. A signal uses up the remaining time, which ends the search. */

@@ -28,7 +28,9 @@ uint64_t worker_claim_records(struct load_worker *worker)
 {
     const struct load_options *options = worker->workers->options;
 
-    if (worker_should_stop(worker)) {
+    /* Without a rate, every thread makes one operation, however short the run is. */
+    bool is_first = worker->round == 0 && options->rate == 0;
+    if (is_first ? atomic_load(&worker->workers->stats->must_stop) : worker_should_stop(worker)) {
         return 0;
     }
     if (options->count == 0) {
@@ -113,7 +115,7 @@ static enum pyr_err workers_create(struct load_workers *workers, struct pyr_erro
         worker->lane = &workers->stats->lanes[index];
         worker->number = index < writers ? index : index - writers;
         worker->prng = prng_of((uint64_t)options->seed, index);
-        has_memory = index >= writers || worker_allocate(worker);
+        has_memory = index >= writers || workers->table || worker_allocate(worker);
     }
     if (!has_memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u threads",
@@ -146,16 +148,19 @@ enum pyr_err workers_open(struct load_options *options,
     ASSERT(stats->run == 0);
 
     stats->run = choose_run_id();
-    TRY(target_open(options, &workers->target, reterr));
+    if (options->table > 0) {
+        TRY(kv_workload_open(options, &stats->description, &workers->table, reterr));
+    } else {
+        TRY(target_open(options, &workers->target, reterr));
+        stats->recovery = workers->target->recovery;
+        stats->description = workers->target->description;
+        workers->target->must_stop = &stats->must_stop;
+    }
     enum pyr_err err = workers_create(workers, reterr);
     if (err != PYR_OK) {
         workers_close(workers);
-        return err;
     }
-    stats->recovery = workers->target->recovery;
-    stats->description = workers->target->description;
-    workers->target->must_stop = &stats->must_stop;
-    return PYR_OK;
+    return err;
 }
 
 void workers_close(struct load_workers *workers)
@@ -165,6 +170,7 @@ void workers_close(struct load_workers *workers)
     if (workers->target) {
         workers->target->ops->close(workers->target);
     }
+    kv_workload_close(workers->table);
     for (uint32_t index = 0; index < workers->thread_count; index++) {
         struct load_worker *worker = &workers->threads[index];
         free(worker->sequences);
@@ -197,7 +203,9 @@ static void *worker_main(void *arg)
     struct load_workers *workers = worker->workers;
     /* The default timer slack of 50 us would be counted as latency. */
     (void)prctl(PR_SET_TIMERSLACK, 1);
-    if (worker->lane->role == LANE_ROLE_WRITER) {
+    if (workers->table) {
+        kv_workload_run(workers->table, worker);
+    } else if (worker->lane->role == LANE_ROLE_WRITER) {
         worker_run_writer(worker);
         (void)atomic_fetch_sub(&workers->stats->writers_left, 1);
     } else {

@@ -16,6 +16,7 @@
 
 #include "base/prng.h"
 #include "load/ack_log.h"
+#include "load/kv_workload.h"
 #include "load/stats.h"
 #include "load/target.h"
 
@@ -31,11 +32,12 @@ struct pending_append {
 struct load_workers {
     const struct load_options *options;
     struct load_stats *stats;
-    struct load_target *target;
-    uint8_t *filler;  /* Random bytes that values are copied from. */
-    int ack_fd;       /* -1: none. */
-    int done_fd;      /* Pipe that is closed when the last worker exits, or -1. */
-    uint64_t stop_ns; /* Monotonic time; UINT64_MAX: never. */
+    struct load_target *target; /* NULL for a table workload. */
+    struct kv_workload *table;  /* NULL for a log workload. */
+    uint8_t *filler;            /* Random bytes that values are copied from. */
+    int ack_fd;                 /* -1: none. */
+    int done_fd;                /* Pipe that is closed when the last worker exits, or -1. */
+    uint64_t stop_ns;           /* Monotonic time; UINT64_MAX: never. */
     atomic_int threads_running;
     struct load_worker *threads;
     uint32_t thread_count;

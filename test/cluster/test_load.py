@@ -20,6 +20,7 @@ import harness
 
 SECONDS_MAX = 120
 SMALL = "--wal-file-bytes=1MiB"
+SYNC_IN_BATCHES = {"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 7}
 
 
 def load_program():
@@ -164,13 +165,53 @@ class Tables(Load):
             ("f", {"get", "change"}),
         ):
             result = json.loads(self.end(self.start(*words, f"--table={mix}"), 0))
-            counts = {name: row["operations"] for name, row in result.items() if isinstance(row, dict)}
+            counts = {name: row["operations"] for name, row in result.items() if isinstance(row, dict) and "p50" in row}
+            self.assertEqual(sum(counts.values()), result["all"]["operations"])
             self.assertTrue(counts and counts.keys() <= operations, result)
             written = sum(counts.get(name, 0) for name in ("put", "insert", "change"))
             expected = keys + counts.get("insert", 0), sum(versions) + written
             keys, versions = table()
             self.assertEqual((keys, sum(versions)), expected, result)
-        self.end(self.start(*words, "--table=a", "--partitions=2"), 2, ".*topic 'load' already exists.*")
+        self.end(self.start(*words, "--table=a", "--partitions=2"), 2, ".*--partitions: topic 'load' has 3; .*")
+
+    def test_reports(self):
+        """load_tables: a table workload has reports, and is compared with a baseline"""
+        words = ["--embedded=store", SMALL, "--table=a", "--keys=500", "--sync=os", "--duration=50ms"]
+        self.end(self.start(*words, "--report=a.json", "--report=a.csv", "--report=a.html"), 0)
+        kept = json.loads((self.directory / "a.json").read_text())
+        with open(self.directory / "a.csv", newline="", encoding="utf-8") as file:
+            self.assertEqual(sum(int(row["records"]) for row in csv.DictReader(file) if row["role"] == "all"), kept["all"]["operations"])
+        self.assertIn('"table":"a"', (self.directory / "a.html").read_text())
+
+        kept["all"]["records_per_second"] *= 1e6
+        (self.directory / "fast.json").write_text(json.dumps(kept))
+        worse = "pyralog-load: worse than 'fast.json' by more than 50%: all ops/s .*"
+        self.end(self.start(*words, "--baseline=fast.json", "--fail-over=50%"), 4, worse)
+        self.assertRegex(self.end(self.start("--compare", "a.json", "a.json", "--fail-over=0"), 0), r"\nall +A +B +CHANGE\n  ops/s ")
+        self.end(self.start("--embedded=log", SMALL, "--count=1", "--report=log.json"), 0)
+        self.end(self.start("--compare", "a.json", "log.json"), 2, ".* have no figures in common; .*")
+
+
+class Configured(Load):
+    """Tests against a node whose default sync policy is not `always`."""
+
+    def setUp(self):
+        super().setUp()
+        cluster = self.enterContext(contextlib.closing(harness.Cluster(1, SYNC_IN_BATCHES, with_proxy=False)))
+        cluster.start()
+        self.address = f"--cluster={cluster.nodes[1].client}"
+
+    def test_policy(self):
+        """load_cluster: a new topic or table gets the cluster's policy, unless --sync names another"""
+        for words, policy in (
+            ("--topic=log --count=1", "batch:7ms"),
+            ("--topic=table --table=c --keys=10 --duration=10ms", "batch:7ms"),
+            ("--topic=interval --count=1 --sync=batch", "batch:7ms"),
+            ("--topic=always --count=1 --sync=always", "always"),
+        ):
+            output = self.end(self.start(self.address, *words.split()), 0)
+            self.assertIn(f"  policy     sync {policy}, write quorum 1 and read quorum 1 of 1 replica\n", output)
+        self.end(self.start(self.address, "--topic=log", "--sync=batch:9ms"), 2, ".*already has the policy batch:7ms; .*")
 
 
 class NodeFailures(Load):
