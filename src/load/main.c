@@ -21,6 +21,9 @@ static enum pyr_err run_mode(struct cli_session *session, struct pyr_error *rete
     if (options->tune != LOAD_GOAL_NONE) {
         return load_tune(session, reterr);
     }
+    if (options->is_suite) {
+        return load_suite(session, reterr);
+    }
     if (options->is_demo) {
         return load_demo(session, reterr);
     }

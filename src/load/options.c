@@ -31,6 +31,7 @@ enum {
 /* 31 years. */
 #define DURATION_MAX_NS INT64_C(1000000000000000000)
 #define DURATION_NS     (INT64_C(10000) * NS_PER_MS)
+#define SUITE_RUN_NS    (INT64_C(5000) * NS_PER_MS)
 #define TUNE_RUN_NS     (INT64_C(2000) * NS_PER_MS)
 #define TIMEOUT_MAX_NS  (INT64_C(3600000) * NS_PER_MS)
 
@@ -55,6 +56,10 @@ static const struct args_option load_option_table[] = {
      "append to a temporary log for 10 s, kill -9 the writer, recover, and verify that no "
      "acknowledged record was lost",
      ARGS_FLAG, FIELD(is_demo)},
+    {"suite", NULL, NULL,
+     "run five standard write and read workloads for --duration each (5s if omitted), and show "
+     "their figures beside reference figures from other hardware",
+     ARGS_FLAG, FIELD(is_suite)},
     {"mode", "MODE", "append",
      "append (or produce), read (or consume), or mixed, in which some threads append (--threads) "
      "while others read the new records (--readers)",
@@ -197,6 +202,7 @@ const struct args_command load_command = {
         LINES("pyralog-load --embedded=DIR [--mode=append|read|mixed] [options]",
               "pyralog-load --cluster=ADDRESS [--mode=append|read|mixed] [options]",
               "pyralog-load --embedded=DIR|--cluster=ADDRESS --table=MIX [options]",
+              "pyralog-load --embedded=DIR|--cluster=ADDRESS --suite [options]",
               "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
               "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
               "pyralog-load --tune=latency|throughput [--config=FILE] [options]",
@@ -210,6 +216,7 @@ const struct args_command load_command = {
     .is_operand_optional = true,
     .operands_max = 2,
     .examples = LINES(
+        "pyralog-load --cluster=127.0.0.1:9192 --suite",
         "pyralog-load --cluster=127.0.0.1:9192 --threads=64 --verify --report=load.html",
         "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --report=old.json",
         "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --baseline=old.json --fail-over=10%",
@@ -322,6 +329,19 @@ static bool has_verify_options(const struct load_options *options)
     return options->must_verify || options->ack_file || options->verify_against;
 }
 
+static enum pyr_err check_suite(const struct load_options *options, struct pyr_error *reterr)
+{
+    bool has_other_task = options->table > 0 || options->tune || options->is_demo ||
+                          options->baseline || has_verify_options(options);
+    if (options->is_suite && (has_other_task || has_log_options(options) || options->threads > 0)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--suite chooses its own workloads; it accepts --duration, --size, --keys, "
+                       "--partitions, --topic, --sync, --compression, --report, --json and the "
+                       "options of the target");
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err check_table_options(const struct load_options *options,
                                         struct pyr_error *reterr)
 {
@@ -380,6 +400,7 @@ static enum pyr_err check_combinations(const struct load_options *options, struc
     }
     TRY(options->tune ? check_tune(options, reterr) : check_target(options, reterr));
     TRY(check_table_options(options, reterr));
+    TRY(check_suite(options, reterr));
     if (options->verify_against && options->ack_file) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--verify-against does not append; remove --ack-file");
@@ -453,7 +474,7 @@ static enum pyr_err check_result_options(struct load_options *options,
     }
     if (options->is_compare &&
         (options->dir || options->cluster || options->is_demo || options->baseline ||
-         options->is_json || options->tune)) {
+         options->is_json || options->tune || options->is_suite)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare can be combined only with --fail-over and --report");
     }
@@ -480,6 +501,10 @@ static void apply_defaults(struct load_options *options)
     bool is_one_pass = options->mode == LOAD_MODE_READ && options->order == LOAD_ORDER_SEQUENTIAL;
     if (options->table > 0 && options->keys == 0) {
         options->keys = options->tune ? TUNE_TABLE_KEYS : TABLE_KEYS;
+    }
+    if (options->is_suite) {
+        options->batch = LOAD_SUITE_BATCH_MAX; /* For the check of the batch size. */
+        options->duration_ns = options->duration_ns > 0 ? options->duration_ns : SUITE_RUN_NS;
     }
     if (options->batch == 0) {
         options->batch = is_one_pass ? READ_BATCH : 1;

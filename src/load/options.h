@@ -21,6 +21,9 @@ enum load_order {
     LOAD_ORDER_RANDOM,
 };
 
+/* The largest number of records per append in --suite. */
+enum { LOAD_SUITE_BATCH_MAX = 1000 };
+
 enum load_goal { LOAD_GOAL_NONE, LOAD_GOAL_LATENCY, LOAD_GOAL_THROUGHPUT };
 
 /* The format of a --report file. */
@@ -50,6 +53,7 @@ struct load_options {
     const char *const *words; /* The command line, including the program name. */
     bool is_compare;
     bool is_demo;
+    bool is_suite;
     bool is_json;
     bool is_quiet;
     bool must_verify;

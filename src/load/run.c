@@ -203,6 +203,35 @@ static void run_close(struct run *run)
     load_stats_destroy(run->stats);
 }
 
+enum pyr_err load_measure(const struct load_options *options,
+                          int signal_fd,
+                          struct load_summary *ret_summary,
+                          struct pyr_error *reterr)
+{
+    struct run run = {.options = *options,
+                      .signal_fd = signal_fd,
+                      .ack_fd = -1,
+                      .workers = {.ack_fd = -1}};
+
+    enum pyr_err err = run_all(&run, reterr);
+    if (err == PYR_OK && run.result && run.result->was_interrupted) {
+        err = err_set(reterr, PYR_ERR_FAILED, "interrupted");
+    } else if (err == PYR_OK && run.result) {
+        enum lane_role role = options->mode == LOAD_MODE_READ ? LANE_ROLE_READER : LANE_ROLE_WRITER;
+        const struct load_totals *tally = &run.result->tallies[role];
+        const struct load_report report = report_of(&run);
+        *ret_summary = (struct load_summary){
+            .description = run.stats->description,
+            .records_per_second = tally_rate(tally, tally->records),
+            .p50_ns = histogram_percentile(&tally->latency, 50),
+            .p99_ns = histogram_percentile(&tally->latency, 99),
+        };
+        err = results_write(&report, reterr);
+    }
+    run_close(&run);
+    return err;
+}
+
 enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct load_options *options = session->options;

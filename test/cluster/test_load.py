@@ -213,6 +213,16 @@ class Configured(Load):
             self.assertIn(f"  policy     sync {policy}, write quorum 1 and read quorum 1 of 1 replica\n", output)
         self.end(self.start(self.address, "--topic=log", "--sync=batch:9ms"), 2, ".*already has the policy batch:7ms; .*")
 
+    def test_suite(self):
+        """load_suite: each of the five workloads has figures and a report"""
+        output = self.end(self.start(self.address, "--suite", "--duration=50ms", "--size=32B", "--json", "--report=row.json"), 0)
+        rows = json.loads(output)["suite"]
+        self.assertEqual([row["name"] for row in rows], ["write-single", "write-100", "write-1000", "read-single", "read-sequential"])
+        for row in rows:
+            kept = json.loads((self.directory / f"row-{row['name']}.json").read_text())
+            self.assertEqual(row["records_per_second"], kept["read" if "read" in row["name"] else "append"]["records_per_second"])
+            self.assertIn("sync batch:7ms", row["policy"])
+
 
 class NodeFailures(Load):
     """Tests against a three-node cluster with node failures."""
