@@ -42,6 +42,18 @@ extern "C" {
  * and closing does nothing. The client's threads block all signals.
  */
 
+/* How important a line of a client's log is. */
+enum pyr_severity {
+    PYR_SEVERITY_INFO = 0,    /* A normal event, such as a new connection or a new leader. */
+    PYR_SEVERITY_WARNING = 1, /* A failure that the client tries to overcome. */
+    PYR_SEVERITY_ERROR = 2,   /* A failure that the application will notice. */
+};
+
+/** Receives a line of a client's log. @line has no newline, and is valid only during the call. It
+ * runs on one of the client's threads, or in pyr_client_close, and never concurrently. It must not
+ * block. */
+typedef void pyr_logger(void *ctx, enum pyr_severity severity, const char *line);
+
 /* Client options. Initialize them with pyr_client_options_init, then change what you need. */
 struct pyr_client_options {
     const char *name;    /* Client name shown in the nodes' logs. Copied. */
@@ -66,7 +78,29 @@ struct pyr_client_options {
     /* Path of a client profile: a JSON file with the addresses, the TLS files and the login. It
      * supplies those of them that are NULL. See docs/reference/client-profile.md. */
     const char *profile;
+    /* Is told about connections, leader changes and abandoned requests. NULL: nothing is logged. */
+    pyr_logger *logger;
+    void *logger_ctx; /* Passed to the logger. */
     /* Space for future fields. Must be zero. */
+    uint64_t reserved[14];
+};
+
+/* Statistics of a client, including its producers and consumers. The first three fields are current
+ * values, and the others count since the client was opened. */
+struct pyr_client_stat {
+    uint64_t connections;        /* Open connections to nodes. */
+    uint64_t requests_pending;   /* Requests that wait for a connection, a response or a retry. */
+    uint64_t memory_bytes;       /* Memory for requests and responses, including free buffers. */
+    uint64_t connections_opened; /* Successful attempts to connect. */
+    uint64_t connections_failed; /* Failed attempts to connect. */
+    uint64_t connections_lost;   /* Connections that closed, or whose login failed. */
+    uint64_t requests_sent;      /* Requests that were sent, including retries. */
+    uint64_t requests_retried;   /* Attempts that failed and were scheduled again. */
+    uint64_t requests_expired;   /* Requests that were given up at their timeout. */
+    uint64_t leader_changes;     /* Times that a partition of an open topic got another leader. */
+    uint64_t bytes_sent;
+    uint64_t bytes_received;
+    /* Space for future fields. */
     uint64_t reserved[16];
 };
 
@@ -91,6 +125,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_client_open(const char *addresses,
 
 /** Close @client (NULL does nothing). Close its producers and consumers first. */
 PYR_API void pyr_client_close(struct pyr_client *client);
+
+/** Fill @ret_stat with the statistics of @client, or with zeros in a forked child. Thread-safe.
+ * Does not block. */
+PYR_API void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *ret_stat);
 
 /*
  * -- Topics --

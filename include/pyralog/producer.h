@@ -42,6 +42,9 @@ struct pyr_client;
  * An append succeeds, definitely fails, or returns PYR_ERR_TIMEOUT, which means that the outcome is
  * unknown. Timeouts are rare: each batch carries a producer ID and a sequence number, so it can be
  * retried, on a new leader if necessary, without creating duplicates.
+ *
+ * A producer with the option `is_polled` fits into an event loop. Opening it and starting appends
+ * never wait, and its callbacks run on the thread that calls pyr_producer_poll.
  */
 
 /* When an append is acknowledged. */
@@ -66,7 +69,7 @@ typedef uint32_t pyr_partition_of(void *ctx,
 
 /** Delivery callback for one record. @error->code is PYR_OK or an error of pyr_producer_append.
  * @receipt and @error are valid only during the call. It runs on the client's I/O threads, possibly
- * concurrently. It may start more appends but must not block. */
+ * concurrently, unless the producer is polled. It may start more appends but must not block. */
 typedef void pyr_delivered(void *ctx,
                            const struct pyr_receipt *receipt,
                            const struct pyr_error *error);
@@ -86,7 +89,23 @@ struct pyr_producer_options {
     uint64_t memory_bytes_max; /* Limit on memory for open and in-flight batches. */
     uint32_t timeout_ms;       /* Delivery timeout, from the call; 0: the client's timeout. */
     int64_t token;             /* Fencing token (see pyr_producer_fence); -1: none. */
+    uint64_t is_polled;        /* Nonzero: for an event loop; see pyr_producer_poll. */
     /* Space for future fields. Must be zero. */
+    uint64_t reserved[15];
+};
+
+/* Statistics of a producer. The first two fields are current values, and the others count since the
+ * producer was opened. A record is pending until its result has been reported. */
+struct pyr_producer_stat {
+    uint64_t records_pending;
+    uint64_t memory_bytes;    /* The part of `memory_bytes_max` that pending records occupy. */
+    uint64_t records_started; /* Records that the producer has accepted. */
+    uint64_t records_acknowledged;
+    uint64_t records_failed; /* Includes the records whose outcome is unknown. */
+    uint64_t batches_acknowledged;
+    uint64_t bytes_acknowledged; /* The size of those batches before compression. */
+    uint64_t appends_refused;    /* Calls that returned PYR_ERR_BUSY because there was no space. */
+    /* Space for future fields. */
     uint64_t reserved[16];
 };
 
@@ -112,7 +131,8 @@ struct pyr_append {
 PYR_API void pyr_producer_options_init(struct pyr_producer_options *options);
 
 /**
- * Open a producer for @topic. Thread-safe. Blocks until the topic's metadata arrives.
+ * Open a producer for @topic. Thread-safe. Blocks until the topic's metadata arrives. A polled
+ * producer instead opens in the background, and pyr_producer_poll reports the errors below.
  *
  * @options may be NULL. The caller must close the producer with pyr_producer_close.
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_IO: no node is reachable.
@@ -123,17 +143,24 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_open(struct pyr_client *client,
                                                       struct pyr_producer **ret_producer,
                                                       struct pyr_error *reterr);
 
-/** Flush and close @producer (NULL does nothing). No other call on it may be running. */
+/** Flush and close @producer (NULL does nothing). No other call on it may be running. This does not
+ * wait for the network if no record is pending, or after pyr_producer_cancel. */
 PYR_API void pyr_producer_close(struct pyr_producer *producer);
 
-/** Return the topic's current partition count, which can grow. Thread-safe. */
+/** Return the topic's current partition count, which can grow. It is 0 while a polled producer is
+ * still opening. Thread-safe. */
 PYR_API uint32_t pyr_producer_partitions(const struct pyr_producer *producer);
+
+/** Fill @ret_stat with the statistics of @producer, or with zeros in a forked child. Thread-safe.
+ * Does not block. */
+PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stat *ret_stat);
 
 /**
  * Append @record to @partition, or PYR_PARTITION_ANY, and wait for the acknowledgement that `acks`
  * selects.
  *
- * @record is copied. @ret_receipt may be NULL. Thread-safe; concurrent appends share batches.
+ * @record is copied. @ret_receipt may be NULL. Thread-safe; concurrent appends share batches. A
+ * polled producer returns PYR_ERR_INVALID.
  *
  * PYR_ERR_TIMEOUT: the outcome is unknown. After any other error the record was not appended.
  * PYR_ERR_TOO_LARGE, PYR_ERR_INVALID: the record or partition is not acceptable. PYR_ERR_BUSY: the
@@ -170,7 +197,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append_if(struct pyr_producer *
  * Thread-safe.
  *
  * Blocks only while `memory_bytes_max` is reached; inside a delivery callback it returns
- * PYR_ERR_BUSY instead. If this call fails, nothing was started and @delivered is not called.
+ * PYR_ERR_BUSY instead. A polled producer never blocks: it returns PYR_ERR_BUSY while it is full or
+ * still opening. If this call fails, nothing was started and @delivered is not called.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                                        int32_t partition,
@@ -183,7 +211,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *prod
  * Append the @count @records like pyr_producer_start without a callback, but with less overhead.
  * They are not atomic, and with PYR_PARTITION_ANY each gets its own partition. Thread-safe.
  *
- * If this call fails, the records before the failing one have been started.
+ * If this call fails, the records before the failing one have been started. They are counted in
+ * `records_started` of pyr_producer_stat.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
                                                             int32_t partition,
@@ -219,6 +248,57 @@ PYR_API void pyr_producer_observe(struct pyr_producer *producer,
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush(struct pyr_producer *producer,
                                                        struct pyr_error *reterr);
+
+/**
+ * Like pyr_producer_flush, but wait for at most @timeout_ms: 0 does not wait, and -1 has no limit.
+ *
+ * Stores in *@ret_left, which may be NULL, how many of the records that were started before
+ * this call are still pending. If there are any, the call also returns PYR_ERR_TIMEOUT, and the
+ * producer keeps trying to append them.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
+                                                              int64_t timeout_ms,
+                                                              uint64_t *ret_left,
+                                                              struct pyr_error *reterr);
+
+/**
+ * Give up all pending records, so that pyr_producer_close need not wait for the cluster.
+ * Thread-safe. Does not block.
+ *
+ * The records' results are reported as usual: PYR_ERR_CLOSED if a record was not appended, and
+ * PYR_ERR_TIMEOUT if it was sent and its outcome is unknown. Waiting and later appends fail with
+ * PYR_ERR_CLOSED.
+ */
+PYR_API void pyr_producer_cancel(struct pyr_producer *producer);
+
+/**
+ * Store in *@ret_fd a descriptor that is readable whenever the polled @producer needs a call of
+ * pyr_producer_poll: there are results to report, an attempt to open has ended, or there may be
+ * space again after PYR_ERR_BUSY. Thread-safe.
+ *
+ * Only poll the descriptor; never read or close it. It is valid until pyr_producer_close.
+ * PYR_ERR_INVALID: the producer is not polled.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
+                                                            int *ret_fd,
+                                                            struct pyr_error *reterr);
+
+/**
+ * Wait up to @timeout_ms until the descriptor of the polled @producer is readable, and run the
+ * callbacks of the finished records on this thread. 0 does not wait, and -1 has no limit.
+ * Thread-safe, but must not be called from a delivery callback.
+ *
+ * Records occupy the producer's memory until their results are reported, even if they have no
+ * callback. Only this call, the flushes and pyr_producer_close report them. After this call, retry
+ * any append that has returned PYR_ERR_BUSY.
+ *
+ * Returns PYR_OK even if nothing has happened. If an attempt to open the producer has failed, it
+ * returns that error of pyr_producer_open once, and starts another attempt. PYR_ERR_INVALID: the
+ * producer is not polled.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
+                                                      int64_t timeout_ms,
+                                                      struct pyr_error *reterr);
 
 /**
  * Fence off from @partition every producer whose token is lower than @producer's. Thread-safe.

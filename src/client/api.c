@@ -45,6 +45,8 @@ static enum pyr_err api_client_init(struct pyr_client *client,
                                          .name = options->name,
                                          .tls = setup->tls,
                                          .login = *setup->login,
+                                         .logger = options->logger,
+                                         .logger_ctx = options->logger_ctx,
                                          .connections = options->connections,
                                          .timeout_ms = options->timeout_ms,
                                          .memory_bytes_max = options->memory_bytes_max,
@@ -132,6 +134,14 @@ void pyr_client_close(struct pyr_client *client)
 {
     if (client && api_check_fork(client, NULL) == PYR_OK) {
         api_client_free(client);
+    }
+}
+
+void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *ret_stat)
+{
+    *ret_stat = (struct pyr_client_stat){0};
+    if (api_check_fork(client, NULL) == PYR_OK) {
+        *ret_stat = client_stat(client->client);
     }
 }
 

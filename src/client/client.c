@@ -35,6 +35,7 @@ static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_nex
         }
         list_remove(node);
         timer->is_running = true;
+        timer->awaits_metadata = false;
         client_unlock(client);
         timer->run(timer);
         client_lock(client);
@@ -80,7 +81,7 @@ static void *housekeeper_run(void *arg)
         uint64_t next_ns = calls_poll(client, now_ns);
         bool has_worked = calls_run_callback(client) || topics_refresh(client, now_ns, &next_ns) ||
                           timers_run(client, now_ns, &next_ns) ||
-                          links_connect(client, now_ns, &next_ns);
+                          links_connect(client, now_ns, &next_ns) || logger_deliver(client);
         if (!has_worked && !client->has_work && !client->is_closing) {
             /* While the client is in use, wake periodically to check timeouts, so that each call
              * need not signal this thread. */
@@ -94,9 +95,8 @@ static void *housekeeper_run(void *arg)
     return NULL;
 }
 
-void client_timer_start(struct client *client, struct client_timer *timer, uint64_t due_ns)
+void timer_schedule(struct client *client, struct client_timer *timer, uint64_t due_ns)
 {
-    client_lock(client);
     if (!list_is_linked(&timer->node)) {
         timer->due_ns = due_ns;
         list_push_front(&client->timers, &timer->node);
@@ -105,6 +105,12 @@ void client_timer_start(struct client *client, struct client_timer *timer, uint6
     if (timer->due_ns < client->wake_ns) {
         client_wake(client);
     }
+}
+
+void client_timer_start(struct client *client, struct client_timer *timer, uint64_t due_ns)
+{
+    client_lock(client);
+    timer_schedule(client, timer, due_ns);
     client_unlock(client);
 }
 
@@ -186,6 +192,8 @@ static enum pyr_err client_init(struct client *client,
     struct io *io = options->io;
     client->io = io;
     client->tls = options->tls;
+    client->logger = options->logger;
+    client->logger_ctx = options->logger_ctx;
     client->lanes = lane_of(MAX(options->connections, 1), false);
     client->timeout_ms = options->timeout_ms > 0 ? options->timeout_ms : CLIENT_TIMEOUT_MS_DEFAULT;
     client->prng = prng_of(io_random_seed(io), 0);
@@ -242,12 +250,26 @@ struct tls_context *client_tls(const struct client *client)
     return client->tls;
 }
 
+struct pyr_client_stat client_stat(struct client *client)
+{
+    const struct transport_counters transport = transport_read_counters(client->transport);
+
+    client_lock(client);
+    struct pyr_client_stat stat = client->counters;
+    stat.requests_pending = client->slots_used - client->free_count;
+    client_unlock(client);
+    stat.connections = stat.connections_opened - stat.connections_lost;
+    stat.memory_bytes = transport.buffer_bytes;
+    stat.bytes_sent = transport.bytes_sent;
+    stat.bytes_received = transport.bytes_received;
+    return stat;
+}
+
 void client_abort(struct client *client)
 {
     client_lock(client);
     client->is_aborted = true;
-    client_wake(client);
-    (void)pthread_cond_broadcast(&client->progress);
+    topics_notify(client);
     client_unlock(client);
 }
 
@@ -273,7 +295,7 @@ void client_close(struct client *client)
     transport_stop(client->transport); /* No responses arrive after this. */
     client_lock(client);
     calls_close(client);
-    while (calls_run_callback(client)) {
+    while (calls_run_callback(client) || logger_deliver(client)) {
     }
     client_unlock(client);
     (void)pthread_cond_destroy(&client->progress);

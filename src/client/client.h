@@ -46,6 +46,7 @@ struct client_call;
 struct client_partition;
 struct client_stream;
 struct client_link;
+struct client_timer;
 
 /* How a client logs in: with a user and a password, or with a token. All NULL means no login. */
 struct client_login {
@@ -72,6 +73,8 @@ struct client_options {
     /* The TLS context; NULL: plaintext. The client takes its own reference. */
     struct tls_context *tls;
     struct client_login login; /* The credentials. Copied. */
+    pyr_logger *logger;        /* Receives the lines of client_log; may be NULL. */
+    void *logger_ctx;
 };
 
 /**
@@ -106,6 +109,14 @@ void client_abort(struct client *client);
  * until there is space. */
 void client_fail_on_full_disk(struct client *client);
 
+/** Queue a line for the application's logger, if there is one. The background thread delivers it,
+ * so the caller may hold any lock except the client's. */
+void client_log(struct client *client, enum pyr_severity severity, const char *format, ...)
+    ERR_PRINTF(3, 4);
+
+/** Return the statistics of @client. */
+struct pyr_client_stat client_stat(struct client *client);
+
 enum client_refusal {
     CLIENT_NOT_REFUSED,
     CLIENT_REFUSED_BY_HOST,     /* Nothing listens at the node's address. */
@@ -136,6 +147,28 @@ MUST_CHECK enum pyr_err client_topic_open(struct client *client,
                                           const char *name,
                                           uint32_t timeout_ms,
                                           struct client_topic **ret_topic,
+                                          struct pyr_error *reterr);
+
+/* A wait for the metadata of a topic. */
+struct client_topic_wait {
+    uint64_t since_ns; /* When the wait began. An older answer cannot prove that it is missing. */
+    uint64_t deadline_ns; /* When the wait times out. */
+    bool is_over;         /* The result: the topic's partitions are known. */
+};
+
+/** Like client_topic_open, but do not wait. The topic's partitions must not be used until
+ * client_topic_poll has reported them. */
+MUST_CHECK enum pyr_err client_topic_open_nowait(struct client *client,
+                                                 const char *name,
+                                                 struct client_topic **ret_topic,
+                                                 struct pyr_error *reterr);
+
+/** Set `is_over` in @wait if the partitions of @topic are known. Otherwise request them, and
+ * schedule @timer for when to call again. Errors are those of client_topic_open. */
+MUST_CHECK enum pyr_err client_topic_poll(struct client *client,
+                                          struct client_topic *topic,
+                                          struct client_topic_wait *wait,
+                                          struct client_timer *timer,
                                           struct pyr_error *reterr);
 
 /** Like client_topic_open, but fetch the metadata at once instead of waiting for a refresh, which
@@ -393,6 +426,7 @@ struct client_timer {
     void *ctx;
     uint64_t due_ns; /* When the timer fires. This and the following fields are private. */
     bool is_running;
+    bool awaits_metadata; /* It also fires when a metadata refresh ends. */
     struct list_node node;
 };
 

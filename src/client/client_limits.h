@@ -92,6 +92,11 @@
 /* Interval between checks for new partitions of a topic. */
 #define CLIENT_TOPICS_NS UINT64_C(30000000000)
 
+/* Maximum number of log lines that wait for the application's callback, and their maximum
+ * length. */
+#define CLIENT_LOG_LINES_MAX      256
+#define CLIENT_LOG_LINE_BYTES_MAX 512
+
 /* Maximum connections from one client to each node. Each uses memory on both sides. */
 #define CLIENT_CONNECTIONS_MAX 64
 

@@ -10,6 +10,7 @@
  * login to complete. Only the client's background (housekeeper) thread opens connections, one at a
  * time, with exponential backoff after failures.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -300,12 +301,17 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     }
     link->is_wanted = false;
     if (err == PYR_OK) {
+        client->counters.connections_opened++;
         node->connect_error.code = PYR_OK;
         link->connection = connection.value;
         if (node->version > 0 && !link->login) {
             link->failures = 0;
         }
     } else {
+        client->counters.connections_failed++;
+        if (node->connect_error.code == PYR_OK) { /* Log only the first failure of an outage. */
+            logger_add(client, PYR_SEVERITY_WARNING, "%s; retrying", error.message);
+        }
         login_end(client, link);
         link_back_off(client, link);
         node->connect_error = error;
@@ -327,6 +333,7 @@ static struct client_link *link_at(const struct client *client,
 /* Detach @link from its connection, and delay the next attempt if this one @has_failed. */
 static void link_forget_connection(struct client *client, struct client_link *link, bool has_failed)
 {
+    client->counters.connections_lost++;
     link->connection = 0;
     link->is_unresponsive = false;
     link->ping_ns = 0;
@@ -357,6 +364,7 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
         if (link->login && link->login_ns <= now_ns) {
             (void)err_set(&client->last_error, PYR_ERR_BUSY,
                           "'%s' did not answer the login in time", node->address);
+            logger_add(client, PYR_SEVERITY_WARNING, "%s", client->last_error.message);
             link_abandon(client, link, "the login timed out");
             return true;
         }
@@ -397,6 +405,10 @@ void links_on_closed(struct client *client, uint64_t connection, const char *rea
     struct client_link *link = link_of(client, connection, &node);
     if (!link) {
         return;
+    }
+    if (!client->is_closing) {
+        logger_add(client, PYR_SEVERITY_WARNING, "lost a connection to '%s': %s", node->address,
+                   reason);
     }
     if (strstr(reason, TLS_INVALID_CERTIFICATE)) {
         link->refusal = CLIENT_REFUSED_CERTIFICATE;
@@ -497,6 +509,8 @@ static void on_handshake(struct client *client,
         transport_close(client->transport, connection, error.message);
         client_lock(client);
     } else if (link) {
+        logger_add(client, PYR_SEVERITY_INFO, "connected to node %" PRId32 " at '%s'",
+                   response->node.value, node->address);
         node->version = response->version;
         if (response->node.value > 0 && !node_find(client, response->node.value)) {
             node->id = response->node.value;
@@ -505,6 +519,7 @@ static void on_handshake(struct client *client,
 }
 
 static void on_login(struct client *client,
+                     const struct client_node *node,
                      struct client_link *link,
                      const struct wire_login_response *response)
 {
@@ -519,6 +534,8 @@ static void on_login(struct client *client,
         return;
     }
     client->last_error = error;
+    logger_add(client, PYR_SEVERITY_ERROR, "cannot log in at '%s': %s", node->address,
+               error.message);
     if (error.code == PYR_ERR_UNAUTHENTICATED || error.code == PYR_ERR_UNSUPPORTED) {
         calls_fail_connecting(client, &error); /* Retrying would not help. */
     }
@@ -547,7 +564,7 @@ void links_on_frame(struct client *client,
         link->resume_ns =
             link->last_response_ns + message.as.throttled.pause_ms * (uint64_t)NS_PER_MS;
     } else if (link && link->login) {
-        on_login(client, link, &message.as.login_response);
+        on_login(client, node, link, &message.as.login_response);
     }
     client_unlock(client);
 }

@@ -66,6 +66,7 @@ struct client_partition {
     uint32_t key;
     uint32_t round_robin; /* Next replica to try while the leader is unknown. */
     int32_t leader;       /* The leader's node ID; 0: unknown. */
+    int32_t last_leader;  /* The latest value of `leader` other than 0. */
     int32_t epoch;        /* The highest leader epoch that metadata has reported. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
@@ -142,6 +143,13 @@ struct client {
     uint64_t refused_ns;
     struct client_call refresh;
 
+    struct pyr_client_stat counters; /* The fields that client_stat does not compute. */
+    pyr_logger *logger;
+    void *logger_ctx;
+    struct list log_lines; /* The lines that wait for the logger, oldest first. */
+    uint32_t log_line_count;
+    uint64_t log_lines_dropped; /* Lines that did not fit, and that the logger was not told of. */
+
     struct pyr_error last_error; /* Why the last attempt to connect failed. */
     bool was_rejected;           /* A node has closed a connection with an error frame. */
     /* The TLS context; NULL: plaintext. The transport holds the reference. */
@@ -201,6 +209,18 @@ static inline enum pyr_err client_result(const struct pyr_error *result, struct 
 
 /** Wait until a completion callback posts @done. */
 void client_sem_wait(sem_t *done);
+
+/** Like client_timer_start, but the caller holds the lock. */
+void timer_schedule(struct client *client, struct client_timer *timer, uint64_t due_ns);
+
+/* -- The log, under the lock -- */
+
+/** Like client_log, but the caller holds the lock. */
+void logger_add(struct client *client, enum pyr_severity severity, const char *format, ...)
+    ERR_PRINTF(3, 4);
+
+/** Pass one line to the logger, releasing the lock meanwhile. Return false if there is none. */
+bool logger_deliver(struct client *client);
 
 /* -- Connections to nodes (the caller must hold the client's lock) -- */
 
@@ -375,6 +395,14 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
  * *@ret_next_ns to the time of the next refresh. The caller must hold the client's lock. Return
  * whether this function released the lock temporarily. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
+
+/** Wake the threads and timers that wait for metadata. The caller must hold the client's lock. */
+void topics_notify(struct client *client);
+
+/** Record that @leader leads @partition; 0: unknown. The caller must hold the client's lock. */
+void partition_set_leader(struct client *client,
+                          struct client_partition *partition,
+                          int32_t leader);
 
 /** Return whether the METADATA request @call must be repeated, because @response came from a node
  * other than the controller, which may have stale metadata. Such a response is accepted only if the

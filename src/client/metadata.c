@@ -33,6 +33,21 @@ static bool topic_was_recreated(const struct client_topic *topic, const struct w
                   LOG_ID_TOPIC_BYTES) != 0;
 }
 
+void partition_set_leader(struct client *client, struct client_partition *partition, int32_t leader)
+{
+    partition->leader = leader;
+    if (leader == 0 || leader == partition->last_leader) {
+        return;
+    }
+    if (partition->last_leader != 0) {
+        client->counters.leader_changes++;
+        logger_add(client, PYR_SEVERITY_INFO,
+                   "the leader of %s-%" PRIu32 " changed from node %" PRId32 " to node %" PRId32,
+                   partition->topic->name, partition->number, partition->last_leader, leader);
+    }
+    partition->last_leader = leader;
+}
+
 /* Update the client's metadata for partition @index of @topic from @row, an entry of a metadata
  * response. Return false if out of memory. */
 static bool partition_update(struct client *client,
@@ -62,7 +77,7 @@ static bool partition_update(struct client *client,
         partition->replicas[replica] = row->replicas[replica].node.value;
     }
     if (row->leader.value != 0 && row->epoch >= partition->epoch) {
-        partition->leader = row->leader.value;
+        partition_set_leader(client, partition, row->leader.value);
         partition->epoch = row->epoch;
     }
     return true;
@@ -160,6 +175,18 @@ static void metadata_apply(struct client *client, const struct client_call *call
     }
 }
 
+void topics_notify(struct client *client)
+{
+    LIST_FOREACH (node, &client->timers) {
+        struct client_timer *timer = container_of(node, struct client_timer, node);
+        if (timer->awaits_metadata) {
+            timer->due_ns = 0;
+        }
+    }
+    client_wake(client);
+    (void)pthread_cond_broadcast(&client->progress);
+}
+
 static void refresh_done(struct client_call *call)
 {
     struct client *client = call->ctx;
@@ -180,8 +207,7 @@ static void refresh_done(struct client_call *call)
     client_call_release(client, call);
     client->is_refreshing = false;
     client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
-    client_wake(client);
-    (void)pthread_cond_broadcast(&client->progress);
+    topics_notify(client);
     client_unlock(client);
 }
 
@@ -400,6 +426,31 @@ static bool topic_is_resolved(const struct client_topic *topic,
     return topic->confirmed_ns >= since_ns;
 }
 
+/* Set `is_over` in @wait if @topic is resolved and exists, and otherwise request its metadata. The
+ * caller holds the lock. */
+static enum pyr_err topic_check(struct client *client,
+                                const struct client_topic *topic,
+                                struct client_topic_wait *wait,
+                                bool accepts_cached,
+                                struct pyr_error *reterr)
+{
+    ASSERT(topic->ref_count > 0);
+
+    if (!topic_is_resolved(topic, wait->since_ns, accepts_cached)) {
+        client->is_stale = true;
+        client_wake(client);
+        bool is_hopeless = client->is_aborted || client->refused_ns > wait->since_ns ||
+                           io_now_mono_ns(client->io) >= wait->deadline_ns;
+        return is_hopeless ? topic_timeout_error(client, topic, reterr) : PYR_OK;
+    }
+    if (topic->is_missing) {
+        return topic_error(topic->is_denied ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND, topic->name,
+                           reterr);
+    }
+    wait->is_over = true;
+    return PYR_OK;
+}
+
 /* Wait for the controller's answer to a metadata request for @topic sent at or after @since_ns. If
  * @accepts_cached, return as soon as any node has reported the topic's partitions. The caller holds
  * the lock. */
@@ -410,21 +461,23 @@ static enum pyr_err topic_await(struct client *client,
                                 bool accepts_cached,
                                 struct pyr_error *reterr)
 {
-    ASSERT(topic->ref_count > 0);
+    struct client_topic_wait wait = {.since_ns = since_ns, .deadline_ns = deadline_ns};
 
-    while (!topic_is_resolved(topic, since_ns, accepts_cached)) {
-        client->is_stale = true;
-        client_wake(client);
-        if (client->is_aborted || client->refused_ns > since_ns ||
-            !client_cond_wait(&client->progress, &client->lock, deadline_ns)) {
-            return topic_timeout_error(client, topic, reterr);
-        }
-    }
-    if (topic->is_missing) {
-        return topic_error(topic->is_denied ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND, topic->name,
-                           reterr);
+    TRY(topic_check(client, topic, &wait, accepts_cached, reterr));
+    while (!wait.is_over) {
+        (void)client_cond_wait(&client->progress, &client->lock, deadline_ns);
+        TRY(topic_check(client, topic, &wait, accepts_cached, reterr));
     }
     return PYR_OK;
+}
+
+/* Allow the next metadata refresh at once, if the last one served to open a topic after @since_ns.
+ * The pause between refreshes is meant for retries, and must not delay opening the next topic. */
+static void refresh_allow_next(struct client *client, uint64_t since_ns)
+{
+    if (client->last_refresh_ns >= since_ns) {
+        client->refresh_ns = 0;
+    }
 }
 
 enum pyr_err client_topics_open(struct client *client,
@@ -458,10 +511,8 @@ enum pyr_err client_topics_open(struct client *client,
     while (err != PYR_OK && held > 0) {
         topic_release(client, ret_topics[--held]);
     }
-    /* Allow the next metadata refresh at once. The pause between refreshes is meant for retries,
-     * and must not delay opening the next topic. */
-    if (err == PYR_OK && client->last_refresh_ns >= since_ns) {
-        client->refresh_ns = 0;
+    if (err == PYR_OK) {
+        refresh_allow_next(client, since_ns);
     }
     client_unlock(client);
     return err;
@@ -478,6 +529,40 @@ enum pyr_err client_topic_open(struct client *client,
 
     *ret_topic = topic;
     return PYR_OK;
+}
+
+enum pyr_err client_topic_open_nowait(struct client *client,
+                                      const char *name,
+                                      struct client_topic **ret_topic,
+                                      struct pyr_error *reterr)
+{
+    TRY(api_check_topic(name, reterr));
+    client_lock(client);
+    struct client_topic *topic = topic_retain(client, name);
+    client_unlock(client);
+    if (!topic) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening topic '%s'", name);
+    }
+    *ret_topic = topic;
+    return PYR_OK;
+}
+
+enum pyr_err client_topic_poll(struct client *client,
+                               struct client_topic *topic,
+                               struct client_topic_wait *wait,
+                               struct client_timer *timer,
+                               struct pyr_error *reterr)
+{
+    client_lock(client);
+    enum pyr_err err = topic_check(client, topic, wait, true, reterr);
+    if (err == PYR_OK && wait->is_over) {
+        refresh_allow_next(client, wait->since_ns);
+    } else if (err == PYR_OK) {
+        timer->awaits_metadata = true;
+        timer_schedule(client, timer, wait->deadline_ns);
+    }
+    client_unlock(client);
+    return err;
 }
 
 enum pyr_err client_topic_open_fresh(struct client *client,

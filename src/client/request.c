@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "client/internal.h"
+#include "wire/schema.h"
 
 #define GENERATION_SHIFT 16
 #define SLOT_MASK        ((1U << GENERATION_SHIFT) - 1)
@@ -120,6 +121,7 @@ static void call_mark_sent(struct client *client,
     call->link = link;
     call->sent_ns = now_ns;
     client->is_used = true;
+    client->counters.requests_sent++;
     if (call->stream) {
         call->stream->sent_count++;
     }
@@ -208,6 +210,19 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 /* -- Housekeeper work -- */
 
+/* Count and log that @call, whose error is set, is given up at its deadline. */
+static void call_report_expiry(struct client *client, const struct client_call *call)
+{
+    const struct bytes frame = {call->frame->data, call->frame->count};
+    struct frame_header header;
+    enum pyr_err err = frame_peek(frame, call->frame->count, &header, NULL);
+    ASSERT(err == PYR_OK);
+
+    client->counters.requests_expired++;
+    logger_add(client, PYR_SEVERITY_ERROR, "gave up a %s request after %" PRIu32 " retries: %s",
+               wire_kind_row(header.kind)->name, call->tries, call->error.message);
+}
+
 static void call_expire(struct client *client, struct client_call *call)
 {
     /* An expired request normally reports a timeout. In two cases it reports the error of its
@@ -241,6 +256,10 @@ static void call_expire(struct client *client, struct client_call *call)
     struct pyr_error wrong_port;
     if (links_check_addresses(client, &wrong_port) != PYR_OK) {
         call->error = wrong_port;
+    }
+    bool is_canceled = call->deadline_ns == 0 || client->is_aborted;
+    if (!is_canceled) {
+        call_report_expiry(client, call);
     }
     call_end_later(client, call);
 }

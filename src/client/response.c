@@ -180,6 +180,7 @@ static void call_retry(struct client *client, struct client_call *call)
     } else {
         wait_ns += prng_below(&client->prng, wait_ns);
     }
+    client->counters.requests_retried++;
     call_wait(client, call, now_ns + wait_ns);
 }
 

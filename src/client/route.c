@@ -142,7 +142,7 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
         client->is_stale = true;
     }
     if (call->target == CLIENT_LEADER) {
-        call->partition->leader = leader.value;
+        partition_set_leader(client, call->partition, leader.value);
         return;
     }
     if (call->target == CLIENT_CONTROLLER) {

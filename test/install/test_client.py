@@ -29,6 +29,7 @@ PRINTED = [
     "PYR_OK\nPYR_ERR_CONDITION\n",
     "PYR_OK\nPYR_ERR_FENCED\ngreetings-0: the log has a higher fencing token: another writer took over\n",
     "PYR_OK\n",
+    "",
     "0 members, from offset 0 on\n",
 ]
 # Text that the example of each header section must print.

@@ -167,7 +167,7 @@ static enum pyr_err position_resolve(struct client_reader *reader,
     return PYR_OK;
 }
 
-static bool budget_charge(struct client_reader *reader, int64_t bytes)
+static bool reader_charge(struct client_reader *reader, int64_t bytes)
 {
     const struct reader_budget *budget = reader->options.budget;
     bool has_budget = budget && budget->charge;
@@ -190,7 +190,7 @@ static void decompressed_free(struct client_reader *reader)
     }
     io_free(reader->client->io, reader->decompressed);
     reader->decompressed = NULL;
-    (void)budget_charge(reader, -reader->charged_bytes);
+    (void)reader_charge(reader, -reader->charged_bytes);
 }
 
 static void response_release(struct client_reader *reader)
@@ -370,7 +370,7 @@ static enum pyr_err records_decompress(struct client_reader *reader,
 
     TRY(compress_decoded_bytes_max(codec, compressed, &bytes, reterr));
     decompressed_free(reader);
-    if (!budget_charge(reader, (int64_t)bytes)) {
+    if (!reader_charge(reader, (int64_t)bytes)) {
         return err_set(reterr, PYR_ERR_TIMEOUT,
                        "timed out waiting for memory to decompress a batch");
     }

@@ -49,6 +49,29 @@ static void batch_report(struct producer_batch *pending)
     api_callback_exit(producer->client, &self);
 }
 
+static void batch_count(const struct producer_batch *pending)
+{
+    struct pyr_producer_stat *counters = &pending->partition_queue->producer->counters;
+    const struct builder *builder = &pending->batch.builder;
+
+    if (pending->append.error.code == PYR_OK) {
+        counters->records_acknowledged += (uint64_t)builder->record_count;
+        counters->batches_acknowledged++;
+        counters->bytes_acknowledged += builder->used;
+    } else {
+        counters->records_failed += (uint64_t)builder->record_count;
+    }
+}
+
+/* Tell the application to retry the append that was refused, if any. */
+static void announce_space(struct pyr_producer *producer)
+{
+    if (producer->wants_space) {
+        producer->wants_space = false;
+        notifier_raise(&producer->notifier);
+    }
+}
+
 /* Unlink and free the completed @pending, under the lock. */
 static void batch_free(struct producer_batch *pending)
 {
@@ -66,6 +89,8 @@ static void batch_free(struct producer_batch *pending)
         producer->last = pending->previous;
     }
     producer->bytes -= pending->bytes;
+    batch_count(pending);
+    announce_space(producer);
     bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
     /* Keep the error of the batch that was created first. Completion order would not do: when one
      * batch fails, the later batches fail too, and they may complete before it. */
@@ -80,10 +105,35 @@ static void batch_free(struct producer_batch *pending)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
+/* Move all batches of the list @from to @to. A loop over @to then ends even if its callbacks start
+ * appends that add more batches to @from. */
+static void batches_move(struct list *from, struct list *to)
+{
+    while (!list_is_empty(from)) {
+        list_push_back(to, list_pop_front(from));
+    }
+}
+
+void accumulator_report(struct pyr_producer *producer)
+{
+    struct list batches = {0};
+    struct list_node *node = NULL;
+
+    batches_move(&producer->completed, &batches);
+    while ((node = list_pop_front(&batches)) != NULL) {
+        struct producer_batch *pending = container_of(node, struct producer_batch, node);
+        (void)pthread_mutex_unlock(&producer->lock);
+        batch_report(pending);
+        (void)pthread_mutex_lock(&producer->lock);
+        batch_free(pending);
+    }
+}
+
 /* -- Sending -- */
 
-/* Compress and send @pending. Called without the lock, by the queue's sending thread. */
-static void batch_send(struct producer_batch *pending)
+/* Compress and send @pending. Called without the lock, by the queue's sending thread. Return
+ * whether its request was started. */
+static bool batch_send(struct producer_batch *pending)
 {
     struct partition_queue *queue = pending->partition_queue;
     struct pyr_producer *producer = queue->producer;
@@ -96,11 +146,11 @@ static void batch_send(struct producer_batch *pending)
     /* From here on, only the local copy `batch` owns the request buffer. Another thread may
      * complete and free @pending before the send returns. */
     pending->batch.frame = NULL;
-    if (producer->options.compression != PYR_COMPRESSION_NONE) {
+    if (producer->options.compression != PYR_COMPRESSION_NONE && !producer->is_canceled) {
         queue->adaptive.is_auto = producer->options.compression == PYR_COMPRESSION_AUTO;
         client_batch_compress(client, &batch, &queue->adaptive);
     }
-    if (atomic_load(&queue->is_stopped)) {
+    if (queue->is_stopped || producer->is_canceled) {
         client_batch_drop(&batch);
         err = err_set(&append->error, PYR_ERR_CLOSED,
                       "the producer has stopped appending to this partition");
@@ -114,10 +164,21 @@ static void batch_send(struct producer_batch *pending)
         append->receipt =
             (struct pyr_receipt){.offset = -1, .offset_end = -1, .partition = queue->number};
         (void)pthread_mutex_lock(&producer->lock);
-        pending->queue_next = producer->failed;
-        producer->failed = pending;
+        list_push_back(&producer->failed, &pending->node);
         client_timer_start(client, &producer->timer, 0);
         (void)pthread_mutex_unlock(&producer->lock);
+    }
+    return err == PYR_OK;
+}
+
+/* Cancel the requests of all sent batches, under the lock. A batch that is being sent is left to
+ * its sending thread. */
+static void requests_cancel(struct pyr_producer *producer)
+{
+    for (struct producer_batch *pending = producer->first; pending; pending = pending->next) {
+        if (pending->is_dequeued && pending->number != pending->partition_queue->sending_number) {
+            client_call_cancel(producer->client->client, &pending->append.call);
+        }
     }
 }
 
@@ -155,6 +216,7 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
         return NULL;
     }
     pending->is_closed = true;
+    pending->is_dequeued = true;
     queue->first = pending->queue_next;
     if (!queue->first) {
         queue->last = NULL;
@@ -176,17 +238,20 @@ static void queue_send_ready(struct partition_queue *queue)
 {
     struct pyr_producer *producer = queue->producer;
     struct producer_batch *pending = NULL;
-    if (queue->is_sending) {
+    if (queue->sending_number != 0) {
         return; /* The thread that is already sending will recheck the queue (PRO-2). */
     }
     while ((pending = queue_pop_ready(queue)) != NULL) {
-        queue->is_sending = true;
+        queue->sending_number = pending->number;
         producer->senders++;
         (void)pthread_mutex_unlock(&producer->lock);
-        batch_send(pending);
+        bool is_started = batch_send(pending);
         (void)pthread_mutex_lock(&producer->lock);
-        ASSERT(queue->is_sending);
-        queue->is_sending = false;
+        ASSERT(queue->sending_number != 0);
+        queue->sending_number = 0;
+        if (is_started && producer->is_canceled) {
+            requests_cancel(producer);
+        }
         producer->senders--;
         (void)pthread_cond_broadcast(&producer->ended);
     }
@@ -197,15 +262,29 @@ static void batch_on_done(struct client_append *append)
     struct producer_batch *pending = append->ctx;
     struct partition_queue *queue = pending->partition_queue;
     struct pyr_producer *producer = queue->producer;
+    bool is_polled = producer->options.is_polled;
     ASSERT(pending->is_closed);
 
-    batch_report(pending);
+    bool is_rejected = append->error.code != PYR_OK && append->error.code != PYR_ERR_TIMEOUT;
+    if (is_rejected && producer->is_canceled) {
+        (void)err_set(&append->error, PYR_ERR_CLOSED, "the producer was canceled");
+    }
+    if (!is_polled) {
+        batch_report(pending);
+    }
     (void)pthread_mutex_lock(&producer->lock);
+    if (is_polled) {
+        list_push_back(&producer->completed, &pending->node);
+        notifier_raise(&producer->notifier);
+        (void)pthread_cond_broadcast(&producer->ended);
+    }
     ASSERT(queue->in_flight > 0);
     queue->in_flight--;
     queue_send_ready(queue);
     /* Free the batch last, because pyr_producer_close waits until no batch is left. */
-    batch_free(pending);
+    if (!is_polled) {
+        batch_free(pending);
+    }
     (void)pthread_mutex_unlock(&producer->lock);
 }
 
@@ -220,18 +299,49 @@ void accumulator_flush(struct pyr_producer *producer)
     }
 }
 
-/* Complete the batches that failed before they were sent. */
-static void failures_report(struct pyr_producer *producer)
+void accumulator_cancel(struct pyr_producer *producer)
 {
-    (void)pthread_mutex_lock(&producer->lock);
-    struct producer_batch *failed = producer->failed;
-    producer->failed = NULL;
-    (void)pthread_mutex_unlock(&producer->lock);
-    while (failed) {
-        struct producer_batch *next = failed->queue_next;
+    requests_cancel(producer);
+    accumulator_flush(producer);
+    announce_space(producer);
+    (void)pthread_cond_broadcast(&producer->ended);
+}
+
+void accumulator_make_space(struct pyr_producer *producer)
+{
+    /* Flush only if the oldest batch is still accepting records. A closed batch will free its
+     * memory without a flush, and flushing meanwhile would send each new batch with a single
+     * record. */
+    if (producer->first && !producer->first->is_closed) {
+        accumulator_flush(producer);
+    }
+}
+
+void accumulator_want_space(struct pyr_producer *producer)
+{
+    producer->counters.appends_refused++;
+    producer->wants_space = producer->options.is_polled;
+    /* It is the client's memory that is exhausted, and its other users do not announce space. */
+    if (producer->wants_space && !producer->is_full) {
+        client_timer_start(producer->client->client, &producer->timer,
+                           now_ns_of(producer) + PRODUCER_SPACE_NS);
+    }
+}
+
+/* Complete the batches that have failed before they were sent. The caller holds the lock, which is
+ * released meanwhile. */
+static void failures_complete(struct pyr_producer *producer)
+{
+    struct list batches = {0};
+    struct list_node *node = NULL;
+
+    batches_move(&producer->failed, &batches);
+    while ((node = list_pop_front(&batches)) != NULL) {
+        struct producer_batch *failed = container_of(node, struct producer_batch, node);
         ASSERT(failed->append.error.code != PYR_OK);
+        (void)pthread_mutex_unlock(&producer->lock);
         batch_on_done(&failed->append);
-        failed = next;
+        (void)pthread_mutex_lock(&producer->lock);
     }
 }
 
@@ -241,8 +351,11 @@ void accumulator_on_timer(struct client_timer *timer)
     uint64_t next_ns = IO_TIME_NEVER;
     uint64_t now_ns = now_ns_of(producer);
 
-    failures_report(producer);
     (void)pthread_mutex_lock(&producer->lock);
+    failures_complete(producer);
+    if (!producer->is_full) {
+        announce_space(producer);
+    }
     for (uint32_t index = 0; index < producer->queue_count; index++) {
         struct partition_queue *queue = producer->queues[index];
         if (!queue || !queue->first) {
@@ -350,7 +463,8 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     size_t capacity = args->needs_own_batch ? args->bytes : MAX(args->bytes, options->batch_bytes);
     ASSERT(!queue->last || queue->last->is_closed);
 
-    if (producer->first && producer->bytes + capacity > options->memory_bytes_max) {
+    producer->is_full = producer->first && producer->bytes + capacity > options->memory_bytes_max;
+    if (producer->is_full) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "%" PRIu64 " bytes are buffered; the producer's limit is %" PRIu64,
                        producer->bytes, options->memory_bytes_max);
@@ -370,7 +484,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     }
     pending->partition_queue = queue;
     pending->number = ++producer->batches_created;
-    pending->record_first = producer->records_accepted + 1;
+    pending->record_first = producer->counters.records_started + 1;
     pending->bytes = capacity;
     pending->append.done = batch_on_done;
     pending->append.ctx = pending;
@@ -407,8 +521,8 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
         TRY(public_record_add(&pending->batch.builder, &args->records[index], args->now_ms,
                               reterr));
     }
-    producer->records_accepted += args->count;
-    pending->record_last = producer->records_accepted;
+    producer->counters.records_started += args->count;
+    pending->record_last = producer->counters.records_started;
     if (args->listener.delivered) {
         struct listener *listener = &pending->listeners[pending->listener_count++];
         *listener = args->listener;
@@ -456,6 +570,9 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
                                 const struct append_args *append_args,
                                 struct pyr_error *reterr)
 {
+    if (producer->is_canceled) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the producer was canceled");
+    }
     uint32_t number = choose_partition(producer, append_args);
     ASSERT(number < producer->queue_count);
 

@@ -10,9 +10,13 @@
  * closes a batch or completes one. Only one thread at a time sends from a queue, which preserves
  * order. It releases the lock while sending, so that other threads can keep appending.
  *
+ * The thread that completes a batch also reports it, which means that it runs the callbacks and
+ * frees the batch. A polled producer instead queues the batch, and the application's thread reports
+ * it.
+ *
  * Invariants:
- *   PRO-1  each accepted record is reported exactly once, by its deadline, and never from within
- *          the call that submitted it
+ *   PRO-1  each accepted record is completed by its deadline, and reported exactly once, but never
+ *          from within the call that submitted it
  *   PRO-2  the batches of a partition are sent in the order in which they were created
  *
  * Thread-safe. The producer's lock is taken before the locks in partition_producer.c and client.c,
@@ -27,6 +31,7 @@
 #include "client/api.h"
 #include "client/internal.h"
 #include "client/producer/partition_producer.h"
+#include "io/notifier.h"
 
 /* A delivery callback for the records [@first, @end) of a batch. */
 struct listener {
@@ -51,7 +56,8 @@ struct producer_batch {
     uint64_t record_first;
     uint64_t record_last;
     int64_t expected_end;
-    bool is_closed; /* Accepts no more records. */
+    bool is_closed;   /* Accepts no more records. */
+    bool is_dequeued; /* It has left its partition's queue in order to be sent. */
     /* The batch has records without a delivery callback, so a producer flush must report its
      * error. */
     bool has_unreported;
@@ -59,6 +65,7 @@ struct producer_batch {
     uint32_t listener_count;
     uint32_t listener_capacity;
     struct producer_batch *queue_next;
+    struct list_node node; /* In the producer's list `failed` or `completed`. */
     /* Next in the list of all the producer's batches, in creation order. */
     struct producer_batch *next;
     struct producer_batch *previous;
@@ -70,7 +77,8 @@ struct partition_queue {
     struct client_producer *inner;
     uint32_t number;
     uint32_t in_flight; /* Batches in flight. */
-    bool is_sending;    /* A thread is sending from this queue. */
+    /* The number of the batch that a thread is sending from this queue; 0: none. */
+    uint64_t sending_number;
     /* The application's observer callback has returned false, so the remaining batches of this
      * partition fail instead of being sent. */
     atomic_bool is_stopped;
@@ -81,6 +89,22 @@ struct partition_queue {
     struct adaptive adaptive;
 };
 
+enum opening_state {
+    OPENING_TOPIC, /* Waiting for the topic's metadata. */
+    OPENING_ID,    /* Waiting for a producer ID. */
+    OPENING_FAILED,
+    OPENING_DONE,
+};
+
+/* An attempt to open a producer; see opening.c. */
+struct opening {
+    enum opening_state state;
+    struct client_topic_wait wait;
+    struct client_timer timer; /* Checks for the topic's metadata. */
+    struct client_call call;   /* Requests the producer ID. */
+    struct pyr_error error;    /* Why the attempt has failed. */
+};
+
 struct pyr_producer {
     struct pyr_client *client;
     struct client_topic *topic;
@@ -88,7 +112,9 @@ struct pyr_producer {
     pyr_observer_fn *observer;
     void *observer_ctx;
     struct client_producer_id number;
-    atomic_uint partition_count; /* Last known partition count of the topic. */
+    /* Last known partition count of the topic; 0: the producer is not open yet. */
+    atomic_uint partition_count;
+    atomic_bool is_canceled;
 
     pthread_mutex_t lock;            /* Guards the fields below. */
     pthread_cond_t ended;            /* Broadcast when a batch completes or a send finishes. */
@@ -96,12 +122,17 @@ struct pyr_producer {
     uint32_t queue_count;            /* Array size: the highest partition count seen. */
     uint32_t next_partition;         /* Partition for the next record without a key. */
     uint32_t senders;                /* Threads that are currently sending. */
-    uint64_t records_accepted;
+    struct opening opening;
+    struct pyr_producer_stat counters; /* The fields that pyr_producer_stat does not compute. */
     uint64_t batches_created;
     uint64_t bytes;               /* Total capacity of all pending batches. */
     struct producer_batch *first; /* Oldest pending batch. */
     struct producer_batch *last;
-    struct producer_batch *failed; /* Unsent batches that await their error callbacks. */
+    struct list failed;    /* Batches that could not be sent, and that the timer will complete. */
+    struct list completed; /* The batches of a polled producer that wait to be reported. */
+    struct notifier notifier; /* Open only in a polled producer. */
+    bool wants_space; /* An append was refused, and the notifier has not announced space since. */
+    bool is_full;     /* The last attempt to create a batch has hit `memory_bytes_max`. */
     /* The first error since the last flush that affected records without a delivery callback. The
      * next flush reports it. */
     struct pyr_error first_error;
@@ -145,3 +176,33 @@ void accumulator_flush(struct pyr_producer *producer);
 
 /** Run the producer's timer: report failed batches and send those whose linger has expired. */
 void accumulator_on_timer(struct client_timer *timer);
+
+/** Send the oldest batch if that is needed to free memory. The caller must hold the lock, which is
+ * released while sending. */
+void accumulator_make_space(struct pyr_producer *producer);
+
+/** Count a refused append, and raise the notifier once it is worth retrying. The caller must hold
+ * the lock. */
+void accumulator_want_space(struct pyr_producer *producer);
+
+/** Report the batches that a polled producer has completed so far. The caller must hold the lock,
+ * which is released during callbacks. */
+void accumulator_report(struct pyr_producer *producer);
+
+/** Make all pending batches fail soon. The caller has set `is_canceled`, and must hold the lock,
+ * which is released meanwhile. */
+void accumulator_cancel(struct pyr_producer *producer);
+
+/* -- Opening (opening.c), under the lock -- */
+
+/** Start an attempt to open @producer. Its end broadcasts `ended`, and raises the notifier. */
+void opening_start(struct pyr_producer *producer);
+
+/** End the attempt to open @producer soon, if there is one. */
+void opening_cancel(struct pyr_producer *producer);
+
+/** Return whether an attempt to open @producer is in progress. */
+bool opening_is_active(const struct pyr_producer *producer);
+
+/** Run the timer of an attempt. The caller must not hold the lock. */
+void opening_on_timer(struct client_timer *timer);

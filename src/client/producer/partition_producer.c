@@ -110,25 +110,54 @@ void client_batch_drop(struct client_batch *batch)
 
 /* -- Producers -- */
 
-enum pyr_err client_producer_id_request(struct client *client,
-                                        uint32_t timeout_ms,
-                                        struct client_producer_id *ret_number,
-                                        struct pyr_error *reterr)
+/* Make @call a request for a new producer ID, and return its message. */
+static struct wire_message producer_id_prepare(struct client_call *call)
 {
-    const struct client_route route = {.timeout_ms = timeout_ms};
-    struct client_call call;
-    struct wire_message message = {.kind = WIRE_PRODUCER_ID,
-                                   .as.producer_id = {.producer = -1, .epoch = -1}};
-    enum pyr_err err = client_run(client, &route, &message, &call, reterr);
+    call->target = CLIENT_ANY;
+    call->is_idempotent = true;
+    return (struct wire_message){.kind = WIRE_PRODUCER_ID,
+                                 .as.producer_id = {.producer = -1, .epoch = -1}};
+}
+
+enum pyr_err client_producer_id_start(struct client *client,
+                                      struct client_call *call,
+                                      struct pyr_error *reterr)
+{
+    struct wire_message message = producer_id_prepare(call);
+
+    return client_call_start(client, call, &message, NULL, reterr);
+}
+
+enum pyr_err client_producer_id_finish(struct client *client,
+                                       struct client_call *call,
+                                       struct client_producer_id *ret_number,
+                                       struct pyr_error *reterr)
+{
+    enum pyr_err err = client_result(&call->error, reterr);
     if (err == PYR_OK) {
-        const struct wire_producer_id_response *response = &call.response.as.producer_id_response;
+        const struct wire_producer_id_response *response = &call->response.as.producer_id_response;
         *ret_number = (struct client_producer_id){response->producer, (int16_t)response->epoch};
         ASSERT(ret_number->producer >= 0);
     } else {
         err_wrap(reterr, "request a producer ID");
     }
-    client_call_release(client, &call);
+    client_call_release(client, call);
     return err;
+}
+
+enum pyr_err client_producer_id_request(struct client *client,
+                                        uint32_t timeout_ms,
+                                        struct client_producer_id *ret_number,
+                                        struct pyr_error *reterr)
+{
+    struct client_call call = {.deadline_ns = client_deadline_ns(client, timeout_ms)};
+    struct wire_message message = producer_id_prepare(&call);
+    struct pyr_error error;
+
+    if (client_call_sync(client, &call, &message, NULL, &error) != PYR_OK) {
+        call.error = error;
+    }
+    return client_producer_id_finish(client, &call, ret_number, reterr);
 }
 
 /* Restart at sequence 0 with the producer ID @number. */

@@ -79,6 +79,18 @@ MUST_CHECK enum pyr_err client_producer_id_request(struct client *client,
                                                    struct client_producer_id *ret_number,
                                                    struct pyr_error *reterr);
 
+/** Start @call as a request for a new producer ID. The caller has zeroed it, and has set its
+ * deadline and its callback. Errors are those of client_call_start. */
+MUST_CHECK enum pyr_err client_producer_id_start(struct client *client,
+                                                 struct client_call *call,
+                                                 struct pyr_error *reterr);
+
+/** Take the producer ID from that completed @call, and release the call. */
+MUST_CHECK enum pyr_err client_producer_id_finish(struct client *client,
+                                                  struct client_call *call,
+                                                  struct client_producer_id *ret_number,
+                                                  struct pyr_error *reterr);
+
 /** Open a producer. @options is copied, but its partition must outlive the producer. Blocks if it
  * needs to request a producer ID. The caller must close it with client_producer_close. */
 MUST_CHECK enum pyr_err client_producer_open(struct client *client,

@@ -4,6 +4,7 @@
  * results.
  */
 #include <inttypes.h>
+#include <poll.h>
 #include <stdlib.h>
 
 #include "base/reserved.h"
@@ -48,6 +49,9 @@ static void producer_free(struct pyr_producer *producer)
 {
     ASSERT(!producer->first);
 
+    client_timer_stop(producer->client->client, &producer->opening.timer);
+    client_timer_stop(producer->client->client, &producer->timer);
+    notifier_close(&producer->notifier);
     for (uint32_t index = 0; producer->queues && index < producer->queue_count; index++) {
         if (producer->queues[index]) {
             client_producer_close(producer->queues[index]->inner);
@@ -61,25 +65,26 @@ static void producer_free(struct pyr_producer *producer)
     free(producer);
 }
 
-/* Open the topic @name and request a producer ID. */
+/* Start opening @producer for the topic @name. Wait for the result unless it is polled. */
 static enum pyr_err producer_init(struct pyr_producer *producer,
                                   const char *name,
                                   struct pyr_error *reterr)
 {
-    struct client *client = producer->client->client;
-    TRY(api_topic_open(producer->client, name, &producer->topic, reterr));
+    bool is_polled = producer->options.is_polled;
+    int fd = -1;
+    TRY(client_topic_open_nowait(producer->client->client, name, &producer->topic, reterr));
+    if (is_polled) {
+        TRY(notifier_open(&producer->notifier, &fd, reterr));
+    }
 
-    if (producer->options.is_idempotent) {
-        TRY(client_producer_id_request(client, producer->options.timeout_ms, &producer->number,
-                                       reterr));
+    (void)pthread_mutex_lock(&producer->lock);
+    opening_start(producer);
+    while (!is_polled && opening_is_active(producer)) {
+        (void)client_cond_wait(&producer->ended, &producer->lock, IO_TIME_NEVER);
     }
-    if (!accumulator_grow(producer)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
-    }
-    /* Start at a random partition, so that different producers spread their keyless records over
-     * the partitions. */
-    producer->next_partition = (uint32_t)(io_random_seed(client->io) % producer->partition_count);
-    return PYR_OK;
+    bool has_failed = !is_polled && producer->opening.state == OPENING_FAILED;
+    (void)pthread_mutex_unlock(&producer->lock);
+    return has_failed ? client_result(&producer->opening.error, reterr) : PYR_OK;
 }
 
 enum pyr_err pyr_producer_open(struct pyr_client *client,
@@ -102,6 +107,7 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     /* Without acknowledgements there are no retries. */
     producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
     producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
+    producer->opening.timer = (struct client_timer){.run = opening_on_timer, .ctx = producer};
     (void)pthread_mutex_init(&producer->lock, NULL);
     client_cond_init(&producer->ended);
     enum pyr_err err = producer_init(producer, topic, reterr);
@@ -113,28 +119,82 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     return PYR_OK;
 }
 
+/* Return whether a batch with a number up to @last is pending. The caller holds the lock. */
+static bool has_pending(const struct pyr_producer *producer, uint64_t last)
+{
+    return producer->first && producer->first->number <= last;
+}
+
+/* Send all batches, and wait until they are reported or @deadline_ns has passed. Return how many of
+ * their records are left. The caller holds the lock. */
+static uint64_t producer_drain(struct pyr_producer *producer, uint64_t deadline_ns)
+{
+    uint64_t last = producer->batches_created;
+    uint64_t left = 0;
+
+    accumulator_flush(producer);
+    accumulator_report(producer);
+    while (has_pending(producer, last) && io_now_mono_ns(producer->client->io) < deadline_ns) {
+        if (list_is_empty(&producer->completed)) {
+            (void)client_cond_wait(&producer->ended, &producer->lock, deadline_ns);
+        }
+        accumulator_report(producer);
+    }
+    for (const struct producer_batch *pending = producer->first; pending && pending->number <= last;
+         pending = pending->next) {
+        left += (uint64_t)pending->batch.builder.record_count;
+    }
+    return left;
+}
+
 void pyr_producer_close(struct pyr_producer *producer)
 {
     if (!producer || api_check_fork(producer->client, NULL) != PYR_OK) {
         return;
     }
     (void)pthread_mutex_lock(&producer->lock);
-    while (producer->first || producer->senders > 0) {
-        accumulator_flush(producer);
-        if (producer->first || producer->senders > 0) {
-            (void)client_cond_wait(&producer->ended, &producer->lock,
-                                   api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
+    opening_cancel(producer);
+    while (producer->first || producer->senders > 0 || opening_is_active(producer)) {
+        if (producer->first) {
+            (void)producer_drain(producer, IO_TIME_NEVER); /* Callbacks may start more appends. */
+        } else {
+            (void)client_cond_wait(&producer->ended, &producer->lock, IO_TIME_NEVER);
         }
     }
     (void)pthread_mutex_unlock(&producer->lock);
-    client_timer_stop(producer->client->client, &producer->timer);
     ASSERT(producer->bytes == 0);
     producer_free(producer);
+}
+
+void pyr_producer_cancel(struct pyr_producer *producer)
+{
+    if (api_check_fork(producer->client, NULL) != PYR_OK) {
+        return;
+    }
+    (void)pthread_mutex_lock(&producer->lock);
+    producer->is_canceled = true;
+    opening_cancel(producer);
+    accumulator_cancel(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
 }
 
 uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
 {
     return producer->partition_count;
+}
+
+void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stat *ret_stat)
+{
+    struct pyr_producer_stat stat = {0};
+
+    if (api_check_fork(producer->client, NULL) == PYR_OK) {
+        (void)pthread_mutex_lock(&producer->lock);
+        stat = producer->counters;
+        stat.memory_bytes = producer->bytes;
+        (void)pthread_mutex_unlock(&producer->lock);
+    }
+    stat.records_pending = stat.records_started - stat.records_acknowledged - stat.records_failed;
+    *ret_stat = stat;
 }
 
 void pyr_producer_observe(struct pyr_producer *producer, pyr_observer_fn *observer, void *ctx)
@@ -156,12 +216,31 @@ static bool has_partition(struct pyr_producer *producer, int32_t number)
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
 
+/* Return an error if @producer, which is then polled, is not open yet. */
+static enum pyr_err check_open(const struct pyr_producer *producer, struct pyr_error *reterr)
+{
+    if (producer->partition_count > 0) {
+        return PYR_OK;
+    }
+    if (producer->is_canceled) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the producer was canceled");
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "the producer for topic '%s' is still opening; retry after pyr_producer_poll",
+                   producer->topic->name);
+}
+
 /* Do the work that all records of one call share: check the caller, and read the clocks. */
 static enum pyr_err append_begin(struct pyr_producer *producer,
                                  struct append_args *given,
                                  struct pyr_error *reterr)
 {
     TRY(api_check_fork(producer->client, reterr));
+    if (given->is_blocking && producer->options.is_polled) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a polled producer cannot make a blocking append; use pyr_producer_start");
+    }
+    TRY(check_open(producer, reterr));
     if (given->is_blocking && api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot make a blocking append from a delivery callback");
@@ -192,7 +271,31 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-/* Validate and enqueue @given. Wait for buffer space, except inside a delivery callback. */
+/* Retry @given, which found no space, until its deadline. The caller holds the lock. */
+static enum pyr_err append_retry(struct pyr_producer *producer,
+                                 const struct append_args *given,
+                                 struct pyr_error *reterr)
+{
+    bool may_wait = !producer->options.is_polled && !api_is_in_callback(producer->client);
+    uint64_t now_ns = io_now_mono_ns(producer->client->io);
+    enum pyr_err err = PYR_ERR_BUSY;
+
+    while (may_wait && err == PYR_ERR_BUSY && now_ns < given->deadline_ns) {
+        accumulator_make_space(producer);
+        (void)client_cond_wait(&producer->ended, &producer->lock,
+                               MIN(now_ns + PRODUCER_SPACE_NS, given->deadline_ns));
+        err = accumulator_append(producer, given, reterr);
+        now_ns = io_now_mono_ns(producer->client->io);
+    }
+    if (err == PYR_ERR_BUSY) {
+        accumulator_want_space(producer);
+        accumulator_make_space(producer);
+    }
+    return err;
+}
+
+/* Validate and enqueue @given. Wait for space, except in a polled producer or a delivery
+ * callback. */
 static enum pyr_err append_enqueue(struct pyr_producer *producer,
                                    struct append_args *given,
                                    struct pyr_error *reterr)
@@ -200,20 +303,8 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
     TRY(append_prepare(producer, given, reterr));
     (void)pthread_mutex_lock(&producer->lock);
     enum pyr_err err = accumulator_append(producer, given, reterr);
-    while (err == PYR_ERR_BUSY && !api_is_in_callback(producer->client)) {
-        uint64_t now_ns = io_now_mono_ns(producer->client->io);
-        if (now_ns >= given->deadline_ns) {
-            break;
-        }
-        /* The producer's memory is full. Flush only if the oldest batch is still accepting records.
-         * A closed batch will free its memory without a flush, and flushing meanwhile would send
-         * each new batch with a single record. */
-        if (producer->first && !producer->first->is_closed) {
-            accumulator_flush(producer);
-        }
-        (void)client_cond_wait(&producer->ended, &producer->lock,
-                               MIN(now_ns + PRODUCER_SPACE_NS, given->deadline_ns));
-        err = accumulator_append(producer, given, reterr);
+    if (err == PYR_ERR_BUSY) {
+        err = append_retry(producer, given, reterr);
     }
     (void)pthread_mutex_unlock(&producer->lock);
     ASSERT(err != PYR_ERR_TOO_LARGE);
@@ -325,21 +416,76 @@ enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
+enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
+                                       int64_t timeout_ms,
+                                       uint64_t *ret_left,
+                                       struct pyr_error *reterr)
 {
     TRY(api_check_fork(producer->client, reterr));
     if (api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot flush from a delivery callback");
     }
+    uint64_t deadline_ns = api_deadline_ns(producer->client, timeout_ms);
+    enum pyr_err err = PYR_OK;
+
     (void)pthread_mutex_lock(&producer->lock);
-    uint64_t last = producer->batches_created;
-    accumulator_flush(producer);
-    while (producer->first && producer->first->number <= last) {
-        (void)client_cond_wait(&producer->ended, &producer->lock,
-                               api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
+    uint64_t left = producer_drain(producer, deadline_ns);
+    if (left > 0) {
+        err = err_set(reterr, PYR_ERR_TIMEOUT,
+                      "%" PRIu64 " records for topic '%s' are still pending after %" PRId64 " ms",
+                      left, producer->topic->name, timeout_ms);
+    } else {
+        err = client_result(&producer->first_error, reterr);
+        producer->first_error.code = PYR_OK;
     }
-    enum pyr_err err = client_result(&producer->first_error, reterr);
-    producer->first_error.code = PYR_OK;
+    (void)pthread_mutex_unlock(&producer->lock);
+    if (ret_left) {
+        *ret_left = left;
+    }
+    return err;
+}
+
+enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
+{
+    return pyr_producer_flush_within(producer, -1, NULL, reterr);
+}
+
+/* -- In an event loop -- */
+
+enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
+                                     int *ret_fd,
+                                     struct pyr_error *reterr)
+{
+    TRY(api_check_fork(producer->client, reterr));
+    if (!producer->options.is_polled) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the producer cannot be polled; open it with the option is_polled");
+    }
+    *ret_fd = producer->notifier.fd;
+    return PYR_OK;
+}
+
+enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
+                               int64_t timeout_ms,
+                               struct pyr_error *reterr)
+{
+    struct pollfd descriptor = {.events = POLLIN};
+    enum pyr_err err = PYR_OK;
+
+    TRY(pyr_producer_descriptor(producer, &descriptor.fd, reterr));
+    if (api_is_in_callback(producer->client)) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot poll a producer from a delivery callback");
+    }
+    if (timeout_ms != 0) {
+        (void)poll(&descriptor, 1, timeout_ms < 0 ? -1 : (int)MIN(timeout_ms, INT32_MAX));
+    }
+    (void)pthread_mutex_lock(&producer->lock);
+    notifier_reset(&producer->notifier, IO_TIME_NEVER);
+    if (producer->opening.state == OPENING_FAILED && !producer->is_canceled) {
+        err = client_result(&producer->opening.error, reterr);
+        opening_start(producer);
+    }
+    accumulator_report(producer);
     (void)pthread_mutex_unlock(&producer->lock);
     return err;
 }
@@ -354,6 +500,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
     if (producer->options.token < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot fence: this producer has no token");
     }
+    TRY(check_open(producer, reterr));
     if (!has_partition(producer, (int32_t)partition)) {
         return err_set(reterr, PYR_ERR_INVALID, "the topic has no such partition");
     }

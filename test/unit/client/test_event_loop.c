@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests what a service needs of a client and its producers: calls that do not wait, a bounded
+ * shutdown, counters and log lines. All timeouts are so long that a call that waits for one hangs
+ * the test.
+ *
+ * Covers client/logger.c, client/producer/opening.c and client/producer/producer.c.
+ */
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "lib/case.h"
+#include "unit/client/fake_node.h"
+
+enum { WAIT_MS = 60000, FOREVER_MS = 3600000, LOG_BYTES = 1 << 16 };
+
+struct service {
+    struct fake_cluster *cluster;
+    struct pyr_client *client;
+    struct pyr_producer *producer;
+    pthread_t thread; /* The only thread on which callbacks may run, if the producer is polled. */
+    bool is_polled;
+    atomic_int acknowledged;
+    atomic_int canceled;
+    atomic_int unknown;
+
+    pthread_mutex_t lock; /* Guards the log. */
+    char log[LOG_BYTES];
+};
+
+static void service_on_log(void *ctx, enum pyr_severity severity, const char *line)
+{
+    struct service *service = ctx;
+    struct pyr_client_stat stat;
+
+    pyr_client_stat(service->client, &stat); /* The client's lock is free. */
+    (void)pthread_mutex_lock(&service->lock);
+    size_t used = strlen(service->log);
+    (void)snprintf(service->log + used, LOG_BYTES - used, "%d %s\n", (int)severity, line);
+    (void)pthread_mutex_unlock(&service->lock);
+}
+
+static void service_await_log(struct service *service, const char *text)
+{
+    bool is_found = false;
+
+    for (int attempt = 0; attempt < WAIT_MS && !is_found; attempt++) {
+        (void)usleep(1000);
+        (void)pthread_mutex_lock(&service->lock);
+        is_found = strstr(service->log, text) != NULL;
+        (void)pthread_mutex_unlock(&service->lock);
+    }
+    CHECK(is_found);
+}
+
+static struct service *service_create(void)
+{
+    struct service *service = calloc(1, sizeof *service);
+    CHECK(service != NULL);
+    service->cluster = calloc(1, sizeof *service->cluster);
+    CHECK(service->cluster != NULL);
+    service->thread = pthread_self();
+    (void)pthread_mutex_init(&service->lock, NULL);
+    fake_start(service->cluster);
+    return service;
+}
+
+static void service_connect(struct service *service, const char *addresses)
+{
+    struct pyr_client_options options;
+
+    pyr_client_options_init(&options);
+    options.timeout_ms = FOREVER_MS;
+    options.logger = service_on_log;
+    options.logger_ctx = service;
+    CHECK_INT(pyr_client_open(addresses, &options, &service->client, NULL), PYR_OK);
+}
+
+static struct service *service_open(void)
+{
+    struct service *service = service_create();
+
+    service_connect(service, service->cluster->nodes[0].address);
+    return service;
+}
+
+static void service_close(struct service *service)
+{
+    pyr_producer_close(service->producer);
+    pyr_client_close(service->client);
+    fake_stop(service->cluster);
+    free(service->cluster);
+    free(service);
+}
+
+/* Open a producer with space for four batches. */
+static void service_produce(struct service *service, bool is_polled, uint32_t timeout_ms)
+{
+    struct pyr_producer_options options;
+
+    pyr_producer_options_init(&options);
+    options.is_polled = is_polled;
+    options.memory_bytes_max = 4096;
+    options.batch_bytes = 1024;
+    options.batch_records = 1;
+    options.batches_max = 2;
+    options.timeout_ms = timeout_ms;
+    options.is_idempotent = timeout_ms == 0; /* The request for an ID would have that timeout. */
+    service->is_polled = is_polled;
+    CHECK_INT(pyr_producer_open(service->client, "orders", &options, &service->producer, NULL),
+              PYR_OK);
+}
+
+static void service_on_delivered(void *ctx,
+                                 const struct pyr_receipt *receipt,
+                                 const struct pyr_error *error)
+{
+    struct service *service = ctx;
+
+    CHECK(!service->is_polled || pthread_equal(service->thread, pthread_self()));
+    CHECK(error->code != PYR_OK || receipt->offset == service->acknowledged);
+    service->acknowledged += error->code == PYR_OK;
+    service->canceled += error->code == PYR_ERR_CLOSED;
+    service->unknown += error->code == PYR_ERR_TIMEOUT;
+}
+
+static enum pyr_err service_start(struct service *service)
+{
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+
+    return pyr_producer_start(service->producer, 0, &record, service_on_delivered, service, NULL);
+}
+
+static bool service_is_readable(struct service *service, int timeout_ms)
+{
+    struct pollfd descriptor = {.events = POLLIN};
+
+    CHECK_INT(pyr_producer_descriptor(service->producer, &descriptor.fd, NULL), PYR_OK);
+    return poll(&descriptor, 1, timeout_ms) == 1;
+}
+
+/* Run one iteration of an event loop. */
+static enum pyr_err service_turn(struct service *service)
+{
+    CHECK(service_is_readable(service, WAIT_MS));
+    return pyr_producer_poll(service->producer, 0, NULL);
+}
+
+static void service_await_open(struct service *service)
+{
+    while (pyr_producer_partitions(service->producer) == 0) {
+        CHECK_INT(service_turn(service), PYR_OK);
+    }
+}
+
+static void service_freeze(struct service *service, bool is_frozen)
+{
+    (void)pthread_mutex_lock(&service->cluster->lock);
+    service->cluster->nodes[0].is_frozen = is_frozen;
+    service->cluster->nodes[1].is_frozen = is_frozen;
+    (void)pthread_mutex_unlock(&service->cluster->lock);
+}
+
+TEST(event_loop, descriptor_drives_a_producer)
+{
+    enum { RECORDS = 200 };
+    struct service *service = service_open();
+    struct pyr_producer_stat stat;
+    uint64_t refused = 0;
+    service_produce(service, true, 0);
+    service_await_open(service);
+
+    for (int started = 0; service->acknowledged < RECORDS;) {
+        enum pyr_err err = PYR_OK;
+        while (started < RECORDS && (err = service_start(service)) == PYR_OK) {
+            started++;
+        }
+        refused += err == PYR_ERR_BUSY;
+        CHECK_INT(service_turn(service), PYR_OK);
+    }
+
+    CHECK_INT(pyr_producer_poll(service->producer, 0, NULL), PYR_OK);
+    CHECK(!service_is_readable(service, 0));
+    pyr_producer_stat(service->producer, &stat);
+    CHECK_INT(stat.records_acknowledged, RECORDS);
+    CHECK_INT(stat.records_pending + stat.memory_bytes + stat.records_failed, 0);
+    CHECK(refused > 0);
+    CHECK_INT(stat.appends_refused, refused);
+    CHECK_INT(pyr_producer_append(service->producer, 0, &(struct pyr_record){0}, NULL, NULL),
+              PYR_ERR_INVALID);
+    service_close(service);
+}
+
+TEST(event_loop, producer_opens_and_closes_without_a_cluster)
+{
+    struct service *service = service_open();
+    service_freeze(service, true);
+
+    service_produce(service, true, 0);
+
+    CHECK_INT(service_start(service), PYR_ERR_BUSY);
+    CHECK_INT(pyr_producer_poll(service->producer, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_partitions(service->producer), 0);
+    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    service_close(service);
+}
+
+TEST(event_loop, producer_opens_once_its_topic_exists)
+{
+    struct service *service = service_open();
+    enum pyr_err err = PYR_OK;
+    service->cluster->is_deleted = true;
+    service_produce(service, true, 0);
+
+    while (err == PYR_OK) {
+        err = service_turn(service);
+    }
+    CHECK_INT(err, PYR_ERR_NOT_FOUND);
+    (void)pthread_mutex_lock(&service->cluster->lock);
+    service->cluster->is_deleted = false;
+    (void)pthread_mutex_unlock(&service->cluster->lock);
+    while (service_start(service) == PYR_ERR_BUSY) {
+        err = service_turn(service);
+        CHECK(err == PYR_OK || err == PYR_ERR_NOT_FOUND);
+    }
+
+    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(service->acknowledged, 1);
+    service_close(service);
+}
+
+/* Two batches are sent to a frozen leader, and two wait in the queue. */
+TEST(event_loop, cancel_fails_what_a_flush_has_left)
+{
+    for (int is_polled = 0; is_polled < 2; is_polled++) {
+        struct service *service = service_open();
+        uint64_t left = 0;
+        service_produce(service, is_polled, 0);
+        service_await_open(service);
+        CHECK_INT(service_start(service), PYR_OK);
+        CHECK_INT(pyr_producer_flush_within(service->producer, WAIT_MS, &left, NULL), PYR_OK);
+        service_freeze(service, true);
+        for (int count = 0; count < 4; count++) {
+            CHECK_INT(service_start(service), PYR_OK);
+        }
+
+        CHECK_INT(pyr_producer_flush_within(service->producer, 1, &left, NULL), PYR_ERR_TIMEOUT);
+        CHECK_INT(left, 4);
+        pyr_producer_cancel(service->producer);
+        CHECK_INT(service_start(service), PYR_ERR_CLOSED);
+        pyr_producer_close(service->producer);
+
+        service->producer = NULL;
+        CHECK_INT(service->unknown, 2);
+        CHECK_INT(service->canceled, 2);
+        service_close(service);
+    }
+}
+
+TEST(event_loop, client_reports_a_failover)
+{
+    struct service *service = service_open();
+    struct pyr_client_stat stat;
+    service_produce(service, false, 0);
+    CHECK_INT(service_start(service), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+
+    fake_kill(service->cluster, 1);
+    fake_set_leader(service->cluster, 2, false);
+    CHECK_INT(service_start(service), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+
+    service_await_log(service, "0 connected to node 1 at '");
+    service_await_log(service, "1 lost a connection to '");
+    service_await_log(service, "0 the leader of orders-0 changed from node 1 to node 2\n");
+    pyr_client_stat(service->client, &stat);
+    CHECK_INT(stat.leader_changes, 1);
+    CHECK(stat.connections > 0 && stat.connections_lost > 0);
+    CHECK(stat.requests_sent >= 4 && stat.bytes_sent > 0 && stat.bytes_received > 0);
+    service_close(service);
+}
+
+TEST(event_loop, client_reports_an_expired_request)
+{
+    struct service *service = service_open();
+    struct pyr_client_stat stat;
+    service_produce(service, false, 20);
+    fake_set_leader(service->cluster, 0, true);
+
+    /* On a slow machine, a record can time out before it becomes a request. */
+    do {
+        CHECK_INT(service_start(service), PYR_OK);
+        CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+        pyr_client_stat(service->client, &stat);
+    } while (stat.requests_expired == 0);
+
+    service_await_log(service, "2 gave up a PRODUCE request after ");
+    service_close(service);
+}
