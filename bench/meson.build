@@ -5,7 +5,7 @@ dep_lmdb = dependency('lmdb', required: get_option('lmdb'), method: 'pkg-config'
 dep_peer_rdkafka = dependency('rdkafka', required: false, include_type: 'system')
 
 bench_lib = static_library('bench', 'common/bench.c', 'common/device.c', 'common/team.c', 'tables/contender.c',
-  dependencies: [base_dep, dep_threads, dep_math])
+  'tables/contender_disk.c', dependencies: [base_dep, dep_threads, dep_math])
 bench_dep = declare_dependency(link_with: bench_lib, dependencies: [base_dep, dep_threads, dep_math])
 
 embedded_lib = static_library('bench_embedded', 'log/embedded.c', dependencies: [bench_dep, embed_dep])

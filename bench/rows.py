@@ -352,6 +352,7 @@ ROWS += [
 HASH = {"peer_hash": "a bare hash table"}
 LMDB = {"peer_lmdb": "LMDB"}
 STORES = LMDB | {"peer_rocksdb_kv": "RocksDB"}
+ROCKSDB = {"peer_rocksdb_kv": "RocksDB"}
 MIX = "80 % get, 20 % put"
 
 
@@ -416,20 +417,14 @@ for clients in ("1 client", "64 clients"):
                 against=system,
             )
         ]
-LARGER = "four times the memory limit"
-ROWS += [
-    entry(
-        "L17",
-        f"{LARGER}, {figure}",
-        "bench_kv",
-        "ratio>=1",
-        program_case=LARGER,
-        figure=figure,
-        peer=("peer_rocksdb_kv", LARGER, figure),
-        against="RocksDB",
-    )
-    for figure in ("YCSB A", "YCSB B", "YCSB C")
-]
+ROWS += table("E3", "survive kill -9", "put", ROCKSDB, peer_rocksdb_kv=1.5)
+ROWS += table("E4", "disk space", "disk after the load", {}, "ratio<=2")
+ROWS += table("E4", "disk space", "disk after overwrites", {}, "ratio<=2")
+ROWS += table("E4", "disk space", "disk after deleting every key", {}, "value<=16000000")
+ROWS += table("E5", "disk space", "open after kill -9", {}, "ratio<=1.5")
+for load in ("singly", "in batches", "in batches in key order"):
+    for figure, times in (("get, warm", 1), ("get, cold", 1), (MIX, 1), ("scan", 0.7)):
+        ROWS += table("E6", f"four times the memory limit, loaded {load}", figure, ROCKSDB, peer_rocksdb_kv=times)
 ROWS += [entry("E7", f"from Python, {name}", PYTHON, "ratio<=0.333", program_case="tables", figure=name) for name in ("get", "scanned row")]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 

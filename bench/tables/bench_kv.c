@@ -39,6 +39,7 @@ static void open_table(struct pyralog_table *pyralog_table,
     pyr_kv_options_init(&kv_options);
     kv_options.sync = pyralog_table->plan.sync;
     kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
+    kv_options.write_through = pyralog_table->plan.write_through;
     kv_options.is_ordered = pyralog_table->plan.is_ordered;
     kv_options.memory_warm_bytes = warm_bytes;
     struct pyr_store_options store_options;
@@ -191,6 +192,37 @@ static void ours_put_alone(void *store,
                &error, "put");
 }
 
+static void ours_put_batch(void *store,
+                           const uint8_t *keys,
+                           size_t count,
+                           const uint8_t *value,
+                           size_t value_bytes)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_kv_write *writes = calloc(count, sizeof *writes);
+    struct pyr_error error;
+    if (!writes) {
+        bench_fail("no memory");
+    }
+    for (size_t index = 0; index < count; index++) {
+        writes[index] = (struct pyr_kv_write){.key = keys + index * CONTENDER_KEY_BYTES,
+                                              .key_bytes = CONTENDER_KEY_BYTES,
+                                              .value = value,
+                                              .value_bytes = value_bytes};
+    }
+    bench_must(pyr_kv_write(pyralog_table->kv, writes, count, NULL, &error), &error, "write");
+    free(writes);
+}
+
+static void ours_remove(void *store, const uint8_t *key)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_error error;
+    enum pyr_err err = pyr_kv_delete(pyralog_table->kv, key, CONTENDER_KEY_BYTES, &error);
+    /* A kill may have lost the key. */
+    bench_must(err == PYR_ERR_NOT_FOUND ? PYR_OK : err, &error, "delete");
+}
+
 static uint64_t ours_scan_some(void *reader, const uint8_t *key, uint64_t count)
 {
     const struct pyr_kv_range range = {.first = {key, CONTENDER_KEY_BYTES}};
@@ -222,6 +254,7 @@ int main(int argument_count, char **arguments)
 {
     static const struct contender pyralog_table = {
         .has_memory_limit = true,
+        .dir_name = DIR_NAME,
         .open = ours_open,
         .close = ours_close,
         .add_table = ours_add_table,
@@ -238,6 +271,8 @@ int main(int argument_count, char **arguments)
         .get_batch = ours_get_batch,
         .scan = ours_scan,
         .put_alone = ours_put_alone,
+        .put_batch = ours_put_batch,
+        .remove = ours_remove,
         .scan_some = ours_scan_some,
     };
     return contender_main(argument_count, arguments, &pyralog_table);

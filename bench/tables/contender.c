@@ -15,6 +15,7 @@
 #include "base/endian.h"
 #include "base/macros.h"
 #include "common/team.h"
+#include "tables/contender_disk.h"
 
 enum { THREADS = 2, MANY_THREADS = 64, SLICE = 12800, MIXED = 5 };
 
@@ -648,75 +649,37 @@ static void large_values(const char *name, const struct bench_options *options)
     free(values);
 }
 
-/* -- A table that is larger than memory -- */
+/* -- The cases of contender_disk.h -- */
 
-enum { YCSB_VALUE_BYTES = 1024, YCSB_KEYS = 1 << 18, YCSB_TIMES_MEMORY = 4, YCSB_STEPS = 100 };
-
-/* A key sequence that is long enough to include even the least popular key. */
-#define YCSB_DRAWS (16 * (uint64_t)YCSB_KEYS)
-
-/* Run gets and @put_percent puts for @seconds, from key *@at of @draws on, and return the rate. */
-static double ycsb_rate(void *store,
-                        struct draws draws,
-                        uint64_t *at,
-                        uint64_t put_percent,
-                        double seconds)
+void contender_key(uint64_t number, uint8_t key[CONTENDER_KEY_BYTES])
 {
-    static const uint8_t large[YCSB_VALUE_BYTES] = {1};
-    void *reader = contender->reader_open(store);
-    uint64_t state = SPREAD;
-    uint64_t first = *at;
-    uint64_t begin_ns = bench_begin();
-    for (; *at % YCSB_STEPS != 0 || (double)(bench_now_ns() - begin_ns) < seconds * 1e9; ++*at) {
-        uint32_t number = draws.numbers[*at % draws.count];
-        if (draw(&state, 100) < put_percent) {
-            uint8_t key[CONTENDER_KEY_BYTES];
-            key_of(number, key);
-            contender->put_alone(store, key, large, sizeof large);
-        } else {
-            bench_use(get_one(reader, number));
-        }
+    key_of(number, key);
+}
+
+uint64_t contender_draw(uint64_t *state, uint64_t end)
+{
+    return draw(state, end);
+}
+
+static void write_through(const char *name, const struct bench_options *options)
+{
+    (void)name;
+    contender_write_through(contender, options);
+}
+
+static void disk_space(const char *name, const struct bench_options *options)
+{
+    (void)name;
+    if (contender->shut) {
+        contender_space(contender, options);
     }
-    double rate = bench_rate(*at - first, bench_end(begin_ns));
-    contender->reader_close(reader);
-    return rate;
 }
 
 static void larger_than_memory(const char *name, const struct bench_options *options)
 {
-    static const struct {
-        const char *name;
-        uint64_t put_percent;
-    } mixes[] = {{"YCSB C", 0}, {"YCSB B", 5}, {"YCSB A", 50}};
-
-    (void)name;
-    const uint64_t memory_bytes = (uint64_t)YCSB_KEYS * YCSB_VALUE_BYTES / YCSB_TIMES_MEMORY;
-    void *store = contender->open(options, (struct contender_plan){.keys = YCSB_KEYS,
-                                                                   .is_ordered = true,
-                                                                   .sync = PYR_SYNC_OS,
-                                                                   .memory_bytes = memory_bytes});
-    uint8_t *values = bench_memory(YCSB_VALUE_BYTES);
-    for (uint64_t number = 0; number < YCSB_KEYS; number++) {
-        uint8_t key[CONTENDER_KEY_BYTES];
-        key_of(number, key);
-        contender->put_alone(store, key, values, YCSB_VALUE_BYTES);
-    }
-    contender->settle(store);
-    struct draws draws = draws_make(YCSB_KEYS, YCSB_DRAWS, ZIPF);
-    uint64_t at = 0;
-    while (at < YCSB_KEYS) { /* Warm the cache. */
-        (void)ycsb_rate(store, draws, &at, 0, options->seconds / 4);
-    }
-    for (size_t index = 0; index < sizeof mixes / sizeof mixes[0]; index++) {
-        double rate = ycsb_rate(store, draws, &at, mixes[index].put_percent, options->seconds);
-        bench_print(&(struct bench_result){.name = mixes[index].name,
-                                           .value = rate,
-                                           .unit = "operations/s",
-                                           .sync = "os"});
-    }
-    contender->close(store, options);
-    free(draws.numbers);
-    free(values);
+    const struct contender_load load = {.batch_keys = strstr(name, "in batches") ? 1000 : 1,
+                                        .is_in_order = strstr(name, "in key order") != NULL};
+    contender_larger_than_memory(contender, options, load);
 }
 
 static void one_million(const char *name, const struct bench_options *options)
@@ -758,7 +721,14 @@ int contender_main(int argument_count, char **arguments, const struct contender 
         {"writers", writers},
         {"read of values of 1 MiB", large_values},
     };
-    struct bench_case all[COUNT_OF(cases) + COUNT_OF(others) + 2];
+    static const struct bench_case on_disk[] = {
+        {"survive kill -9", write_through},
+        {"disk space", disk_space},
+        {"four times the memory limit, loaded singly", larger_than_memory},
+        {"four times the memory limit, loaded in batches", larger_than_memory},
+        {"four times the memory limit, loaded in batches in key order", larger_than_memory},
+    };
+    struct bench_case all[COUNT_OF(cases) + COUNT_OF(others) + 1 + COUNT_OF(on_disk)];
     size_t count = sizeof cases / sizeof cases[0];
     memcpy(all, cases, sizeof cases);
     if (chosen->put_alone) {
@@ -769,7 +739,8 @@ int contender_main(int argument_count, char **arguments, const struct contender 
         all[count++] = (struct bench_case){"key sizes", key_sizes};
     }
     if (chosen->has_memory_limit) {
-        all[count++] = (struct bench_case){"four times the memory limit", larger_than_memory};
+        memcpy(all + count, on_disk, sizeof on_disk);
+        count += COUNT_OF(on_disk);
     }
     contender = chosen;
     return bench_main(argument_count, arguments, all, count);

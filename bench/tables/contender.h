@@ -4,8 +4,7 @@
  *
  * Each store's program supplies open, put, get and scan callbacks. All use the same 16-byte keys,
  * 100-byte values and access order, except that the "mix" case uses values of 100 B to 10 KB and
- * one case reads 1 MiB values. The case that exceeds the memory limit has 1 KiB values, as YCSB
- * does, and times all operations by wall time.
+ * one case reads 1 MiB values. contender_disk.h has further cases.
  *
  * Keys are drawn before timing starts, either uniformly or from a Zipf distribution with exponent
  * 0.99. Reads start after background work has finished, touch each value, and fail on a missing
@@ -28,6 +27,7 @@ struct contender_plan {
     uint64_t keys;
     bool is_ordered;
     enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
+    bool write_through; /* A put must survive a kill of the process. */
     /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
     uint64_t memory_bytes;
     bool is_cold; /* The store must not allocate memory in advance. */
@@ -36,6 +36,7 @@ struct contender_plan {
 /* The operations of a key-value store. Unsupported ones are NULL. */
 struct contender {
     bool has_memory_limit; /* The store obeys memory_bytes of the plan. */
+    const char *dir_name;  /* Its directory, if it has a memory limit. */
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     /* Return a second table in @store, which can be passed to `put`, and closes with @store. */
@@ -55,12 +56,25 @@ struct contender {
     /* For multithreaded cases and any value size: put in its own transaction; make new writes
      * visible to a reader; scan up to @count keys from @key and return the count. */
     void (*put_alone)(void *store, const uint8_t *key, const uint8_t *value, size_t value_bytes);
+    /* Put the @count consecutive @keys atomically. */
+    void (*put_batch)(void *store,
+                      const uint8_t *keys,
+                      size_t count,
+                      const uint8_t *value,
+                      size_t value_bytes);
+    void (*remove)(void *store, const uint8_t *key);
     void (*refresh)(void *reader);
     /* Like put and get, for a key of up to CONTENDER_KEY_BYTES_MAX. */
     void (*put_sized)(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value);
     const uint8_t *(*get_sized)(void *reader, const uint8_t *key, size_t key_bytes);
     uint64_t (*scan_some)(void *reader, const uint8_t *key, uint64_t count);
 };
+
+/** Write the key with @number to @key. Consecutive numbers are far apart in key order. */
+void contender_key(uint64_t number, uint8_t key[CONTENDER_KEY_BYTES]);
+
+/** Advance the nonzero @state, and return a random number below @end. */
+uint64_t contender_draw(uint64_t *state, uint64_t end);
 
 /** Run the cases selected on the command line against @chosen, and return the exit status. */
 int contender_main(int argument_count, char **arguments, const struct contender *chosen);

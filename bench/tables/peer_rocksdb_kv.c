@@ -98,6 +98,24 @@ static void rocks_put(void *store, const uint8_t *key, const uint8_t *value)
     rocks_put_alone(store, key, value, CONTENDER_VALUE_BYTES);
 }
 
+static void rocks_put_batch(void *store,
+                            const uint8_t *keys,
+                            size_t count,
+                            const uint8_t *value,
+                            size_t value_bytes)
+{
+    const struct rocks *rocks = store;
+    rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
+    char *message = NULL;
+    for (size_t index = 0; index < count; index++) {
+        rocksdb_writebatch_put(batch, (const char *)keys + index * CONTENDER_KEY_BYTES,
+                               CONTENDER_KEY_BYTES, (const char *)value, value_bytes);
+    }
+    rocksdb_write(rocks->db, rocks->writing, batch, &message);
+    must(message);
+    rocksdb_writebatch_destroy(batch);
+}
+
 static void rocks_settle(void *store)
 {
     const struct rocks *rocks = store;
@@ -184,6 +202,7 @@ int main(int argument_count, char **arguments)
 {
     static const struct contender rocks = {
         .has_memory_limit = true,
+        .dir_name = DIR_NAME,
         .open = rocks_open,
         .close = rocks_close,
         .put = rocks_put,
@@ -193,6 +212,7 @@ int main(int argument_count, char **arguments)
         .get = rocks_get,
         .scan = rocks_scan,
         .put_alone = rocks_put_alone,
+        .put_batch = rocks_put_batch,
         .scan_some = rocks_scan_some,
     };
     return contender_main(argument_count, arguments, &rocks);

@@ -52,7 +52,7 @@ int64_t log_offset_next(struct pyr_log *log)
 {
     if (!log->is_on_loan) {
         return log->partition->offset_end +
-               (log_has_open_batch(log) ? log->builder.record_count : 0);
+               (log_has_open_batch(log) ? log->continued_records + log->builder.record_count : 0);
     }
     lock_loan(log);
     int64_t next = log->loan_start.offset + log->builder.record_count;
@@ -69,7 +69,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
     }
     recall_batch(log);
     if (!log->is_sealed) {
-        log->sealed_bytes = compressor_seal(&log->compressor, &log->builder);
+        log->sealed_bytes += compressor_seal(&log->compressor, &log->builder, false);
         log->is_sealed = true;
     }
 
@@ -174,6 +174,8 @@ static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_err
     bytes_max = MAX(wanted, bytes_max);
     space.count = MIN(space.count, bytes_max);
     builder_init(&log->builder, space);
+    log->sealed_bytes = 0;
+    log->continued_records = 0;
     list_push_front(&log->store->open_batches, &log->link);
     log->batch_opened_ns = io_now_mono_ns(log->store->io);
     log->has_returned_offset = false;
@@ -233,15 +235,57 @@ static enum pyr_err add_to_open_batch(struct pyr_log *log,
     return PYR_OK;
 }
 
-/* Put the records in a batch of their own, then close the batch and queue it for the WAL. */
+/* Return the space that @request needs if it is divided into batches, or 0 if it stays whole. */
+static size_t divided_bytes(const struct pyr_log *log, const struct request *request)
+{
+    size_t batch_bytes = log->gather_bytes_max;
+    if (batch_bytes == 0 || request->count == 1 || request->bytes_max <= batch_bytes) {
+        return 0;
+    }
+    /* Any two neighboring batches together exceed the limit, of which their headers are only a
+     * small part. */
+    size_t batch_count = MIN(request->count, 4 * request->bytes_max / batch_bytes + 1);
+    size_t bytes = request->bytes_max + batch_count * BATCH_HEADER_BYTES;
+    return bytes + BATCH_HEADER_BYTES <= shard_batch_bytes_max(log->partition->shard) ? bytes : 0;
+}
+
+/* Add the records to the empty open batch, and continue with another batch behind it whenever the
+ * next record would make it too large. */
+static void add_divided(struct pyr_log *log, const struct request *request)
+{
+    struct builder *builder = &log->builder;
+    int64_t now_ms = io_now_wall_ms(log->store->io);
+
+    for (size_t index = 0; index < request->count; index++) {
+        const struct pyr_record *record = &request->records[index];
+        size_t bytes = builder_bytes(builder) + record->key_bytes + record->value_bytes;
+        if (builder->record_count > 0 && bytes > log->gather_bytes_max) {
+            log->continued_records += builder->record_count;
+            size_t sealed = compressor_seal(&log->compressor, builder, true);
+            log->sealed_bytes += sealed;
+            builder_init(builder,
+                         (struct bytes_mut){builder->data + sealed, builder->capacity - sealed});
+        }
+        enum pyr_err err = public_record_add(builder, record, now_ms, NULL);
+        ASSERT(err == PYR_OK);
+    }
+}
+
+/* Put the records in batches of their own, then close those and queue them for the WAL. */
 static enum pyr_err add_record_batch(struct pyr_log *log,
                                      const struct request *request,
                                      struct pyr_error *reterr)
 {
+    size_t bytes = divided_bytes(log, request);
+
     TRY(log_seal(log, reterr));
-    TRY(open_batch(log, request->bytes_max, reterr));
-    bool is_added = add_if_fits(log, request);
-    ASSERT(is_added);
+    TRY(open_batch(log, MAX(bytes, request->bytes_max), reterr));
+    if (bytes > 0) {
+        add_divided(log, request);
+    } else {
+        bool is_added = add_if_fits(log, request);
+        ASSERT(is_added);
+    }
     enum pyr_err err = log_seal(log, reterr);
     bool will_retry = err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL;
     /* The offsets are already assigned, so the batch is kept and retried. */
@@ -304,7 +348,7 @@ static enum pyr_err add_records(struct pyr_log *log,
                            ", not at %" PRId64,
                            log_offset_next(log), *end);
         }
-        if (request->count == 1 || lends_batches(log)) {
+        if (request->count == 1 || (lends_batches(log) && divided_bytes(log, request) == 0)) {
             err = add_to_open_batch(log, request, reterr);
         } else {
             err = add_record_batch(log, request, reterr);
@@ -345,7 +389,9 @@ static enum pyr_err submit_if_due(struct pyr_log *log,
     } else if (options->write_through || !options->is_cached) {
         err = log_seal(log, reterr);
         shard_kick(log->partition->shard);
-    } else if (is_first) {
+    } else if (log->continued_records > 0 && !log_has_open_batch(log)) {
+        shard_kick(log->partition->shard);
+    } else if (is_first || log->is_sealed) {
         log_seal_ready(log->store, trigger); /* Start the new batch's linger timer. */
     }
     if (!options->is_cached) {

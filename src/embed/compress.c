@@ -65,11 +65,14 @@ static size_t try_compress(struct compressor *compressor, const struct builder *
     return is_kept ? BATCH_HEADER_BYTES + compressed_bytes : 0;
 }
 
-size_t compressor_seal(struct compressor *compressor, struct builder *builder)
+size_t compressor_seal(struct compressor *compressor, struct builder *builder, bool is_continued)
 {
     ASSERT(builder->record_count > 0);
 
-    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    if (is_continued) {
+        stamp.base_sequence = BATCH_SEQUENCE_CONTINUED;
+    }
     size_t compressed_bytes = try_compress(compressor, builder);
     if (compressed_bytes == 0) {
         return builder_seal(builder, &stamp).count;

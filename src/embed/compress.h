@@ -39,5 +39,5 @@ MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
 void compressor_deinit(struct compressor *compressor);
 
 /** Finish the batch in @builder, in place: compress it if worthwhile, and write its header and
- * checksum. Return its size. */
-size_t compressor_seal(struct compressor *compressor, struct builder *builder);
+ * checksum. @is_continued is as for batch_is_continued. Return its size. */
+size_t compressor_seal(struct compressor *compressor, struct builder *builder, bool is_continued);

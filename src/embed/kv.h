@@ -31,10 +31,12 @@
 #include "io/fork_guard.h"
 #include "io/mutex.h"
 #include "kv/engine.h"
+#include "partition/log/reader.h"
 
-/* A table that is larger than memory gathers single writes into batches of at most this size,
- * because reading one value from the log reads its whole batch. */
-#define KV_BATCH_BYTES_TARGET ((size_t)(8 * KIB))
+/* A table that is larger than memory writes batches of at most this size, because reading one value
+ * from the log reads its whole batch. That is a little more than the distance between two entries
+ * of a segment's index, so that a read finds its batch at such an entry. */
+#define KV_BATCH_BYTES_TARGET ((size_t)(5 * KIB))
 
 struct kv_loaded;
 
@@ -86,6 +88,13 @@ struct pyr_kv {
     atomic_bool is_closing; /* Asks the background thread to stop. */
 };
 
+/* The batches that a reader has last read from a segment, which may have its next values too. */
+struct kv_value_source {
+    struct log_reader segments;
+    struct segment_cursor cursor;
+    int64_t offset_first;
+};
+
 struct pyr_kv_reader {
     const struct kv_table *table; /* Same as kv->table; saves a load on each lookup. */
     struct pyr_kv *kv;
@@ -99,6 +108,7 @@ struct pyr_kv_reader {
     struct served_reader *served; /* NULL for an embedded table. */
     uint64_t scan_left;           /* Entries that the scan may still return. */
     bool is_keys_only;
+    struct kv_value_source source;
 };
 
 /** Return the allocator and clock of @kv. */
@@ -175,7 +185,7 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
 /** Complete @result, from kv_entry_export, by reading its value from the log if it is on disk. The
  * value's memory is added to @list. If the reader that has @slot finds the key deleted meanwhile,
  * the value becomes NULL. The caller must not hold the table lock. */
-MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv *kv,
+MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
                                       const struct kv_reader_slot *slot,
                                       struct kv_loaded **list,
                                       struct pyr_kv_entry *result,

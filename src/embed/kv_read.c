@@ -80,6 +80,7 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
     kv_table_remove_reader(kv->table, reader->slot);
     kv_table_remove_reader(kv->table, reader->scan_slot);
     kv_loaded_free(kv, &reader->loaded);
+    log_reader_deinit(&reader->source.segments);
     io_free(kv_io(kv), reader);
 }
 
@@ -144,7 +145,7 @@ static enum pyr_err load_values(struct pyr_kv_reader *reader,
     kv_loaded_free(reader->kv, &reader->loaded);
     for (size_t index = 0; index < count; index++) {
         if (entries[index].value) {
-            TRY(kv_load_value(reader->kv, reader->slot, &reader->loaded, &entries[index], reterr));
+            TRY(kv_load_value(reader, reader->slot, &reader->loaded, &entries[index], reterr));
         }
     }
     return PYR_OK;

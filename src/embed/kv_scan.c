@@ -31,7 +31,7 @@ static bool export_entry(struct pyr_kv_reader *reader,
         return true;
     }
     kv_loaded_free(reader->kv, &reader->scan_loaded);
-    return kv_load_value(reader->kv, reader->scan_slot, &reader->scan_loaded, ret_entry,
+    return kv_load_value(reader, reader->scan_slot, &reader->scan_loaded, ret_entry,
                          &reader->scan_error) != PYR_OK ||
            ret_entry->value;
 }

@@ -10,10 +10,11 @@
 
 #include "embed/kv.h"
 #include "kv/values.h"
-#include "partition/log/reader.h"
 
 /* Attempts at one value. Each failed attempt means that compaction has just replaced a segment. */
 enum { ATTEMPTS_MAX = 100 };
+
+#define READ_AHEAD_BYTES_MAX ((size_t)(64 * KIB))
 
 /* The copy of a value that a reader has returned. */
 struct kv_loaded {
@@ -52,28 +53,73 @@ static enum pyr_err acquire_view(struct pyr_log *log,
     return err;
 }
 
+/* Copy the value of @read from the batches that @source has read last. */
+static enum pyr_err extract_kept(struct io *io,
+                                 const struct kv_value_source *source,
+                                 const struct kv_value_read *read,
+                                 struct pyr_error *reterr)
+{
+    struct batch_iter iter = {.rest = source->segments.run.data};
+    size_t count = 1;
+
+    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= read->version) {
+    }
+    return kv_values_extract(io, bytes_after(source->segments.run.data, iter.position), 0, read,
+                             &count, reterr);
+}
+
+/* Read the batch with @version from the segment of @view. If it follows the previous read, as in a
+ * scan of keys that were written in order, read ahead. */
+static enum pyr_err read_segment(struct kv_value_source *source,
+                                 struct partition_view *view,
+                                 int64_t version,
+                                 struct pyr_error *reterr)
+{
+    const struct segment_run *run = &source->segments.run;
+    bool is_next = version >= run->offset_next && version - run->offset_next < run->records;
+    const struct segment_read want = {
+        .offset = version,
+        .offset_end = view->offset_end,
+        .bytes_max =
+            is_next ? MIN(2 * run->data.count + KV_BATCH_BYTES_TARGET, READ_AHEAD_BYTES_MAX) : 0,
+        .cursor = &source->cursor};
+
+    source->segments.buffer_bytes_min = READ_AHEAD_BYTES_MAX;
+    TRY(log_reader_read(&source->segments, &view->segment, want, reterr));
+    if (run->data.count > 0) {
+        source->offset_first = batch_header_of(run->data).base_offset;
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err read_value(struct pyr_log *log,
+                               struct kv_value_source *source,
                                const struct kv_value_read *read,
                                struct pyr_error *reterr)
 {
+    struct io *io = log->store->io;
+    const struct segment_run *run = &source->segments.run;
+    if (run->data.count > 0 && read->version >= source->offset_first &&
+        read->version < run->offset_next) {
+        return extract_kept(io, source, read, reterr);
+    }
     struct partition_view view;
     TRY(acquire_view(log, read->version, &view, reterr));
-    struct log_reader segments = {.buffer_bytes_min = 4 * KV_BATCH_BYTES_TARGET};
-    struct bytes batches = view.data;
     enum pyr_err err = PYR_OK;
     if (view.kind == PARTITION_VIEW_SEGMENT) {
-        const struct segment_read want = {.offset = read->version, .offset_end = view.offset_end};
-        err = log_reader_read(&segments, &view.segment, want, reterr);
-        batches = segments.run.data;
+        err = read_segment(source, &view, read->version, reterr);
+        if (err == PYR_OK) {
+            err = extract_kept(io, source, read, reterr);
+        }
+    } else {
+        err = kv_values_extract(io, view.data, 0, read, &(size_t){1}, reterr);
     }
-    size_t count = 1;
-    if (err == PYR_OK) {
-        err = kv_values_extract(log->store->io, batches, 0, read, &count, reterr);
-    }
-    log_reader_deinit(&segments);
     store_lock(log->store);
     partition_view_release(log->partition, &view);
     store_unlock(log->store);
+    if (source->segments.buffer.count > READ_AHEAD_BYTES_MAX) {
+        log_reader_deinit(&source->segments); /* An idle reader should not hold that much. */
+    }
     return err;
 }
 
@@ -121,12 +167,13 @@ static bool switch_to_newest(struct pyr_kv *kv,
     return true;
 }
 
-enum pyr_err kv_load_value(struct pyr_kv *kv,
+enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
                            const struct kv_reader_slot *slot,
                            struct kv_loaded **list,
                            struct pyr_kv_entry *result,
                            struct pyr_error *reterr)
 {
+    struct pyr_kv *kv = reader->kv;
     const struct kv_entry *entry = container_of(bytes_unconst(result->key), struct kv_entry, data);
     if (!entry->is_on_disk) {
         return PYR_OK;
@@ -136,7 +183,7 @@ enum pyr_err kv_load_value(struct pyr_kv *kv,
     for (int attempt = 1; buffer; attempt++) {
         const struct kv_value_read read = {result->version, key, {buffer, result->value_bytes}};
         struct pyr_error error;
-        enum pyr_err err = read_value(kv->log, &read, &error);
+        enum pyr_err err = read_value(kv->log, &reader->source, &read, &error);
         if (err != PYR_OK && (err != PYR_ERR_NOT_FOUND || attempt == ATTEMPTS_MAX)) {
             return err_set(reterr, err == PYR_ERR_NOT_FOUND ? PYR_ERR_CORRUPT : err,
                            "cannot read the value with version %" PRId64 " from the log: %s",

@@ -9,7 +9,9 @@
  *
  * As an exception under `always`, an asynchronous append lingers briefly even if the WAL is idle.
  * Otherwise a burst of appends would cost two fsyncs: one for the first append, and one for the
- * rest. A multi-record append never spans two batches, so that it is atomic.
+ * rest. A multi-record append never spans two WAL entries, so that it is atomic. If it exceeds
+ * gather_bytes_max, it is built as several continued batches (record/batch.h) that are sealed
+ * together.
  *
  *      log end                  next offset
  *        |  record  record  record  |
@@ -43,14 +45,15 @@ struct pyr_log {
      * table. */
     bool allows_keyless;
     bool is_repairing;       /* A thread is in pyr_log_repair(). */
-    size_t gather_bytes_max; /* Size limit of a batch of single records; 0 for the default. */
+    size_t gather_bytes_max; /* If not 0, the size limit of a batch; a larger append is divided. */
 
     /* The open batch. */
     struct builder builder;
     struct compressor compressor;
-    bool is_sealed; /* The batch is sealed, but the WAL has not accepted it yet. */
-    size_t sealed_bytes;
-    enum pyr_err seal_err; /* Result of the last attempt to submit the batch to the WAL. */
+    bool is_sealed;            /* The batch is sealed, but the WAL has not accepted it yet. */
+    size_t sealed_bytes;       /* This includes any continued batches before the open one. */
+    int64_t continued_records; /* The records of those batches. */
+    enum pyr_err seal_err;     /* Result of the last attempt to submit the batch to the WAL. */
     /* A caller has been given an offset in the open batch, so the batch must not be dropped
      * (EMB-4). */
     bool has_returned_offset;

@@ -211,9 +211,10 @@ struct kv_entry *kv_values_make_entry(struct kv_table *table,
     uint8_t rank = older && older->has_uses && !older->is_on_disk ? UINT8_MAX : wanted.frequency;
     struct kv_entry *entry = NULL;
     size_t bytes = wanted.key.count + wanted.value.count;
-    /* Entries in the prune queue cannot be evicted, and a pinned reader lets that queue grow. */
-    bool is_backlogged =
-        table->prune_queue.count * bytes > table->pages.bytes_target / BACKLOG_SHARE;
+    /* Entries that are staged or in the prune queue cannot be evicted. A large write makes many of
+     * the former, and a pinned reader of the latter. */
+    uint64_t backlog_count = (uint64_t)table->staged + table->prune_queue.count;
+    bool is_backlogged = backlog_count * bytes > table->pages.bytes_target / BACKLOG_SHARE;
     if (!wanted.is_on_disk && !is_backlogged && should_admit(table, bytes, rank)) {
         entry = kv_table_make_entry(table, &wanted, older, false);
     }

@@ -275,6 +275,30 @@ bool batch_iter_next(struct batch_iter *iter)
     return has_batch;
 }
 
+int64_t batches_offset_end(struct bytes batches)
+{
+    return batches_limit(&batches, SIZE_MAX);
+}
+
+size_t batches_whole_appends(struct bytes batches)
+{
+    size_t bytes = 0;
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        if (!batch_is_continued(&iter.header)) {
+            bytes = iter.position + iter.data.count;
+        }
+    }
+    return bytes;
+}
+
+struct bytes batches_first_append(struct bytes batches)
+{
+    struct batch_iter iter = {.rest = batches};
+    while (batch_iter_next(&iter) && batch_is_continued(&iter.header)) {
+    }
+    return (struct bytes){batches.data, batches.count - iter.rest.count};
+}
+
 int64_t batches_limit(struct bytes *batches, size_t bytes_max)
 {
     ASSERT(batches->count > 0);

@@ -268,6 +268,18 @@ static inline bool batch_is_lost(const struct batch_header *header)
            header->base_sequence == BATCH_SEQUENCE_LOST;
 }
 
+/* An embedded store may divide one atomic append into several batches. All but the last have no
+ * producer and this base sequence. They share a WAL entry, a segment, and a write to that
+ * segment. */
+enum { BATCH_SEQUENCE_CONTINUED = -3 };
+
+/** Return whether the batch after the one with @header belongs to the same atomic append. */
+static inline bool batch_is_continued(const struct batch_header *header)
+{
+    return header->producer_id == BATCH_PRODUCER_NONE &&
+           header->base_sequence == BATCH_SEQUENCE_CONTINUED;
+}
+
 /** Return whether @header is that of a lost batch with `is_margin`. */
 static inline bool batch_is_margin(const struct batch_header *header)
 {
@@ -291,6 +303,16 @@ void batch_set_max_timestamp(struct bytes_mut data, int64_t timestamp);
  * The length and CRC are derived from @data; those in @header are ignored.
  */
 void batch_seal(struct bytes_mut data, const struct batch_header *header);
+
+/** Return the end offset of the last of @batches, which must be valid. */
+int64_t batches_offset_end(struct bytes batches);
+
+/** Return the size of the atomic appends at the start of @batches that end within @batches. */
+size_t batches_whole_appends(struct bytes batches);
+
+/** Return the first atomic append in @batches, which must be valid: one batch, or more if that is
+ * continued. */
+struct bytes batches_first_append(struct bytes batches);
 
 /** Shorten @batches, which must be valid, to the whole batches that fit in @bytes_max, but keep at
  * least one. Returns the end offset of the last batch kept. */

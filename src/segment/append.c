@@ -161,6 +161,20 @@ static bool is_past_segment(const struct segment_append *job, const struct segme
            batch->offset_end - 1 - job->info.identity.offset_base > INT32_MAX;
 }
 
+/* Return whether the atomic append at the start of @part, whose first batch is @batch, must go into
+ * the next segment. */
+static bool is_append_past_segment(const struct segment_append *job,
+                                   struct bytes part,
+                                   struct segment_batch batch)
+{
+    if (job->keeps_appends_whole) {
+        struct bytes append = batches_first_append(part);
+        batch.bytes = (uint32_t)append.count;
+        batch.offset_end = batches_offset_end(append);
+    }
+    return is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end;
+}
+
 /* Record a new epoch if @batch starts one. Returns false if the job's epoch array is full. */
 static bool record_epoch(struct segment_append *job, const struct segment_batch *batch)
 {
@@ -191,13 +205,14 @@ static enum pyr_err add_part(struct segment_append *job,
                              struct segment_writer *writer,
                              struct bytes part)
 {
+    bool is_in_append = false;
     while (part.count > 0) {
         struct segment_batch batch;
         const char *why = segment_batch_peek(part.data, (int64_t)part.count, &batch);
         if (why) {
             return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
-        job->is_full = is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end;
+        job->is_full = !is_in_append && is_append_past_segment(job, part, batch);
         int64_t clock_ms = segment_clock_after(part, job->clock_ms);
         if (job->is_full || is_past_age(job, clock_ms) || !record_epoch(job, &batch)) {
             job->is_cut_short = true;
@@ -211,6 +226,10 @@ static enum pyr_err add_part(struct segment_append *job,
         }
         TRY(err);
         job->bytes_taken += batch.bytes;
+        if (job->keeps_appends_whole) {
+            const struct batch_header header = batch_header_of(part);
+            is_in_append = batch_is_continued(&header);
+        }
         part = bytes_after(part, batch.bytes);
     }
     return PYR_OK;

@@ -324,8 +324,10 @@ MUST_CHECK enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_err
 /* An append job. Only its results are public. */
 struct segment_append {
     struct io *io;
-    const char *dir;               /* Owned by the log. */
-    struct segment_info info;      /* Copy of the target segment's metadata. */
+    const char *dir;          /* Owned by the log. */
+    struct segment_info info; /* Copy of the target segment's metadata. */
+    /* The caller may set this after planning: do not stop at a continued batch (record/batch.h). */
+    bool keeps_appends_whole;
     struct segment *new_segment;   /* The new segment, if this append rolls. */
     struct segment_handle *handle; /* Writable. */
     const struct bytes *parts;

@@ -244,7 +244,10 @@ static enum pyr_err entry_dump(struct dump *dump,
         return PYR_OK;
     }
     if (dump->options->shows_records) {
-        return dump_batch(dump, name, "", (int64_t)view->position, entry->parts[0], reterr);
+        for (struct batch_iter iter = {.rest = entry->parts[0]}; batch_iter_try_next(&iter);) {
+            TRY(dump_batch(dump, name, "", (int64_t)view->position, iter.data, reterr));
+        }
+        return PYR_OK;
     }
     dump->printed++;
     if (dump->options->is_json) {

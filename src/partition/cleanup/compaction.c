@@ -614,7 +614,7 @@ bool partition_poll_roll(struct partition *partition, int64_t offset_end)
     if (segment_log_end(partition->segments).segment < offset_end) {
         if (partition->offset_written < offset_end) {
             shard_flush_request(shard);
-        } else if (!partition->works[WORK_APPEND]) {
+        } else if (!partition->works[WORK_APPEND] && !partition->works[WORK_PREPARE]) {
             segment_log_roll_soon(partition->segments);
             flush_roll_now(partition);
         }

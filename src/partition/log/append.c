@@ -125,6 +125,9 @@ static struct wal_entry append_entry(const struct partition *partition,
                               .parts = {batches},
                               .checked_bytes = BATCH_HEADER_BYTES,
                               .commit_lag = append_commit_lag(partition, first->base_offset)};
+    if (batches.count > first->bytes) {
+        entry.checked_bytes = (uint32_t)batches.count;
+    }
     int64_t internal_count = partition->cached.internal_count + batch_internal_count(batches.data);
     entry.end = (struct wal_log_end){offset_end, first->epoch, (uint16_t)internal_count};
     /* If the log has no other replica, write the WAL entry twice when it belongs to an internal
@@ -149,7 +152,8 @@ static enum pyr_err add_wal_entry(struct partition *partition,
     if (bypass_is_eligible(partition, batches.count)) {
         err = bypass_append(partition, entry, offset_end, reterr);
     }
-    if (err == PYR_ERR_UNSUPPORTED && first->bytes == batches.count) {
+    bool is_one_append = first->bytes == batches.count || !partition->is_replicated; /* PAR-14 */
+    if (err == PYR_ERR_UNSUPPORTED && is_one_append) {
         struct wal_need need = append_durability(partition, entry.epoch, since_ns);
         /* The response to a transactional batch waits for fsync under any sync policy. */
         if (batch_is_transactional(first)) {
@@ -200,18 +204,29 @@ enum pyr_err partition_append(struct partition *partition,
         partition->appends_waited++;
         return PYR_ERR_BUSY;
     }
-    struct bytes_mut batch = {chunk->data + chunk->bytes_used, bytes};
-    struct batch_header header = batch_header_of((struct bytes){batch.data, bytes});
-    ASSERT(header.bytes == bytes);
-
+    uint8_t *data = chunk->data + chunk->bytes_used;
+    const struct bytes stored = {data, bytes};
     int64_t offset = partition->offset_end;
-    int64_t offset_end = offset + header.last_offset_delta + 1;
-    batch_set_offset_and_epoch(batch, offset, partition->epoch);
-    header.base_offset = offset;
-    header.epoch = partition->epoch;
-    const struct bytes stored = {batch.data, bytes};
-    TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
-    partition_commit_appended(partition, stored, &header);
+    int64_t offset_end = offset;
+    struct batch_iter iter = {.rest = stored};
+    while (batch_iter_next(&iter)) {
+        batch_set_offset_and_epoch((struct bytes_mut){data + iter.position, iter.data.count},
+                                   offset_end, partition->epoch);
+        offset_end += iter.header.last_offset_delta + 1;
+    }
+    const struct batch_header first = batch_header_of(stored);
+    ASSERT(first.bytes == bytes || !partition->is_replicated);
+
+    TRY(append_to_wal(partition, stored, &first, offset_end, since_ns, reterr));
+    for (iter = (struct batch_iter){.rest = stored}; batch_iter_next(&iter);) {
+        if (iter.position > 0) {
+            struct bytes_mut next;
+            enum pyr_err err =
+                cache_reserve(&shard->cache, &partition->cached, iter.data.count, &next);
+            ASSERT(err == PYR_OK && next.data == iter.data.data);
+        }
+        partition_commit_appended(partition, iter.data, &iter.header);
+    }
     *ret_offset = offset;
     return PYR_OK;
 }

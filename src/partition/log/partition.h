@@ -29,6 +29,8 @@
  *          error
  *   PAR-9  the segments of a replicated log hold only committed batches, so truncation never
  *          touches a segment
+ *   PAR-14  the batches of one atomic append share a WAL entry, a cache chunk, a flush and a
+ *           segment, so neither a checkpoint nor a crash falls between them
  *
  * Threads: only the thread that owns the shard.
  */
@@ -65,7 +67,8 @@ void partition_unreserve(struct partition *partition);
 
 /**
  * Append the finished batch of @bytes that was built in the space from partition_reserve(): assign
- * its offsets and epoch, and add it to the WAL. *@ret_offset receives its first offset.
+ * its offsets and epoch, and add it to the WAL. In an unreplicated log, continued batches
+ * (record/batch.h) may precede it within @bytes. *@ret_offset receives its first offset.
  *
  * @since_ns is the monotonic arrival time of its first record (0 means now); the sync interval
  * counts from then. On error nothing is appended and the space stays reserved. PYR_ERR_BUSY is as

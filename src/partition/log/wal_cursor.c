@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/log/wal_cursor.h"
 
+#include "record/batch.h"
+
 /* Read the next WAL entry, of whichever log, into @ret_entry. Return false at the end of the
  * WAL. */
 static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry *ret_entry)
@@ -31,6 +33,20 @@ static enum pyr_err open_wal(struct wal_cursor *cursor)
                             &cursor->error);
 }
 
+/* Advance @cursor to the next batch of its entry, if there is one (PAR-14). */
+static bool next_in_entry(struct wal_cursor *cursor)
+{
+    struct batch_iter iter = {.rest = cursor->rest};
+
+    if (!batch_iter_try_next(&iter)) {
+        return false;
+    }
+    cursor->append.parts[0] = iter.data;
+    cursor->append.offset = iter.header.base_offset;
+    cursor->rest = iter.rest;
+    return true;
+}
+
 bool wal_cursor_next(struct wal_cursor *cursor)
 {
     if (!cursor->inspect && !cursor->is_at_end) {
@@ -39,6 +55,9 @@ bool wal_cursor_next(struct wal_cursor *cursor)
             wal_inspect_rewind(cursor->inspect);
         }
     }
+    if (next_in_entry(cursor)) {
+        return true;
+    }
     while (!cursor->is_at_end) {
         struct wal_inspect_entry next;
         if (!read_next_entry(cursor, &next)) {
@@ -46,6 +65,11 @@ bool wal_cursor_next(struct wal_cursor *cursor)
         } else if (next.entry.kind == WAL_ENTRY_APPEND &&
                    log_id_equal(&next.entry.log, &cursor->log)) {
             cursor->append = next.entry;
+            struct batch_iter first = {.rest = next.entry.parts[0]};
+            if (batch_iter_try_next(&first)) {
+                cursor->append.parts[0] = first.data;
+                cursor->rest = first.rest;
+            }
             return true;
         }
     }

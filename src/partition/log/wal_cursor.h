@@ -23,12 +23,13 @@ struct wal_cursor {
     uint64_t run;
     bool is_in_flush;
     bool is_at_end;
-    struct wal_entry append; /* The append at which the cursor stands. */
+    struct wal_entry append; /* The append at which the cursor stands, cut down to one batch. */
+    struct bytes rest;       /* The later batches of that append. */
     /* The error, if any, that stopped the cursor before the end of the WAL. */
     struct pyr_error error;
 };
 
-/** Advance @cursor to the next append, or return false if there is none. */
+/** Advance @cursor to the next batch, or return false if there is none. */
 bool wal_cursor_next(struct wal_cursor *cursor);
 
 /** Advance @cursor to @offset, which also counts internal log entries, and return the batch that

@@ -228,37 +228,54 @@ static enum pyr_err read_segment(struct live_log *live,
                            live->dir);
 }
 
-/* Return the intact batches at the position of @live, and advance past them. Compaction leaves
- * gaps between batches, but not in the last segment. */
+/* Return the intact batches at the start of @data, which was read at the position of @live.
+ * Compaction leaves gaps between batches, but not in the last segment. */
+static struct bytes intact_batches(const struct live_log *live, struct bytes data)
+{
+    const struct live_segment *segment = &live->segments[live->segment_next];
+    bool is_last = live->segment_next + 1 == live->segment_count;
+    int64_t offset = live->offset;
+    struct segment_batch batch;
+    size_t count = 0;
+
+    while (!segment_batch_peek(data.data + count, (int64_t)(data.count - count), &batch)) {
+        bool is_in_order =
+            is_last ? batch.offset_base == offset
+                    : batch.offset_base >= offset && batch.offset_end <= segment[1].offset_base;
+        if (!is_in_order ||
+            segment_batch_verify((struct bytes){data.data + count, batch.bytes}, NULL) != PYR_OK) {
+            break;
+        }
+        offset = batch.offset_end;
+        count += batch.bytes;
+    }
+    if (is_last) { /* The writer may be in the middle of an atomic append. */
+        count = batches_whole_appends((struct bytes){data.data, count});
+    }
+    return (struct bytes){data.data, count};
+}
+
+/* Return the intact batches at the position of @live, and advance past them. */
 static enum pyr_err read_batches(struct live_log *live,
                                  struct bytes *ret_batches,
                                  struct pyr_error *reterr)
 {
     const struct live_segment *segment = &live->segments[live->segment_next];
-    bool is_last = live->segment_next + 1 == live->segment_count;
     struct segment_batch batch;
     struct bytes data;
 
     TRY(read_segment(live, segment, READ_BYTES, &data, reterr));
-    if (data.count == READ_BYTES && !segment_batch_peek(data.data, BATCH_BYTES_MAX, &batch) &&
-        batch.bytes > READ_BYTES) {
-        TRY(read_segment(live, segment, batch.bytes, &data, reterr));
+    *ret_batches = intact_batches(live, data);
+    bool may_be_longer =
+        data.count == READ_BYTES && !segment_batch_peek(data.data, BATCH_BYTES_MAX, &batch);
+    if (ret_batches->count == 0 && may_be_longer) {
+        TRY(read_segment(live, segment, BATCH_BYTES_MAX, &data, reterr));
+        *ret_batches = intact_batches(live, data);
     }
-
-    size_t count = 0;
-    while (!segment_batch_peek(data.data + count, (int64_t)(data.count - count), &batch)) {
-        bool is_in_order = is_last ? batch.offset_base == live->offset
-                                   : batch.offset_base >= live->offset &&
-                                         batch.offset_end <= segment[1].offset_base;
-        if (!is_in_order ||
-            segment_batch_verify((struct bytes){data.data + count, batch.bytes}, NULL) != PYR_OK) {
-            break;
-        }
-        live->offset = batch.offset_end;
-        count += batch.bytes;
+    if (ret_batches->count > 0) {
+        live->offset = batches_offset_end(*ret_batches);
+        live->position += (int64_t)ret_batches->count;
     }
-    live->position += (int64_t)count;
-    *ret_batches = (struct bytes){data.data, count};
     return PYR_OK;
 }
 

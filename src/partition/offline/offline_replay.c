@@ -273,6 +273,9 @@ enum pyr_err offline_log_apply(const struct offline *offline,
         }
         struct batch_header header;
         TRY(batch_header_read(entry->parts[0], &header, reterr));
+        if (header.bytes < entry->parts[0].count) { /* PAR-14 */
+            return apply_batches(log, entry->parts[0], reterr);
+        }
         const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
                                             .is_in_wal = true};
         return apply_batch(log, &header, place, reterr);

@@ -378,8 +378,7 @@ static struct hole_facts facts_of(const struct partition *partition)
 void holes_note_log_end(struct partition *partition, const struct wal_entry *entry)
 {
     if (entry->kind == WAL_ENTRY_APPEND) {
-        const struct batch_header header = batch_header_of(entry->parts[0]);
-        partition->holes.wal_end = batch_offset_end(&header);
+        partition->holes.wal_end = batches_offset_end(entry->parts[0]);
     } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
         partition->holes.wal_end = entry->segment.offset_end;
     } else if (hole_entry_tells_log_end(entry->kind)) {

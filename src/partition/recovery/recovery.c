@@ -106,7 +106,14 @@ enum pyr_err recovery_append(struct partition *partition,
         return err_set(reterr, err, "log '%s': out of memory while replaying the WAL",
                        partition->name);
     }
-    recover_batch(partition, batch, space.data);
+    /* PAR-14: the batches of one append share a chunk, so that no flush divides them. */
+    for (struct batch_iter iter = {.rest = batch}; batch_iter_next(&iter);) {
+        if (iter.position > 0) {
+            err = cache_reserve(&shard->cache, &partition->cached, iter.data.count, &space);
+            ASSERT(err == PYR_OK);
+        }
+        recover_batch(partition, iter.data, space.data);
+    }
     return PYR_OK;
 }
 
@@ -336,6 +343,14 @@ static enum pyr_err read_bypassed(const struct partition *partition,
     return PYR_OK;
 }
 
+static void count_batches(struct bytes batches, struct shard_report *report)
+{
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        report->batches++;
+        report->records += (uint64_t)iter.header.record_count;
+    }
+}
+
 /* Replay an @entry whose batches were written directly to their segment instead of to the WAL, by
  * reading them from that segment. If the log has other replicas, the batches can be missing without
  * any corruption: they may have been truncated later and then overwritten. So missing batches count
@@ -374,15 +389,17 @@ static enum pyr_err recover_indirect(struct partition *partition,
      * earlier records were lost, because their placeholder is shorter than they were. A log without
      * other replicas appends the batches anyway, since it cannot fetch them again. */
     bool is_only_copy = holes_is_only_copy(partition);
-    struct batch_iter iter = {.rest = read.batches};
-    while (err == PYR_OK && (is_in_place || is_only_copy) && batch_iter_next(&iter)) {
-        report->batches++;
-        report->records += (uint64_t)iter.header.record_count;
-        if (iter.header.base_offset == partition->offset_end) {
-            err = recovery_append(partition, iter.data, reterr);
+    struct bytes rest = read.batches;
+    while (err == PYR_OK && (is_in_place || is_only_copy) && rest.count > 0) {
+        const struct bytes append = batches_first_append(rest);
+        int64_t offset = batch_header_of(append).base_offset;
+        count_batches(append, report);
+        if (offset == partition->offset_end) {
+            err = recovery_append(partition, append, reterr);
         } else {
-            err = report_gap(partition, iter.header.base_offset, reterr);
+            err = report_gap(partition, offset, reterr);
         }
+        rest = bytes_after(rest, append.count);
     }
     io_free(partition->shard->io, read.memory);
     if (err != PYR_OK || !is_only_copy) {
@@ -405,9 +422,7 @@ static void note_entry(struct partition *partition,
                        struct shard_report *report)
 {
     if (entry->kind == WAL_ENTRY_APPEND) {
-        const struct batch_header header = batch_header_of(entry->parts[0]);
-        report->batches++;
-        report->records += (uint64_t)header.record_count;
+        count_batches(entry->parts[0], report);
     } else if (entry->kind == WAL_ENTRY_TRUNCATE && partition->is_replicated) {
         lost_tail_forget(partition);
     } else if (entry->kind == WAL_ENTRY_COMMIT) {

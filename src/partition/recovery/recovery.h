@@ -14,7 +14,7 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
                                      struct pyr_error *reterr);
 
 /** Append @batch, which recovery has found and which must start at the end of @partition, to the
- * write cache. Blocks. */
+ * write cache. It may be followed by the batches that continue it. Blocks. */
 MUST_CHECK enum pyr_err recovery_append(struct partition *partition,
                                         struct bytes batch,
                                         struct pyr_error *reterr);

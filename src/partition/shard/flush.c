@@ -270,6 +270,20 @@ static uint64_t segment_bytes_max(const struct partition *partition)
     return MAX(bytes, ROLL_BYTES_MIN);
 }
 
+/* Return the batches of @span that fit in @bytes_max, but at least one. PAR-14: include the rest of
+ * an atomic append. */
+static struct bytes limit_span(const struct partition *partition,
+                               struct bytes span,
+                               size_t bytes_max)
+{
+    struct bytes limited = span;
+    (void)batches_limit(&limited, bytes_max);
+    if (!partition->is_replicated && batches_whole_appends(limited) < limited.count) {
+        limited.count += batches_first_append(bytes_after(span, limited.count)).count;
+    }
+    return limited;
+}
+
 /* Take references to the cached batches for one segment write. There must be at least one. */
 static void parts_acquire(struct partition *partition, size_t bytes_max, struct work_parts *parts)
 {
@@ -279,7 +293,7 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
     while (chunk && parts->count < FLUSH_PARTS_MAX && bytes < bytes_max) {
         struct bytes span = span_of(partition, chunk);
         if (span.count > bytes_max - bytes) {
-            (void)batches_limit(&span, bytes_max - bytes);
+            span = limit_span(partition, span, bytes_max - bytes);
         }
         if (parts->count > 0 && span.count > bytes_max - bytes) {
             break; /* The next batch does not fit in this write. */
@@ -465,6 +479,7 @@ static bool plan_write(struct partition *partition, struct work *work)
         on_plan_error(partition->shard, err, &error);
         return false;
     }
+    work->as.append.keeps_appends_whole = !partition->is_replicated; /* PAR-14 */
     work_assign(work, WORK_APPEND, partition);
     work->apply = append_apply;
     return true;

@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <pyralog/kv.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -283,4 +284,136 @@ TEST(kv_disk, sorts_the_keys_of_a_log)
         expect_ascending_keys(&fixture, counts[round]);
     }
     close_table(&fixture);
+}
+
+/* -- Large writes of a table that is larger than memory -- */
+
+static struct fixture make_large_fixture(enum pyr_sync sync)
+{
+    struct fixture fixture = make_fixture();
+    fixture.options.sync = sync;
+    fixture.options.is_larger_than_memory = true;
+    fixture.options.memory_max_size = 4 * MIB;
+    fixture.options.segment_bytes = 512 * KIB;
+    return fixture;
+}
+
+/* Set the first @count keys to a value that is filled with @fill, in one write. */
+static void write_keys(struct fixture *fixture, int count, uint8_t fill)
+{
+    uint8_t value[VALUE_BYTES];
+    char(*keys)[KEY_BYTES + 1] = calloc((size_t)count, sizeof *keys);
+    struct pyr_kv_write *writes = calloc((size_t)count, sizeof *writes);
+    CHECK(keys && writes);
+    memset(value, fill, sizeof value);
+    for (int number = 0; number < count; number++) {
+        (void)snprintf(keys[number], sizeof *keys, "%016d", number);
+        writes[number] =
+            (struct pyr_kv_write){keys[number], KEY_BYTES, value, .value_bytes = sizeof value};
+    }
+    struct pyr_receipt receipt;
+    CHECK_OK(pyr_kv_write(fixture->kv, writes, (size_t)count, &receipt, &fixture->error),
+             fixture->error);
+    CHECK_INT(receipt.offset_end - receipt.offset, count);
+    free(writes);
+    free(keys);
+}
+
+/* Check that the log, which has only writes of @count keys, consists of small batches, and that no
+ * segment starts within a write (PAR-14). */
+static void expect_divided_writes(struct fixture *fixture, int count)
+{
+    struct pyr_reader *reader = embed_reader(pyr_kv_log(fixture->kv), PYR_READ_FIRST);
+    const void *data = NULL;
+    size_t bytes = 0;
+    while (pyr_reader_next_bytes(reader, 0, &data, &bytes, NULL) == PYR_OK) {
+        CHECK_INT(pyr_reader_position(reader).segment % count, 0);
+        for (struct batch_iter iter = {.rest = {data, bytes}}; batch_iter_next(&iter);) {
+            CHECK(iter.data.count <= KV_BATCH_BYTES_TARGET + VALUE_BYTES);
+        }
+    }
+    pyr_reader_close(reader);
+}
+
+/* The first write is larger than the table's memory, a segment and a flush. */
+TEST(kv_disk, divides_large_writes)
+{
+    static const int counts[] = {9000, 200};
+    for (size_t round = 0; round < COUNT_OF(counts); round++) {
+        struct fixture fixture = make_large_fixture(PYR_SYNC_OS);
+        fixture.dir = embed_path(case_dir(), round == 0 ? "plain" : "compressed");
+        fixture.options.compression = round == 0 ? PYR_COMPRESSION_NONE : PYR_COMPRESSION_LZ4;
+        open_table(&fixture);
+        write_keys(&fixture, counts[round], 1);
+        expect_keys(&fixture, 0, counts[round], 1);
+        close_table(&fixture);
+
+        open_table(&fixture);
+        expect_divided_writes(&fixture, counts[round]);
+        expect_keys(&fixture, 0, counts[round], 1);
+        close_table(&fixture);
+    }
+}
+
+enum { ATOMIC_KEYS = 150 };
+
+static void write_until_killed(void *ctx)
+{
+    open_table(ctx);
+    for (uint8_t fill = 1; fill < UINT8_MAX; fill++) {
+        write_keys(ctx, ATOMIC_KEYS, fill);
+        (void)printf("%d\n", fill);
+        (void)fflush(stdout);
+    }
+    (void)pause();
+}
+
+/* Return the byte with which all values of @kv are filled. */
+static uint8_t expect_one_write(struct pyr_kv *kv)
+{
+    struct fixture view = {.kv = kv};
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    CHECK_OK(pyr_kv_reader_open(kv, &reader, &view.error), view.error);
+    CHECK_OK(pyr_kv_get(reader, "0000000000000000", KEY_BYTES, &entry, &view.error), view.error);
+    uint8_t fill = *(const uint8_t *)entry.value;
+    pyr_kv_reader_close(reader);
+    expect_keys(&view, 0, ATOMIC_KEYS, fill);
+    return fill;
+}
+
+/* Neither another process nor a recovery sees a part of a write, or misses an acknowledged one. */
+TEST(kv_disk, keeps_divided_writes_atomic)
+{
+    for (uint64_t round = 0; round < MAX(case_scale(12), 2); round++) {
+        char name[32];
+        (void)snprintf(name, sizeof name, "data%d", (int)round);
+        struct fixture fixture = make_large_fixture(round % 2 ? PYR_SYNC_ALWAYS : PYR_SYNC_OS);
+        fixture.dir = embed_path(case_dir(), name);
+        fixture.options.write_through = fixture.options.sync == PYR_SYNC_OS;
+        fixture.options.segment_bytes = round % 4 < 2 ? 512 * KIB : 16 * MIB;
+        pid_t child = 0;
+        FILE *stream = embed_child(write_until_killed, &fixture, &child);
+        char line[16];
+        int acknowledged = 0;
+        for (; acknowledged < 10 + 10 * (int)round; acknowledged++) {
+            CHECK(fgets(line, sizeof line, stream));
+        }
+        struct pyr_kv *view = NULL;
+        enum pyr_err err = pyr_kv_open_read_only(fixture.dir, "table", NULL, &view, &fixture.error);
+        CHECK_INT(kill(child, SIGKILL), 0);
+        CHECK_OK(err, fixture.error);
+        CHECK(expect_one_write(view) >= acknowledged);
+        pyr_kv_close(view);
+        while (fgets(line, sizeof line, stream)) {
+            acknowledged++;
+        }
+        (void)embed_reap(child);
+        (void)fclose(stream);
+
+        open_table(&fixture);
+        CHECK(expect_one_write(fixture.kv) >= acknowledged);
+        expect_divided_writes(&fixture, ATOMIC_KEYS);
+        close_table(&fixture);
+    }
 }

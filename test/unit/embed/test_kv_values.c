@@ -226,9 +226,9 @@ TEST(kv_values, reads_the_newer_value_after_compaction)
     }
     await_compaction(&fixture, KEYS + 2);
     for (int index = 0; index < 2; index++) {
-        CHECK_OK(kv_load_value(fixture.kv, reader->slot, &reader->loaded, &entries[index],
-                               &fixture.error),
-                 fixture.error);
+        CHECK_OK(
+            kv_load_value(reader, reader->slot, &reader->loaded, &entries[index], &fixture.error),
+            fixture.error);
     }
     CHECK(!entries[0].value);
     CHECK_INT(entries[1].version, KEYS + 1);

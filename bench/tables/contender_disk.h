@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The cases of contender.h that are about a store's files. They time all operations by wall time.
+ */
+#pragma once
+
+#include "tables/contender.h"
+
+/* How a table is loaded. */
+struct contender_load {
+    size_t batch_keys; /* Keys in each write. */
+    bool is_in_order;  /* The keys ascend. Otherwise their order is random. */
+};
+
+/** Measure puts that survive a kill of the process, without fsync. */
+void contender_write_through(const struct contender *contender,
+                             const struct bench_options *options);
+
+/** Measure the disk space of a closed store, and the time to open it after a kill and a close. */
+void contender_space(const struct contender *contender, const struct bench_options *options);
+
+/** Measure reads of a table with values of 1 KiB that is four times as large as its memory. */
+void contender_larger_than_memory(const struct contender *contender,
+                                  const struct bench_options *options,
+                                  struct contender_load load);
