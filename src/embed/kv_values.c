@@ -10,6 +10,7 @@
 
 #include "embed/kv.h"
 #include "kv/values.h"
+#include "segment/resident_index.h"
 
 /* Attempts at one value. Each failed attempt means that compaction has just replaced a segment. */
 enum { ATTEMPTS_MAX = 100 };
@@ -85,6 +86,7 @@ static enum pyr_err read_segment(struct kv_value_source *source,
         .cursor = &source->cursor};
 
     source->segments.buffer_bytes_min = READ_AHEAD_BYTES_MAX;
+    resident_index_seek(&view->segment, version, &source->cursor);
     TRY(log_reader_read(&source->segments, &view->segment, want, reterr));
     if (run->data.count > 0) {
         source->offset_first = batch_header_of(run->data).base_offset;
@@ -190,7 +192,8 @@ enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
                            read.version, error.message);
         }
         bool is_done = err == PYR_OK;
-        if (is_done && kv_try_lock(kv)) { /* Caching the value is not worth waiting for a writer. */
+        /* A scan does not count as a use, and caching a value is not worth waiting for a writer. */
+        if (is_done && slot != reader->scan_slot && kv_try_lock(kv)) {
             kv_values_admit(kv->table, key, read.version, (struct bytes){buffer, read.value.count});
             kv_unlock(kv);
         } else if (!is_done && slot->limit == INT64_MAX) { /* The reader is not pinned. */

@@ -239,6 +239,7 @@ enum pyr_err kv_bulk_load(struct kv_engine *engine,
     bool has_memory = true;
 
     kv_replay_begin(&replay, table->io, batches, *offset_end);
+    replay.is_verified = true;
     while (has_memory && kv_replay_next(&replay, &record)) {
         struct load_row *row = &rows[count];
         if (kv_change_of_record(engine, &record, &row->change)) {

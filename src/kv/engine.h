@@ -278,7 +278,8 @@ void kv_scan_end(struct kv_scan *scan);
  * no readers until kv_bulk_load_finish. */
 void kv_bulk_load_begin(struct kv_engine *engine);
 
-/** Like kv_engine_replay, but faster. After an error, @engine must be discarded. */
+/** Like kv_engine_replay, but faster. The checksums of @batches must have been verified. After an
+ * error, @engine must be discarded. */
 MUST_CHECK enum pyr_err kv_bulk_load(struct kv_engine *engine,
                                      struct bytes batches,
                                      int64_t *offset_end,

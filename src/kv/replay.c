@@ -104,8 +104,10 @@ bool kv_replay_open_batch(struct kv_replay *replay)
 {
     while (replay->error.code == PYR_OK && replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
-        if (batch_read_verified(replay->batches, &header, &replay->error) != PYR_OK ||
-            consume_batch(replay, &header) != PYR_OK) {
+        enum pyr_err err = replay->is_verified
+                               ? batch_header_read(replay->batches, &header, &replay->error)
+                               : batch_read_verified(replay->batches, &header, &replay->error);
+        if (err != PYR_OK || consume_batch(replay, &header) != PYR_OK) {
             return false;
         }
     }

@@ -25,7 +25,7 @@
 #include "io/io.h"
 #include "record/iterator.h"
 
-/* An iterator over the records of consecutive batches. Fields are private. */
+/* An iterator over the records of consecutive batches. Fields are private, unless noted. */
 struct kv_replay {
     struct io *io;
     struct bytes batches; /* Batches not yet started. */
@@ -33,6 +33,7 @@ struct kv_replay {
     int64_t batch_end;    /* End offset of the current batch. */
     struct record_iter iter;
     bool is_in_batch;
+    bool is_verified; /* The caller may set this if the batches' checksums have been checked. */
     uint8_t *decompressed; /* Decompressed records; NULL if the batch is not compressed. */
     struct pyr_error error;
 };

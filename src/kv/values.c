@@ -57,6 +57,7 @@ enum pyr_err kv_values_extract(struct io *io,
     struct record_view record;
     size_t done = 0;
     kv_replay_begin(&replay, io, batches, reads->version + internal_count);
+    replay.is_verified = true;
     while (done < *count && kv_replay_next(&replay, &record)) {
         while (done < *count && record.offset == reads[done].version + internal_count &&
                record.value.count == reads[done].value.count &&

@@ -43,7 +43,8 @@ struct kv_value_read {
 /**
  * Copy values out of the first batch in @batches for as many of the *@count @reads as possible, and
  * store that number in *@count. The reads must be sorted by version. A record's offset is its
- * version plus @internal_count (partition/log/offsets.h). Thread-safe.
+ * version plus @internal_count (partition/log/offsets.h). The batches must come from the
+ * write cache or from a verified read. Thread-safe.
  *
  * Errors: PYR_ERR_NOT_FOUND if the first value is not in the batch; those of kv_replay_end.
  */

@@ -95,6 +95,7 @@ void segment_handle_release(struct segment_handle *handle)
     io_close(handle->io, handle->digest);
     io_close(handle->io, handle->log);
     io_free(handle->io, handle->notes);
+    io_free(handle->io, handle->resident);
     io_free(handle->io, handle);
 }
 

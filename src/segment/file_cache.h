@@ -37,7 +37,9 @@ struct segment_handle {
     /* The active segment's .log, opened for direct I/O by an append job, or NULL. Only the shard's
      * thread uses this field (bypass.h). */
     struct io_file *direct;
-    struct chunk_notes *_Atomic notes; /* NULL until drop_behind.c needs them. */
+    struct chunk_notes *_Atomic notes;       /* NULL until drop_behind.c needs them. */
+    struct resident_index *_Atomic resident; /* NULL until resident_index.c loads it. */
+    _Atomic uint64_t search_count;           /* The searches of the index file until then. */
 };
 
 /* A cache of open segment files, and a pool of buffers for direct I/O. */

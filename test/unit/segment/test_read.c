@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests how many disk reads a lookup needs, and that no shortcut skips verification. Covers
- * segment/read.c, segment/digest_index.c, segment/drop_behind.c and uncached reads in
- * segment/direct_reader.c.
+ * segment/read.c, segment/digest_index.c, segment/resident_index.c, segment/drop_behind.c and
+ * uncached reads in segment/direct_reader.c.
  */
 #include "base/prng.h"
 #include "base/time_units.h"
@@ -10,6 +10,7 @@
 #include "log_case.h"
 #include "record/batch.h"
 #include "segment/direct_reader.h"
+#include "segment/resident_index.h"
 #include "sim/io/io.h"
 
 enum { MEMORY_BYTES = 1 << 20 };
@@ -25,6 +26,7 @@ struct fixture {
     size_t memory_bytes;            /* Usable size of the buffer. */
     struct bytes_mut direct_buffer; /* If not empty, read through this direct I/O buffer. */
     bool drops_behind;
+    bool uses_resident_index;
 };
 
 static void setup(struct fixture *fixture)
@@ -68,6 +70,9 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
     CHECK_INT(segment_log_view(fixture->log.log, offset, &view, &fixture->log.error), PYR_OK);
     CHECK_INT(segment_view_open(&view, &fixture->log.error), PYR_OK);
     uint64_t before = sim_count(fixture->sim, SIM_READ);
+    if (fixture->uses_resident_index) {
+        resident_index_seek(&view, offset, &fixture->cursor);
+    }
     enum pyr_err err = fixture->direct_buffer.count > 0
                            ? segment_view_read_uncached(&view, &want, fixture->direct_buffer,
                                                         &fixture->run, &fixture->log.error)
@@ -291,6 +296,44 @@ static void corrupt_entry(struct fixture *fixture, uint32_t slot)
     digest[position] ^= 4;
     log_case_poke(sim_io(fixture->sim), path, position, (struct bytes){digest + position, 1});
     free(digest);
+}
+
+/* Set up a log with one full segment, whose offsets are spread unevenly over its index. */
+static void setup_full_segment(struct fixture *fixture)
+{
+    setup_filled(fixture, 200, 1500);
+    fixture->log.value_bytes = 0;
+    CHECK_INT(log_case_append(&fixture->log, 500), PYR_OK);
+    segment_log_roll_soon(fixture->log.log);
+    CHECK_INT(log_case_append(&fixture->log, 1), PYR_OK);
+    fixture->uses_resident_index = true;
+}
+
+TEST(resident_index, leaves_one_disk_read_per_lookup)
+{
+    struct fixture fixture;
+    setup_full_segment(&fixture);
+    CHECK(most_reads_per_lookup(&fixture) > 1);
+
+    for (int64_t offset = 0; offset < 2100; offset += 3) {
+        fixture.cursor = (struct segment_cursor){0};
+        expect_at(&fixture, offset, 1);
+        CHECK_INT(fixture.reads, 1);
+    }
+    teardown(&fixture);
+}
+
+TEST(resident_index, is_not_made_from_a_corrupt_file)
+{
+    struct fixture fixture;
+    setup_full_segment(&fixture);
+    corrupt_entry(&fixture, 100);
+
+    (void)most_reads_per_lookup(&fixture);
+    fixture.cursor = (struct segment_cursor){0};
+    expect_at(&fixture, 30, 1);
+    CHECK(fixture.reads > 1);
+    teardown(&fixture);
 }
 
 TEST(segment_read, skips_a_corrupt_digest_entry)
