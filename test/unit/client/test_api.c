@@ -356,13 +356,16 @@ TEST(producer, is_bounded_and_never_hangs)
     fake_set_leader(fixture.cluster, 0, true);
 
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && taken < 100 * RECORDS_EACH) {
+    while (err == PYR_OK && taken < 3 * RECORDS_EACH) { /* Several times what fits. */
+        struct pyr_producer_stat stat;
         err = start(producer, 0, taken, writer_on_delivered, &writer);
+        pyr_producer_stat(producer, &stat);
+        CHECK(stat.memory_bytes <= options.memory_bytes_max);
         taken += err == PYR_OK;
     }
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* Errors went to the callbacks. */
 
-    CHECK(err == PYR_ERR_BUSY || taken == 100 * RECORDS_EACH);
+    CHECK(err == PYR_ERR_BUSY || taken == 3 * RECORDS_EACH);
     CHECK_INT(atomic_load(&writer.callbacks), taken);
     CHECK_INT(atomic_load(&writer.done), 0);
     pyr_producer_close(producer);
