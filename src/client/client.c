@@ -2,8 +2,8 @@
 /*
  * Client lifecycle, blocking calls, and the housekeeper thread.
  *
- * The housekeeper does all deferred or slow work: it connects, retries, expires calls, and runs
- * timers such as the producers' linger. Otherwise it sleeps.
+ * The housekeeper does all deferred work: it starts attempts to connect, retries, expires calls,
+ * and runs timers such as the producers' linger. It never waits for the network.
  */
 #include "client/client.h"
 
@@ -294,6 +294,7 @@ void client_close(struct client *client)
 
     transport_stop(client->transport); /* No responses arrive after this. */
     client_lock(client);
+    links_join(client);
     calls_close(client);
     while (calls_run_callback(client) || logger_deliver(client)) {
     }

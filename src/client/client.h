@@ -20,8 +20,8 @@
  * last error. If too much is in flight, it is rejected immediately with PYR_ERR_BUSY.
  *
  * Invariants:
- *   CLI-1  every client call that was started completes exactly once. It overruns its deadline by
- *          at most the duration of one connection attempt
+ *   CLI-1  every client call that was started completes exactly once, by its deadline. Neither
+ *          connecting nor name resolution delays that
  *   CLI-2  PYR_ERR_TIMEOUT is the only error after which a change may have taken effect
  *   CLI-3  client calls that are issued on the same stream (an ordered sequence of calls) reach the
  *          log in the order in which they were started, or not at all

@@ -7,8 +7,8 @@
  * address, because only the former is known to be reachable.
  *
  * Requests may be sent before the response to the handshake has arrived, but they must wait for a
- * login to complete. Only the client's background (housekeeper) thread opens connections, one at a
- * time, with exponential backoff after failures.
+ * login to complete. Each attempt to connect runs on a thread of its own, so a slow resolver or an
+ * address that drops packets delays nothing else. Attempts back off exponentially after failures.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,6 +16,7 @@
 
 #include "client/internal.h"
 #include "client/relay.h"
+#include "io/system.h"
 #include "security/tls_context.h"
 #include "transport/address.h"
 
@@ -100,8 +101,11 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns)
 {
     bool is_handshake_overdue = link->handshake_ns != 0 && link->handshake_ns <= now_ns;
     bool is_backing_off = link->connection == 0 && link->retry_ns > now_ns;
+    const struct connector *connector = link->connector;
+    bool is_doubtful =
+        connector && !connector->is_done && (connector->is_overdue || link->failures > 0);
 
-    return link->is_unresponsive || is_handshake_overdue || is_backing_off;
+    return link->is_unresponsive || is_handshake_overdue || is_backing_off || is_doubtful;
 }
 
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
@@ -262,6 +266,31 @@ static void link_back_off(struct client *client, struct client_link *link)
     link->failures++;
 }
 
+/* Record that an attempt to connect @link to @node has failed with @error. */
+static void link_on_failure(struct client *client,
+                            struct client_node *node,
+                            struct client_link *link,
+                            const struct pyr_error *error)
+{
+    client->counters.connections_failed++;
+    bool is_new_outage = node->connect_error.code == PYR_OK;
+    if (is_new_outage && !client->is_closing) {
+        logger_add(client, PYR_SEVERITY_WARNING, "%s; retrying", error->message);
+    }
+    login_end(client, link);
+    link_back_off(client, link);
+    node->connect_error = *error;
+    client->last_error = *error;
+}
+
+/* Return the timeout of the next attempt to connect @link. The first two are short, because a new
+ * attempt recovers from a lost packet sooner than the kernel does. */
+static uint32_t link_timeout_ms(const struct client_link *link)
+{
+    return link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1)
+                              : CLIENT_CONNECT_MS_MAX;
+}
+
 /* Open the connection @link to @node. The client's lock is released while connecting. */
 static void link_open(struct client *client, struct client_node *node, struct client_link *link)
 {
@@ -271,10 +300,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     ASSERT(link->connection == 0);
 
     memcpy(address, node->address, sizeof address);
-    /* While this thread is blocked connecting, it cannot retry other requests. The first two
-     * connection attempts therefore use a short timeout. */
-    uint32_t timeout_ms =
-        link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
+    uint32_t timeout_ms = link_timeout_ms(link);
     client_unlock(client);
     enum pyr_err err = client->relay != 0 ? relay_connect(client, address, &connection, &error)
                                           : transport_connect(client->transport, address,
@@ -308,14 +334,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
             link->failures = 0;
         }
     } else {
-        client->counters.connections_failed++;
-        if (node->connect_error.code == PYR_OK) { /* Log only the first failure of an outage. */
-            logger_add(client, PYR_SEVERITY_WARNING, "%s; retrying", error.message);
-        }
-        login_end(client, link);
-        link_back_off(client, link);
-        node->connect_error = error;
-        client->last_error = error;
+        link_on_failure(client, node, link, &error);
     }
     calls_relink(client);
 }
@@ -355,6 +374,83 @@ static void link_abandon(struct client *client, struct client_link *link, const 
     client_lock(client);
 }
 
+static void *connector_run(void *ctx)
+{
+    struct connector *connector = ctx;
+    struct client *client = connector->client;
+
+    client_lock(client);
+    link_open(client, connector->node, connector->link);
+    connector->is_done = true;
+    client_wake(client);
+    client_unlock(client);
+    return NULL;
+}
+
+static void connector_start(struct client *client,
+                            struct client_node *node,
+                            struct client_link *link,
+                            uint64_t now_ns)
+{
+    struct connector *connector = CLIENT_NEW(client->io, struct connector, 1);
+    struct pyr_error error;
+
+    if (connector) {
+        uint64_t due_ns = now_ns + (link_timeout_ms(link) * NS_PER_MS) + CLIENT_UNRESPONSIVE_NS;
+        *connector = (struct connector){client, node, link, .due_ns = due_ns};
+    }
+    if (connector &&
+        kernel_thread_start(&connector->thread, "pyr-connect", connector_run, connector) == 0) {
+        link->connector = connector;
+        return;
+    }
+    io_free(client->io, connector);
+    (void)err_set(&error, PYR_ERR_NO_MEMORY, "connect to '%s': out of memory or threads",
+                  node->address);
+    link_on_failure(client, node, link, &error);
+}
+
+/* Wait for the thread of the attempt to connect @link. The lock is released meanwhile. */
+static void connector_join(struct client *client, struct client_link *link)
+{
+    struct connector *connector = link->connector;
+
+    client_unlock(client);
+    int error = pthread_join(connector->thread, NULL);
+    ASSERT(error == 0);
+    client_lock(client);
+    link->connector = NULL;
+    io_free(client->io, connector);
+}
+
+/* Make calls prefer other nodes once the attempt of @connector is overdue. */
+static void connector_watch(struct connector *connector, uint64_t now_ns, uint64_t *ret_next_ns)
+{
+    struct client *client = connector->client;
+
+    if (connector->due_ns > now_ns) {
+        *ret_next_ns = MIN(connector->due_ns, *ret_next_ns);
+    } else if (!connector->is_overdue) {
+        connector->is_overdue = true;
+        (void)err_set(&client->last_error, PYR_ERR_BUSY,
+                      "connect to '%s': still waiting; is name resolution slow?",
+                      connector->node->address);
+        logger_add(client, PYR_SEVERITY_WARNING, "%s", client->last_error.message);
+    }
+}
+
+void links_join(struct client *client)
+{
+    struct client_node *node = NULL;
+
+    for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
+        struct client_link *link = link_at(client, index, &node);
+        if (link->connector) {
+            connector_join(client, link);
+        }
+    }
+}
+
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     struct client_node *node = NULL;
@@ -371,8 +467,21 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
         if (link->login && link->login_ns < *ret_next_ns) {
             *ret_next_ns = link->login_ns;
         }
+        if (link->connector && link->connector->is_done) {
+            connector_join(client, link);
+            return true;
+        }
+        if (link->connector) {
+            connector_watch(link->connector, now_ns, ret_next_ns);
+            continue;
+        }
         if (link->is_wanted && link->retry_ns <= now_ns) {
-            link_open(client, node, link);
+            /* A relay responds without using the network, and takes one request at a time. */
+            if (client->relay != 0) {
+                link_open(client, node, link);
+            } else {
+                connector_start(client, node, link, now_ns);
+            }
             return true;
         }
         if (link->is_wanted && link->retry_ns < *ret_next_ns) {

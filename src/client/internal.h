@@ -7,7 +7,8 @@
  *
  *      caller threads      route and send calls
  *      transport threads   handle responses and lost connections
- *      housekeeper         connects, retries, expires calls, refreshes metadata, runs timers
+ *      housekeeper         retries, expires calls, refreshes metadata, runs timers
+ *      connectors          each resolves one name and opens one connection
  */
 #pragma once
 
@@ -28,12 +29,25 @@ enum call_state {
     CALL_SENT,
 };
 
+/* An attempt to connect, and the thread that makes it. */
+struct connector {
+    struct client *client;
+    struct client_node *node;
+    struct client_link *link;
+    pthread_t thread;
+    /* When the attempt should have ended. Only name resolution can make it last longer. */
+    uint64_t due_ns;
+    bool is_overdue; /* That time has passed. */
+    bool is_done;    /* The thread has recorded its result, and can be joined. */
+};
+
 /* One connection to a node. */
 struct client_link {
     uint64_t connection;         /* The transport's connection ID; 0: not connected. */
     uint64_t retry_ns;           /* Earliest time of the next connection attempt. */
     uint32_t failures;           /* Consecutive failed attempts to connect or log in. */
     enum client_refusal refusal; /* Why the last completed attempt to connect was refused. */
+    struct connector *connector; /* The attempt to connect; NULL if there is none. */
     bool is_wanted;
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
@@ -244,13 +258,18 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
 struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns);
 
 /** Return whether the connection @link should be avoided: its node has not answered a ping or the
- * handshake before a login, or it is disconnected and waiting to reconnect. */
+ * handshake before a login, or it is disconnected and unlikely to connect soon. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
-/** Open one connection that the client needs and whose reconnect backoff has expired, or close one
- * whose login has timed out, and return true. The client's lock is released meanwhile. If there is
- * nothing to do yet, lower *@ret_next_ns to the time of the next attempt and return false. */
+/** Start opening one connection that the client needs and whose reconnect backoff has expired,
+ * clean up after an attempt, or close a connection whose login has timed out, and return true. The
+ * client's lock is released meanwhile. If there is nothing to do yet, lower *@ret_next_ns to the
+ * time of the next attempt and return false. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
+
+/** Join the threads of all attempts to connect. The housekeeper and the transport must have
+ * stopped. The lock is released meanwhile. */
+void links_join(struct client *client);
 
 /** Send a ping on the connected @link. @shard is a hash that selects the server thread that
  * answers. */

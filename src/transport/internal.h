@@ -29,7 +29,8 @@ struct dial {
     struct transport *transport;
     const struct stream_ops *backend;
     struct stream_dialer dialer;
-    bool is_done; /* This and the following fields are guarded by the transport's lock. */
+    bool is_done;      /* This and the following fields are guarded by the transport's lock. */
+    bool is_resolving; /* It is waiting for name resolution. */
     int error;
     struct stream_socket socket;
 };

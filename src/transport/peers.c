@@ -66,6 +66,16 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
     io_mutex_unlock(&transport->lock);
 }
 
+static void dial_on_resolved(void *ctx)
+{
+    struct dial *dial = ctx;
+
+    io_mutex_lock(&dial->transport->lock);
+    dial->is_resolving = false;
+    (void)pthread_cond_broadcast(&dial->transport->wakeup);
+    io_mutex_unlock(&dial->transport->lock);
+}
+
 /* Start connecting to a URL of @address. The caller must call dial_end, even after an error. */
 static enum pyr_err dial_start(struct dial *dial,
                                struct transport *transport,
@@ -75,8 +85,9 @@ static enum pyr_err dial_start(struct dial *dial,
     *dial = (struct dial){
         .transport = transport,
         .backend = transport_backend(transport, address),
-        .dialer = {.on_dialed = dial_on_dialed, .ctx = dial},
+        .dialer = {.on_dialed = dial_on_dialed, .on_resolved = dial_on_resolved, .ctx = dial},
     };
+    dial->is_resolving = dial->backend == &socket_stream_ops;
     return dial->backend->dial(&dial->dialer, address->urls[url_index]);
 }
 
@@ -524,12 +535,33 @@ bool transport_read_peer_counters(struct transport *transport,
 
 /* -- Client connections -- */
 
-/* Try one URL of a server until @until_ns. After PYR_ERR_IO or PYR_ERR_NOT_FOUND the caller may try
+/* Wait until @dial is done, and return whether it is. @timeout_ms starts once the name is resolved,
+ * or a client with a slow resolver would abandon every attempt. */
+static bool dial_await(struct dial *dial, uint32_t timeout_ms)
+{
+    struct transport *transport = dial->transport;
+    uint64_t until_ns = io_now_mono_ns(transport->io) + TRANSPORT_RESOLVE_MS_MAX * NS_PER_MS;
+    bool is_connecting = false;
+
+    io_mutex_lock(&transport->lock);
+    while (!dial->is_done && !transport->is_stopping && io_now_mono_ns(transport->io) < until_ns) {
+        if (!is_connecting && !dial->is_resolving) {
+            is_connecting = true;
+            until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
+        }
+        transport_wait(transport, until_ns);
+    }
+    bool is_done = dial->is_done;
+    io_mutex_unlock(&transport->lock);
+    return is_done;
+}
+
+/* Try one URL of a server for @timeout_ms. After PYR_ERR_IO or PYR_ERR_NOT_FOUND the caller may try
  * the next. @reterr must not be NULL, because it also holds the error of the previous URL. */
 static enum pyr_err connect_once(struct transport *transport,
                                  const struct address *server,
                                  uint32_t url_index,
-                                 uint64_t until_ns,
+                                 uint32_t timeout_ms,
                                  struct connection_id *ret_connection,
                                  struct pyr_error *reterr)
 {
@@ -541,13 +573,7 @@ static enum pyr_err connect_once(struct transport *transport,
         return err_set(reterr, err, "%s", err_text(err));
     }
 
-    io_mutex_lock(&transport->lock);
-    while (!dial.is_done && !transport->is_stopping && io_now_mono_ns(transport->io) < until_ns) {
-        transport_wait(transport, until_ns);
-    }
-    bool is_timed_out = !dial.is_done;
-    io_mutex_unlock(&transport->lock);
-
+    bool is_timed_out = !dial_await(&dial, timeout_ms);
     struct stream_socket socket = dial_end(&dial);
     if (!socket.ops && is_timed_out) {
         return err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out");
@@ -583,12 +609,11 @@ enum pyr_err transport_connect(struct transport *transport,
     io_mutex_lock(&transport->lock);
     transport->connecting++;
     io_mutex_unlock(&transport->lock);
-    uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
     struct pyr_error error = {.code = PYR_ERR_IO};
     enum pyr_err err = PYR_ERR_IO;
     for (uint32_t i = 0; i < server.url_count && (err == PYR_ERR_IO || err == PYR_ERR_NOT_FOUND);
          i++) {
-        err = connect_once(transport, &server, i, until_ns, ret_connection, &error);
+        err = connect_once(transport, &server, i, timeout_ms, ret_connection, &error);
     }
     if (err != PYR_OK) {
         (void)err_set(reterr, err, "connect to '%s': %s", address, error.message);

@@ -23,7 +23,7 @@
 
 struct socket_attempt {
     char url[sizeof((struct address *)0)->urls[0]];
-    pthread_mutex_t lock; /* Also held during on_dialed. */
+    pthread_mutex_t lock; /* Also held during the dialer's callbacks. */
     /* The dialer that awaits this connection attempt; NULL once it has the result or is closed. */
     struct stream_dialer *dialer;
     uint32_t ref_count;
@@ -125,6 +125,11 @@ static int attempt_connect(struct socket_attempt *attempt, int *ret_fd)
     int error = socket_addresses_resolve(attempt->url, &found);
     ASSERT(error != 0 || found.count > 0);
 
+    (void)pthread_mutex_lock(&attempt->lock);
+    if (attempt->dialer) {
+        attempt->dialer->on_resolved(attempt->dialer->ctx);
+    }
+    (void)pthread_mutex_unlock(&attempt->lock);
     for (uint32_t i = 0; i < found.count; i++) {
         int fd = socket_create(&found.addresses[i]);
         error = fd >= 0 ? socket_connect(attempt, fd, &found.addresses[i]) : errno;

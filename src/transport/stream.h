@@ -79,6 +79,8 @@ struct stream_listener {
 
 struct stream_dialer {
     void (*on_dialed)(void *ctx, int error, struct stream_socket stream_socket);
+    /* Called before that, once the name is resolved. Only the socket backend calls it. */
+    void (*on_resolved)(void *ctx);
     void *ctx;
 
     struct nng_stream_dialer *nng; /* NULL between attempts. */

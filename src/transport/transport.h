@@ -306,8 +306,9 @@ MUST_CHECK enum pyr_err transport_adopt(struct transport *transport,
                                         struct pyr_error *reterr);
 
 /**
- * Connect to the client listener at @address, waiting up to @timeout_ms. If the connection is lost,
- * on_closed is called and it is not reopened.
+ * Connect to the client listener at @address, waiting up to @timeout_ms after its name is resolved.
+ * transport_stop ends both waits. If the connection is lost, on_closed is called and it is not
+ * reopened.
  *
  * PYR_ERR_TIMEOUT: the attempt timed out. PYR_ERR_NOT_FOUND: nothing listens at the address.
  * PYR_ERR_IO: the server is unreachable. PYR_ERR_INVALID: the address is malformed. Must not be

@@ -40,6 +40,9 @@
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
 
+/* How long a client waits for name resolution. The resolver's own timeouts are usually shorter. */
+#define TRANSPORT_RESOLVE_MS_MAX 30000
+
 /* The connection of a route is closed if no frame has used it for this many idle timeouts. */
 #define TRANSPORT_UNUSED_IDLES 6
 

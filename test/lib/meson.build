@@ -13,6 +13,9 @@ case_lib = static_library('case', 'case.c', dependencies: fixture_dep)
 optimized_case_dep = declare_dependency(link_whole: case_lib, dependencies: fixture_dep, link_args: fast_linker)
 case_dep = declare_dependency(dependencies: [optimized_case_dep, unoptimized_dep])
 
+slow_resolver_dep = declare_dependency(dependencies: cc.find_library('dl', required: false),
+  link_whole: static_library('slow_resolver', 'slow_resolver.c', dependencies: fixture_dep))
+
 # A test that does not need a real disk keeps its files in memory if possible (test/harness/wrapper.py).
 in_memory = {'PYRALOG_SCRATCH': 'memory'}
 

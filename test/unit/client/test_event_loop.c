@@ -4,7 +4,8 @@
  * shutdown, counters and log lines. All timeouts are so long that a call that waits for one hangs
  * the test.
  *
- * Covers client/logger.c, client/producer/opening.c and client/producer/producer.c.
+ * Covers client/connections.c, client/logger.c, client/producer/opening.c and
+ * client/producer/producer.c.
  */
 #include <poll.h>
 #include <pthread.h>
@@ -15,6 +16,7 @@
 #include "pyralog.h"
 
 #include "lib/case.h"
+#include "lib/slow_resolver.h"
 #include "unit/client/fake_node.h"
 
 enum { WAIT_MS = 60000, FOREVER_MS = 3600000, LOG_BYTES = 1 << 16 };
@@ -301,4 +303,60 @@ TEST(event_loop, client_reports_an_expired_request)
 
     service_await_log(service, "2 gave up a PRODUCE request after ");
     service_close(service);
+}
+
+/* -- Slow name resolution -- */
+
+/* Open a service whose first bootstrap address is node 1 by the name "localhost". */
+static struct service *service_open_by_name(bool has_second_node)
+{
+    struct service *service = service_create();
+    char addresses[2 * TRANSPORT_ADDRESS_BYTES_MAX];
+
+    (void)snprintf(addresses, sizeof addresses, "localhost%s,%s",
+                   strrchr(service->cluster->nodes[0].address, ':'),
+                   has_second_node ? service->cluster->nodes[1].address : "");
+    service_connect(service, addresses);
+    return service;
+}
+
+static void resolver_release(void)
+{
+    slow_resolver_set(NULL, 0);
+    while (slow_resolver_waiting() > 0) {
+        (void)usleep(1000);
+    }
+}
+
+TEST(event_loop, client_waits_for_a_slow_resolver)
+{
+    slow_resolver_set("localhost", FOREVER_MS);
+    struct service *service = service_open_by_name(false);
+    struct pyr_client_stat stat;
+    service_produce(service, true, 0);
+
+    service_await_log(service, "still waiting; is name resolution slow?");
+    pyr_client_stat(service->client, &stat);
+    CHECK_INT(stat.connections_failed, 0);
+    resolver_release();
+
+    service_await_open(service);
+    service_close(service);
+}
+
+/* The lookup hangs from before the producer opens until after the client is closed. */
+TEST(event_loop, hung_resolver_delays_no_other_node)
+{
+    slow_resolver_set("localhost", FOREVER_MS);
+    struct service *service = service_open_by_name(true);
+
+    service_produce(service, false, 0);
+    CHECK_INT(service_start(service), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    while (slow_resolver_waiting() == 0) {
+        (void)usleep(1000);
+    }
+    service_close(service);
+
+    resolver_release();
 }
