@@ -18,6 +18,9 @@
  * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
+/* The part of that memory that puts may take over. */
+#define KV_POOL_OVERDRAFT_BYTES (KV_POOL_URGENT_BYTES / 4)
+
 /* One pass of defragmentation moves objects that take up to 1/KV_DRAIN_SHARE of a pool. Larger
  * passes walk the indexes less often, but need more memory while they run. */
 #define KV_DRAIN_SHARE 16

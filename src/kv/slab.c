@@ -83,6 +83,12 @@ static void count_used(struct kv_pool *pool, int64_t bytes)
     }
 }
 
+static void count_free_units(struct kv_pool *pool, int64_t bytes)
+{
+    struct kv_pool *parent = pool->parent ? pool->parent : pool;
+    parent->free_unit_bytes += (uint64_t)bytes;
+}
+
 static void count_holes(struct kv_pool *pool, struct kv_chunk *chunk, int64_t bytes)
 {
     chunk->hole_bytes += (uint64_t)bytes;
@@ -92,6 +98,7 @@ static void count_holes(struct kv_pool *pool, struct kv_chunk *chunk, int64_t by
 static void free_chunk(struct kv_pool *pool, struct kv_chunk *chunk)
 {
     account(pool, -(int64_t)chunk->bytes);
+    count_free_units(pool, -(int64_t)(chunk->bytes - (chunk->units_used * KV_UNIT_BYTES)));
     pool->chunk_bytes -= chunk->bytes;
     pool->hole_bytes -= chunk->hole_bytes;
     pool->fresh_bytes -= chunk->fresh_bytes;
@@ -128,6 +135,14 @@ static bool has_space(const struct kv_pool *pool, uint64_t bytes, bool use_reser
     }
     uint64_t wanted = kv_pool_total_bytes(pool) + bytes;
     return wanted <= bytes_max || wanted - bytes_max <= excess;
+}
+
+bool kv_pool_is_overdrawn(const struct kv_pool *pool)
+{
+    ASSERT(!pool->parent);
+    uint64_t bytes = kv_pool_total_bytes(pool) - pool->bytes_external - pool->free_unit_bytes;
+    uint64_t bytes_max = MAX(pool->bytes_max, pool->loaded_bytes);
+    return bytes > bytes_max && bytes - bytes_max > KV_POOL_OVERDRAFT_BYTES;
 }
 
 bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve)
@@ -168,6 +183,7 @@ static struct kv_chunk *add_chunk(struct kv_pool *pool, size_t bytes)
     chunk->fresh_bytes = bytes;
     list_push_front(&pool->chunks, &chunk->link);
     account(pool, (int64_t)bytes);
+    count_free_units(pool, (int64_t)bytes);
     pool->chunk_bytes += bytes;
     pool->fresh_bytes += bytes;
     return chunk;
@@ -202,6 +218,7 @@ static void free_unit(struct kv_pool *pool, struct kv_chunk *chunk, void *unit)
     free->next = chunk->units;
     chunk->units = free;
     chunk->units_used--;
+    count_free_units(pool, (int64_t)KV_UNIT_BYTES);
     count_holes(pool, chunk, (int64_t)KV_UNIT_BYTES);
     if (chunk->is_draining && chunk->units_used == 0) {
         release_chunk(pool, chunk);
@@ -269,6 +286,7 @@ static struct kv_chunk *chunk_with_space(struct kv_pool *pool, bool use_reserve)
 static void *take_unit(struct kv_pool *pool, struct kv_chunk *chunk)
 {
     chunk->units_used++;
+    count_free_units(pool, -(int64_t)KV_UNIT_BYTES);
     struct kv_free *unit = chunk->units;
     if (unit) {
         chunk->units = unit->next;

@@ -52,6 +52,8 @@ struct kv_pool {
     uint64_t chunk_bytes;    /* The part of `bytes` that is in chunks. */
     uint64_t hole_bytes;     /* Free slots in slabs, and units that have been freed. */
     uint64_t fresh_bytes;    /* Units that have never been used. */
+    /* The units that are free or fresh, here and in child pools. It stays 0 in a child. */
+    uint64_t free_unit_bytes;
     /* The reserve starts here if that is above `bytes_max`. UINT64_MAX lifts the limit. */
     uint64_t loaded_bytes;
     struct list chunks;
@@ -80,6 +82,11 @@ static inline uint64_t kv_pool_reserve_bytes(uint64_t bytes_max)
 {
     return KV_POOL_URGENT_BYTES + (bytes_max / KV_DRAIN_SHARE);
 }
+
+/** Return whether the units that are in use in @pool and its children reach far into the reserve.
+ * Any allocation can reuse memory that was once taken from the reserve, so the caller must then
+ * stop adding data, or nothing would be left for deletes. @pool must have no parent. */
+bool kv_pool_is_overdrawn(const struct kv_pool *pool);
 
 /** Free all memory, including objects that are still allocated. */
 void kv_pool_deinit(struct kv_pool *pool);

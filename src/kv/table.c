@@ -104,6 +104,10 @@ static bool fits_limit(struct kv_table *table, const struct kv_change *change)
     if (change->is_deletion) {
         return true;
     }
+    /* The limit of a served table moves, so its host makes this check (table/memory.c). */
+    if (!primary->can_discard && kv_pool_is_overdrawn(&primary->pool)) {
+        return false;
+    }
     size_t value_bytes = change->is_on_disk ? get_le32(change->value.data) : change->value.count;
     uint64_t bytes = primary->data_bytes + data_bytes_of(table, change->key.count, value_bytes);
     /* Compaction may have removed the records that shrank some values of a snapshot. A load can

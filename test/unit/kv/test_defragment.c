@@ -175,6 +175,23 @@ TEST(kv_defragment, runs_when_a_write_finds_the_table_full)
     teardown(&fixture);
 }
 
+/* KV-5. A tombstone takes memory from the reserve, and a put must not keep that memory. Values of 8
+ * bytes fit the slabs of tombstones, and larger ones their units. */
+TEST(kv_defragment, keeps_the_reserve_for_deletes)
+{
+    for (size_t bytes = 8; bytes <= 2048; bytes *= 256) {
+        struct fixture fixture;
+        setup(&fixture, (struct kv_table_options){.bytes_max = 32 * MIB}, 0);
+        (void)fill(&fixture, 2048);
+        for (uint64_t number = 0; number < 100; number++) {
+            (void)fill(&fixture, bytes);
+            CHECK(write_key(&fixture, number, 0));
+        }
+        CHECK(bytes_of(&fixture) < 33 * MIB);
+        teardown(&fixture);
+    }
+}
+
 /* KV-6, KV-7, KV-12. */
 TEST(kv_defragment, is_invisible_to_readers)
 {
