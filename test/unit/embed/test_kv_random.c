@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Checks an embedded table against a plain array, with everything at once: threads, values whose
- * sizes shift, a full table, TTLs, transactions, and kill -9.
+ * sizes shift, a full table, TTLs, transactions, range deletes, values on disk, and kill -9.
  *
  * In each round, a child process opens the table and runs random operations until it is killed.
  * Each of its threads owns a part of the keys, so it knows what they must hold. The model is in
@@ -54,9 +54,17 @@ struct pending {
     atomic_bool is_acknowledged;
 };
 
+/* A range delete that is under way. It deletes its keys in order, but not atomically. */
+struct pending_range {
+    int first;
+    atomic_int end; /* 0 if there is none. */
+    atomic_bool is_acknowledged;
+};
+
 struct owner {
     struct content contents[KEYS];
     struct pending pending;
+    struct pending_range range;
     _Atomic int64_t live_bytes; /* Includes keys that have expired. */
     struct prng prng;
     int number;
@@ -183,6 +191,24 @@ static void take_over(struct owner *owner)
     pending->is_acknowledged = false;
 }
 
+/* Put the pending range delete of @owner into the model. If it was not acknowledged, take it to
+ * have stopped at the first key that @reader still finds. */
+static void take_over_range(struct pyr_kv_reader *reader, struct owner *owner)
+{
+    static const struct content nothing;
+    struct pending_range *range = &owner->range;
+
+    for (int key = range->first; key < range->end; key++) {
+        if (!range->is_acknowledged && !holds(reader, owner, key, &nothing)) {
+            break;
+        }
+        owner->live_bytes -= bytes_of(&owner->contents[key]);
+        owner->contents[key] = nothing;
+    }
+    range->end = 0;
+    range->is_acknowledged = false;
+}
+
 /* -- The child -- */
 
 static struct content random_content(struct owner *owner)
@@ -265,10 +291,40 @@ static void write_randomly(struct owner *owner)
     }
     pending->count = 0;
     int64_t bytes = MAX(bytes_before, live_bytes());
-    bool is_full = has_put && bytes >= MEMORY_BYTES / 2;
+    bool is_full = has_put && bytes >= MEMORY_BYTES / 2 && !model->options.is_larger_than_memory;
     REQUIRE(err == PYR_ERR_NO_MEMORY && (is_full || strstr(error.message, "snapshot")),
             "%" PRId64 " bytes are live: %s", bytes, error.message);
     model->rejections++;
+}
+
+/* Delete up to @count keys of @owner, from the key @first on. Only a snapshot may prevent that. */
+static void delete_range(struct pyr_kv_reader *reader, struct owner *owner, int first, int count)
+{
+    char bounds[2][KEY_BYTES_MAX];
+    int end = MIN(first + count, KEYS);
+    const struct pyr_kv_range range = {.first = {bounds[0], name_key(owner, first, bounds[0])},
+                                       .end = {bounds[1], name_key(owner, end, bounds[1])}};
+    struct pyr_error error;
+    uint64_t deleted = 0;
+    uint64_t deleted_min = 0;
+    uint64_t deleted_max = 0;
+
+    for (int key = first; key < end; key++) {
+        const struct content *content = &owner->contents[key];
+        deleted_max += content->stamp != 0;
+        deleted_min += content->stamp != 0 && content->ttl_ms != SHORT_TTL_MS;
+    }
+    owner->range.first = first;
+    owner->range.end = end;
+    enum pyr_err err = pyr_kv_delete_range(model->kv, &range, &deleted, &error);
+    if (err == PYR_OK) {
+        owner->range.is_acknowledged = true;
+        REQUIRE(deleted >= deleted_min && deleted <= deleted_max, "%" PRIu64 " keys from %s",
+                deleted, bounds[0]);
+    } else {
+        REQUIRE(err == PYR_ERR_NO_MEMORY && strstr(error.message, "snapshot"), "%s", error.message);
+    }
+    take_over_range(reader, owner);
 }
 
 /* Check a scan of up to @count keys of @owner, from the key @first on. */
@@ -306,10 +362,14 @@ static void *run_owner(void *ctx)
     REQUIRE(pyr_kv_reader_open(model->kv, &reader, NULL) == PYR_OK, "%d", owner->number);
     for (;; model->operations++) {
         int key = (int)prng_below(&owner->prng, KEYS);
-        uint64_t choice = prng_below(&owner->prng, 10);
+        uint64_t choice = prng_below(&owner->prng, 100);
         if (choice == 0 && model->options.is_ordered) {
+            /* A long range takes several writes. It would keep the first round from filling up. */
+            bool is_long = model->delete_percent > 2 && prng_below(&owner->prng, 16) == 0;
+            delete_range(reader, owner, key, (int)prng_below(&owner->prng, is_long ? KEYS : 32));
+        } else if (choice < 10 && model->options.is_ordered) {
             check_scan(reader, owner, key, 20);
-        } else if (choice < 3) {
+        } else if (choice < 30) {
             REQUIRE(holds(reader, owner, key, &owner->contents[key]), "%d/%d", owner->number, key);
         } else {
             write_randomly(owner);
@@ -364,6 +424,7 @@ static void check_table(struct pyr_kv *kv)
             take_over(owner);
         }
         pending->count = 0;
+        take_over_range(reader, owner);
 
         owner->live_bytes = 0;
         for (int key = 0; key < KEYS; key++) {
@@ -405,7 +466,8 @@ static void run_round(struct prng *prng, int round, uint64_t operations_max)
         struct pyr_kv *view = NULL;
         struct pyr_kv_options options = model->options;
         struct pyr_error error;
-        options.memory_max_size *= 4;
+        options.memory_max_size *= options.is_larger_than_memory ? 128 : 4;
+        options.is_larger_than_memory = false;
         CHECK_OK(pyr_kv_open_read_only(model->dir, "table", &options, &view, &error), error);
         check_table(view);
         pyr_kv_close(view);
@@ -430,6 +492,10 @@ static void run_seed(uint64_t seed, int rounds, uint64_t operations_max)
     model->options.is_ordered = (seed & 1) != 0;
     model->options.indexes = &index;
     model->options.index_count = (seed & 2) != 0;
+    if ((seed & 4) != 0) {
+        model->options.is_larger_than_memory = true;
+        model->options.segment_bytes = 1 * MIB;
+    }
     for (int number = 0; number < THREADS; number++) {
         model->owners[number].number = number;
         model->owners[number].prng = prng_of(seed, (uint64_t)number);
@@ -439,7 +505,8 @@ static void run_seed(uint64_t seed, int rounds, uint64_t operations_max)
         run_round(&prng, round, operations_max);
     }
 
-    CHECK(model->rejections > 0); /* The first round fills the table. */
+    /* The first round fills the table. */
+    CHECK(model->rejections > 0 || model->options.is_larger_than_memory);
     CHECK_INT(munmap(model, sizeof *model), 0);
 }
 
@@ -450,7 +517,7 @@ TEST(kv_random, matches_a_plain_array)
 
 SLOW_TEST(kv_random, matches_a_plain_array_for_each_kind_of_table)
 {
-    for (uint64_t kind = 0; kind < 4; kind++) {
-        run_seed(4 * case_seed(1) + kind, 12, 30000);
+    for (uint64_t kind = 0; kind < 8; kind++) {
+        run_seed(8 * case_seed(1) + kind, 12, 30000);
     }
 }
