@@ -78,7 +78,6 @@ enum pyr_err wal_inspect_open(struct io *io,
                               const char *dir,
                               const char *checkpoint_dir,
                               wal_verify_fn verify,
-                              void *verify_ctx,
                               struct wal_inspect **ret_inspect,
                               struct pyr_error *reterr)
 {
@@ -101,7 +100,6 @@ enum pyr_err wal_inspect_open(struct io *io,
                         .checkpoint_number = inspect->checkpoint.number,
                         .checkpoint_durable_upto = inspect->checkpoint.durable_upto,
                         .verify = verify ? verify : accept_payload,
-                        .verify_ctx = verify_ctx,
                     });
     *ret_inspect = inspect;
     return PYR_OK;

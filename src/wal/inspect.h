@@ -68,7 +68,6 @@ MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
                                          const char *dir,
                                          const char *checkpoint_dir,
                                          wal_verify_fn verify,
-                                         void *verify_ctx,
                                          struct wal_inspect **ret_inspect,
                                          struct pyr_error *reterr);
 

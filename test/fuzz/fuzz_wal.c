@@ -213,7 +213,7 @@ static void inspect(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct wal_inspect *view = NULL;
-    enum pyr_err err = wal_inspect_open(sim_io(sim), "/0", "/0", NULL, NULL, &view, NULL);
+    enum pyr_err err = wal_inspect_open(sim_io(sim), "/0", "/0", NULL, &view, NULL);
     if (err == PYR_OK) {
         err = inspect_walk(view);
         ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);

@@ -29,8 +29,7 @@ static enum pyr_err open_wal(struct wal_cursor *cursor)
 
     dir_wal_files_path(dir, dir->wal_generation, cursor->shard, path);
     dir_wal_path(dir, dir->wal_generation, cursor->shard, checkpoint_path);
-    return wal_inspect_open(dir->io, path, checkpoint_path, NULL, NULL, &cursor->inspect,
-                            &cursor->error);
+    return wal_inspect_open(dir->io, path, checkpoint_path, NULL, &cursor->inspect, &cursor->error);
 }
 
 /* Advance @cursor to the next batch of its entry, if there is one (PAR-14). */

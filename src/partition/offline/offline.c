@@ -207,7 +207,7 @@ enum pyr_err offline_wal_open(const struct offline *offline,
 {
     ASSERT(index < offline->dir.shards);
     return wal_inspect_open(offline->io, offline->wals[index].dir,
-                            offline->wals[index].checkpoint_dir, recovery_verify, NULL, ret_inspect,
+                            offline->wals[index].checkpoint_dir, recovery_verify, ret_inspect,
                             reterr);
 }
 

@@ -30,8 +30,7 @@ static struct findings look(struct wal_case *c)
 {
     struct findings found = {.lost_first = -1};
     struct wal_inspect *inspect = NULL;
-    found.err =
-        wal_inspect_open(c->io, c->options.dir, c->options.dir, NULL, NULL, &inspect, &c->error);
+    found.err = wal_inspect_open(c->io, c->options.dir, c->options.dir, NULL, &inspect, &c->error);
     if (found.err != PYR_OK) {
         return found;
     }
@@ -80,7 +79,7 @@ TEST(inspect, describes_wal_and_files)
     struct wal_case c;
     wal_case_killed_with(&c, 1);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, NULL, &inspect, &c.error),
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, &c.error),
               PYR_OK);
 
     struct wal_inspect_info info;
@@ -194,7 +193,7 @@ TEST(inspect, finds_promises_and_truncations_repeated)
     CHECK_INT(c.replayed_count, 4);
     wal_case_flip(&c, first_file, place(0) + 80, 0);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, NULL, &inspect, &c.error),
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, &c.error),
               PYR_OK);
     const struct wal_flush_header *header = NULL;
     CHECK_INT(wal_inspect_flush(inspect, &header, &c.error), PYR_ERR_CORRUPT);
@@ -240,8 +239,7 @@ TEST(inspect, rewinds_to_the_entries_of_freed_and_recycled_files)
     CHECK(counters.files_recycled > 0);
     wal_case_stop(&c);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, NULL, &inspect, NULL),
-              PYR_OK);
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, NULL), PYR_OK);
 
     wal_inspect_rewind(inspect);
 
