@@ -166,9 +166,6 @@ MUST_CHECK enum pyr_err kv_view_init_engine(struct pyr_kv *view,
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)
 
-/** Acquire the table lock if it is free, and return whether it was. */
-#define kv_try_lock(kv) io_mutex_try_lock_as(&(kv)->lock, __func__)
-
 /** Release the table lock. */
 #define kv_unlock(kv) io_mutex_unlock(&(kv)->lock)
 

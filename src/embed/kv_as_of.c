@@ -327,7 +327,11 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
     struct pyr_kv *view = NULL;
     TRY(kv_view_create(kv_io(kv), kv, &view, reterr));
-    const struct log_id log = kv->served ? (struct log_id){0} : kv->engine.log;
+    ASSERT(view);
+    struct log_id log = {0};
+    if (!kv->served) {
+        log = kv->engine.log;
+    }
     enum pyr_err err = kv_view_init_engine(view, effective, log, reterr);
     if (err == PYR_OK) {
         err = view_fill(view, &replay, reterr);

@@ -12,8 +12,9 @@
 #include "partition/datadir/datadir.h"
 #include "segment/writer.h"
 
-#define DEFINITION_MAGIC "PIDX"
-#define TABLE_SUFFIX     "-0" /* A table is partition 0 of its topic. */
+#define TABLE_SUFFIX "-0" /* A table is partition 0 of its topic. */
+
+static const uint8_t definition_magic[4] = {'P', 'I', 'D', 'X'};
 
 enum {
     DEFINITION_VERSION = 1,
@@ -59,7 +60,7 @@ static struct bytes_mut encode_definition(struct io *io,
         char *field = stpcpy((char *)at + DEFINITION_INDEX_BYTES, index->name) + 1;
         at = (uint8_t *)stpcpy(field, field_of(index)) + 1;
     }
-    memcpy(data, DEFINITION_MAGIC, 4);
+    memcpy(data, definition_magic, sizeof definition_magic);
     put_le16(data + 8, DEFINITION_VERSION);
     put_le16(data + 10, (uint16_t)count);
     put_le32(data + 4, definition_checksum((struct bytes){data, bytes}));
@@ -84,7 +85,8 @@ static enum pyr_err decode_definition(struct kv_definition *definition)
 {
     const struct bytes file = {definition->file.data, definition->file.count};
 
-    if (file.count < DEFINITION_HEADER_BYTES || memcmp(file.data, DEFINITION_MAGIC, 4) != 0 ||
+    if (file.count < DEFINITION_HEADER_BYTES ||
+        memcmp(file.data, definition_magic, sizeof definition_magic) != 0 ||
         get_le32(file.data + 4) != definition_checksum(file)) {
         return PYR_ERR_CORRUPT;
     }

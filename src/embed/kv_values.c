@@ -193,7 +193,7 @@ enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
         }
         bool is_done = err == PYR_OK;
         /* A scan does not count as a use, and caching a value is not worth waiting for a writer. */
-        if (is_done && slot != reader->scan_slot && kv_try_lock(kv)) {
+        if (is_done && slot != reader->scan_slot && io_mutex_try_lock_as(&kv->lock, __func__)) {
             kv_values_admit(kv->table, key, read.version, (struct bytes){buffer, read.value.count});
             kv_unlock(kv);
         } else if (!is_done && slot->limit == INT64_MAX) { /* The reader is not pinned. */
