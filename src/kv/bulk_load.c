@@ -83,6 +83,22 @@ static size_t digit_of(struct kv_order_row row, size_t depth)
     return (uint8_t)(row.prefix >> (CHAR_BIT * (PREFIX_BYTES - 1 - depth % PREFIX_BYTES)));
 }
 
+/* Swap each row from @first to @end with the row at the next place for its digit, which @nexts
+ * holds. The rows that come back in exchange need another call. */
+static void swap_into_place(struct kv_order_row *rows,
+                            size_t first,
+                            size_t end,
+                            size_t depth,
+                            size_t *nexts)
+{
+    for (size_t index = first; index < end; index++) {
+        struct kv_order_row row = rows[index];
+        size_t place = nexts[digit_of(row, depth)]++;
+        rows[index] = rows[place];
+        rows[place] = row;
+    }
+}
+
 /* Order @rows by their keys' byte at @depth, in place, and store where each value ends in @ends. */
 static void sort_by_digit(struct kv_order_row *rows, size_t count, size_t depth, size_t *ends)
 {
@@ -97,13 +113,7 @@ static void sort_by_digit(struct kv_order_row *rows, size_t count, size_t depth,
     }
     for (size_t digit = 0; digit < DIGIT_COUNT; digit++) {
         while (nexts[digit] < ends[digit]) {
-            /* Move each row of the stretch to its place, and look at what came back next time. */
-            for (size_t index = nexts[digit]; index < ends[digit]; index++) {
-                struct kv_order_row row = rows[index];
-                size_t place = nexts[digit_of(row, depth)]++;
-                rows[index] = rows[place];
-                rows[place] = row;
-            }
+            swap_into_place(rows, nexts[digit], ends[digit], depth, nexts);
         }
     }
 }

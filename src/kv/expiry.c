@@ -89,8 +89,26 @@ static void end_pass(struct kv_expiry *expiry, int64_t earliest_ms, int64_t now_
     set_earliest(expiry, earliest_ms);
 }
 
-/* Read the keys of the next group, and return the time that the group should have. Add the entries
- * that have expired by @now_ms to the *@count in @expired, while there is space. */
+/* Return the tick at which @entry expires. If it has expired by @now_ms, add it to the *@count in
+ * @expired, if there is space. */
+static uint32_t read_entry(const struct kv_expiry *expiry,
+                           const struct kv_entry *entry,
+                           int64_t now_ms,
+                           const struct kv_entry **expired,
+                           size_t *count)
+{
+    if (!entry->has_expiry || entry->is_deleted) {
+        return TICK_NEVER;
+    }
+    int64_t expiry_ms = kv_entry_expiry_ms(entry);
+    if (expiry_ms <= now_ms && *count < KV_SWEEP_MAX) {
+        expired[(*count)++] = entry;
+    }
+    return tick_of(expiry, expiry_ms);
+}
+
+/* Call read_entry() for each key of the next group, and return the time that the group should
+ * have. */
 static uint32_t read_group(const struct kv_expiry *expiry,
                            const struct kv_index *index,
                            int64_t now_ms,
@@ -112,14 +130,8 @@ static uint32_t read_group(const struct kv_expiry *expiry,
             __builtin_prefetch(entries[at]);
         }
         for (size_t at = 0; at < entry_count; at++) {
-            if (!entries[at]->has_expiry || entries[at]->is_deleted) {
-                continue;
-            }
-            int64_t expiry_ms = kv_entry_expiry_ms(entries[at]);
-            tick = MIN(tick, tick_of(expiry, expiry_ms));
-            if (expiry_ms <= now_ms && *count < KV_SWEEP_MAX) {
-                expired[(*count)++] = entries[at];
-            }
+            uint32_t entry_tick = read_entry(expiry, entries[at], now_ms, expired, count);
+            tick = MIN(tick, entry_tick);
         }
     }
     return tick;

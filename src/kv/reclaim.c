@@ -57,6 +57,13 @@ void kv_epochs_deinit(struct kv_epochs *epochs)
 
 /* -- Readers -- */
 
+static void raise_slots_used(struct kv_epochs *epochs, uint32_t count)
+{
+    uint32_t used = atomic_load(&epochs->slots_used);
+    while (used < count && !atomic_compare_exchange_weak(&epochs->slots_used, &used, count)) {
+    }
+}
+
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
 {
     for (uint32_t index = 0; index < KV_READERS_MAX; index++) {
@@ -64,10 +71,7 @@ struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
         uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_relaxed);
         bool is_free = epoch == 0 || epoch == KV_EPOCH_UNUSED; /* A new slot is zeroed. */
         if (is_free && atomic_compare_exchange_strong(&slot->epoch, &epoch, KV_EPOCH_IDLE)) {
-            uint32_t used = atomic_load(&epochs->slots_used);
-            while (used <= index &&
-                   !atomic_compare_exchange_weak(&epochs->slots_used, &used, index + 1)) {
-            }
+            raise_slots_used(epochs, index + 1);
             return slot;
         }
     }
