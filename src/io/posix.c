@@ -158,6 +158,18 @@ static void unlock_and_wake_worker(struct posix_loop *loop)
     }
 }
 
+/* Sleep until this worker is woken. The caller holds the lock, which is released meanwhile. */
+static void wait_for_work(struct posix_loop *loop)
+{
+    loop->workers_idle++;
+    io_mutex_unlock(&loop->lock);
+    while (sem_wait(&loop->arrived) != 0) {
+        ASSERT(errno == EINTR);
+    }
+    io_mutex_lock(&loop->lock);
+    loop->workers_woken--;
+}
+
 static void *worker_run(void *ctx)
 {
     struct posix_loop *loop = ctx;
@@ -166,13 +178,7 @@ static void *worker_run(void *ctx)
     while (!loop->is_stopping || loop->first) {
         struct io_op *op = queue_pop(loop);
         if (!op) {
-            loop->workers_idle++;
-            io_mutex_unlock(&loop->lock);
-            while (sem_wait(&loop->arrived) != 0) {
-                ASSERT(errno == EINTR);
-            }
-            io_mutex_lock(&loop->lock);
-            loop->workers_woken--;
+            wait_for_work(loop);
             continue;
         }
         unlock_and_wake_worker(loop); /* Each woken worker wakes the next if work remains. */
