@@ -196,17 +196,20 @@ struct wal_roots {
     size_t count;
 };
 
+static void add_wal_root(struct wal_roots *roots, const struct wal_dir *wal_dir)
+{
+    if (wal_dir->lock) {
+        (void)snprintf(roots->paths[roots->count++], PATH_BYTES_MAX, "%s", wal_dir->path);
+    }
+}
+
 static struct wal_roots list_wal_roots(const struct dir *dir)
 {
-    const struct wal_dir *const wal_dirs[] = {&dir->wal_dir, &dir->other_wal_dir};
     struct wal_roots roots = {.count = 1};
 
     dir_path(dir, "wal", roots.paths[0]);
-    for (size_t index = 0; index < COUNT_OF(wal_dirs); index++) {
-        if (wal_dirs[index]->lock) {
-            (void)snprintf(roots.paths[roots.count++], PATH_BYTES_MAX, "%s", wal_dirs[index]->path);
-        }
-    }
+    add_wal_root(&roots, &dir->wal_dir);
+    add_wal_root(&roots, &dir->other_wal_dir);
     return roots;
 }
 

@@ -628,6 +628,13 @@ bool partition_poll_roll(struct partition *partition, int64_t offset_end)
     return false;
 }
 
+static void request_checkpoint_if_idle(struct shard *shard)
+{
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        shard_checkpoint_request(shard);
+    }
+}
+
 bool partition_poll_compaction(struct partition *partition, int64_t offset_end)
 {
     struct shard *shard = partition->shard;
@@ -650,9 +657,7 @@ bool partition_poll_compaction(struct partition *partition, int64_t offset_end)
             return true;
         }
         if (partition->checkpoint.durable.tombstone_purge < purge_end) {
-            if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
-                shard_checkpoint_request(shard);
-            }
+            request_checkpoint_if_idle(shard);
             return false;
         }
     }

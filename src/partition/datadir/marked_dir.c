@@ -31,12 +31,12 @@ enum pyr_err marked_dir_read_content(struct io *io,
 
     enum dir_content content = CONTENT_EMPTY;
     for (size_t index = 0; index < entries.count; index++) {
-        const char *name = entries.rows[index].name;
-        if (strcmp(name, marker_name) == 0 || strcmp(name, copy_name) == 0) {
+        const char *entry = entries.rows[index].name;
+        if (strcmp(entry, marker_name) == 0 || strcmp(entry, copy_name) == 0) {
             content = CONTENT_MARKED;
             break;
         }
-        if (strcmp(name, DIR_LOCK_NAME) != 0 && !io_mirror_owns(marker_name, name)) {
+        if (strcmp(entry, DIR_LOCK_NAME) != 0 && !io_mirror_owns(marker_name, entry)) {
             content = CONTENT_FOREIGN;
         }
     }

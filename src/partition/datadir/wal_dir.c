@@ -418,27 +418,34 @@ void wal_dir_close(struct io *io, struct wal_dir *wal_dir)
     wal_dir->lock = NULL;
 }
 
+static void remove_marker_and_lock(struct io *io, const char *old_path)
+{
+    struct io_entries entries;
+    char path[PATH_BYTES_MAX];
+
+    if (io_list(io, old_path, &entries) != 0) {
+        return;
+    }
+    for (size_t index = 0; index < entries.count; index++) {
+        const char *entry = entries.rows[index].name;
+        if (io_mirror_owns(WAL_DIR_MARKER_NAME, entry) || strcmp(entry, DIR_LOCK_NAME) == 0) {
+            (void)snprintf(path, sizeof path, "%s/%s", old_path, entry);
+            (void)!io_remove(io, path);
+        }
+    }
+    io_entries_free(io, &entries);
+    (void)!io_sync_dir(io, old_path);
+}
+
 void wal_dir_release_old(struct dir *dir)
 {
     struct wal_dir *old = &dir->other_wal_dir;
-    struct io_entries entries;
-    char path[PATH_BYTES_MAX];
 
     if (!old->lock) {
         return;
     }
     io_guard_stop(old->lock);
-    if (io_list(dir->io, old->path, &entries) == 0) {
-        for (size_t index = 0; index < entries.count; index++) {
-            const char *name = entries.rows[index].name;
-            if (io_mirror_owns(WAL_DIR_MARKER_NAME, name) || strcmp(name, DIR_LOCK_NAME) == 0) {
-                (void)snprintf(path, sizeof path, "%s/%s", old->path, name);
-                (void)!io_remove(dir->io, path);
-            }
-        }
-        io_entries_free(dir->io, &entries);
-        (void)!io_sync_dir(dir->io, old->path);
-    }
+    remove_marker_and_lock(dir->io, old->path);
     wal_dir_close(dir->io, old);
     *old = (struct wal_dir){0};
 }

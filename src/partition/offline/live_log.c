@@ -262,7 +262,7 @@ static enum pyr_err read_batches(struct live_log *live,
 {
     const struct live_segment *segment = &live->segments[live->segment_next];
     struct segment_batch batch;
-    struct bytes data;
+    struct bytes data = {0};
 
     TRY(read_segment(live, segment, READ_BYTES, &data, reterr));
     *ret_batches = intact_batches(live, data);
@@ -313,11 +313,12 @@ enum pyr_err live_log_next(struct live_log *live,
 {
     *ret_batches = (struct bytes){0};
     while (live->segment_next < live->segment_count) {
+        int64_t base = live->segments[live->segment_next].offset_base;
+        bool is_start_missing = live->segment_next == 0 && base > live->log->offset_start;
+        if (is_start_missing) {
+            return report_damage(live, reterr);
+        }
         if (live->position == 0) {
-            int64_t base = live->segments[live->segment_next].offset_base;
-            if (live->segment_next == 0 && base > live->log->offset_start) {
-                return report_damage(live, reterr);
-            }
             live->offset = base;
         }
         TRY(read_batches(live, ret_batches, reterr));

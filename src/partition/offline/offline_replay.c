@@ -214,6 +214,24 @@ enum pyr_err offline_bypass_read(const struct offline *offline,
     return bypass_read(offline->io, dir, entry, offset, ret_read, reterr);
 }
 
+static enum pyr_err apply_append(const struct offline *offline,
+                                 struct offline_log *log,
+                                 const struct wal_inspect_entry *view,
+                                 struct pyr_error *reterr)
+{
+    if (view->is_compressed || offline->live_name) {
+        return apply_batches(log, view->entry.parts[0], reterr);
+    }
+    struct batch_header header;
+    TRY(batch_header_read(view->entry.parts[0], &header, reterr));
+    if (header.bytes < view->entry.parts[0].count) { /* PAR-14 */
+        return apply_batches(log, view->entry.parts[0], reterr);
+    }
+    const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
+                                        .is_in_wal = true};
+    return apply_batch(log, &header, place, reterr);
+}
+
 /* Apply the batches that the WAL @entry refers to, but that were written directly to a segment.
  * @sequence is the number of the WAL write (flush) that holds the entry. */
 static enum pyr_err apply_indirect(const struct offline *offline,
@@ -267,19 +285,8 @@ enum pyr_err offline_log_apply(const struct offline *offline,
     case REPLAY_IGNORE:
     case REPLAY_KEEP:
         break;
-    case REPLAY_APPEND: {
-        if (view->is_compressed || offline->live_name) {
-            return apply_batches(log, entry->parts[0], reterr);
-        }
-        struct batch_header header;
-        TRY(batch_header_read(entry->parts[0], &header, reterr));
-        if (header.bytes < entry->parts[0].count) { /* PAR-14 */
-            return apply_batches(log, entry->parts[0], reterr);
-        }
-        const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
-                                            .is_in_wal = true};
-        return apply_batch(log, &header, place, reterr);
-    }
+    case REPLAY_APPEND:
+        return apply_append(offline, log, view, reterr);
     case REPLAY_READ_SEGMENT:
         return apply_indirect(offline, log, sequence, entry, reterr);
     case REPLAY_TRUNCATE:
