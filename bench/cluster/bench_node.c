@@ -444,7 +444,7 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
-static const struct load ONE_PRODUCER = {.clients = 1, .records = 1, .window = 1};
+static const struct load one_producer = {.clients = 1, .records = 1, .window = 1};
 
 static void one(const char *name, const struct bench_options *options)
 {
@@ -453,7 +453,7 @@ static void one(const char *name, const struct bench_options *options)
                                   .unit = "records/s",
                                   .sync = bench_setting("PYRALOG_SYNC"),
                                   .latency = latency};
-    figure.value = load_run(options, ONE_PRODUCER, latency);
+    figure.value = load_run(options, one_producer, latency);
     bench_print(&figure);
     figure.name = "1 producer, p50";
     figure.value = (double)histogram_percentile(latency, 50) / 1e3;
@@ -469,7 +469,7 @@ static void one(const char *name, const struct bench_options *options)
 static void one_latency(const char *name, const struct bench_options *options)
 {
     struct histogram *latency = bench_histogram();
-    (void)load_run(options, ONE_PRODUCER, latency);
+    (void)load_run(options, one_producer, latency);
     bench_print(&(struct bench_result){.name = name,
                                        .value = (double)histogram_percentile(latency, 50) / 1e3,
                                        .unit = "us"});
@@ -480,7 +480,7 @@ static void one_latency(const char *name, const struct bench_options *options)
 static void count_records(const char *name, const struct bench_options *options, uint64_t pace_ns)
 {
     struct histogram *latency = bench_histogram();
-    struct load load = ONE_PRODUCER;
+    struct load load = one_producer;
     load.pace_ns = pace_ns;
     (void)load_run(options, load, latency);
     bench_print(

@@ -474,6 +474,14 @@ static void *overwrite_until_stopped(void *ctx)
     return NULL;
 }
 
+static void sized_get(const struct sized_store *sized, void *reader, const uint8_t *key)
+{
+    const uint8_t *found = contender->get_sized(reader, key, sized->key_bytes);
+    if (!found || *found != value[0]) {
+        bench_fail("a stored key was not found");
+    }
+}
+
 /* Return the gets per second of CPU time. The keys are built ahead in small groups, because a CPU
  * stalls on a load that spans two recent stores, which would affect only some key sizes. */
 static double sized_get_rate(const struct sized_store *sized, double seconds)
@@ -491,10 +499,7 @@ static double sized_get_rate(const struct sized_store *sized, double seconds)
             contender->refresh(reader);
         }
         for (int index = 0; index < CONTENDER_BATCH; index++) {
-            const uint8_t *found = contender->get_sized(reader, keys[index], sized->key_bytes);
-            if (!found || *found != value[0]) {
-                bench_fail("a stored key was not found");
-            }
+            sized_get(sized, reader, keys[index]);
         }
         count += CONTENDER_BATCH;
     }

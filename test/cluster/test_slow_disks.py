@@ -16,7 +16,7 @@ from life_overload import unrequested_leader_changes
 from test_doctor import background, doctor
 
 sys.path.append(str(harness.ROOT / "test"))
-from compat.programs import RELEASES, build_commit  # noqa: E402
+from compat.programs import RELEASES, build_commit
 
 OVERLOAD_S = 30
 FAST = modeled_disk.Model(1_000_000, 10 << 30, 0, 0, 32 << 30)

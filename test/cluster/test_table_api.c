@@ -516,7 +516,7 @@ static void check_compaction(struct fixture *fixture)
     }
 }
 
-enum { HOUR_MS = 3600000 };
+#define HOUR_MS INT64_C(3600000)
 
 /* Return the TTL of @key in hours, rounded up, as @txn sees it or else the reader. */
 static int64_t ttl_hours(struct fixture *fixture, struct pyr_kv_txn *txn, const char *key)

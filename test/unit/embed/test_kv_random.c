@@ -83,16 +83,24 @@ struct model {
 
 static struct model *model;
 
+__attribute__((noreturn, format(printf, 3, 4))) static void abort_at(int line,
+                                                                     const char *condition,
+                                                                     const char *format,
+                                                                     ...)
+{
+    va_list arguments;
+
+    va_start(arguments, format);
+    (void)fprintf(stderr, "line %d: %s: ", line, condition);
+    (void)vfprintf(stderr, format, arguments);
+    (void)fputc('\n', stderr);
+    va_end(arguments);
+    abort();
+}
+
 /* Like CHECK, for the child's threads too. */
-#define REQUIRE(condition, ...)                                           \
-    do {                                                                  \
-        if (!(condition)) {                                               \
-            (void)fprintf(stderr, "line %d: %s: ", __LINE__, #condition); \
-            (void)fprintf(stderr, __VA_ARGS__);                           \
-            (void)fputc('\n', stderr);                                    \
-            abort();                                                      \
-        }                                                                 \
-    } while (0)
+#define REQUIRE(condition, ...) \
+    ((condition) ? (void)0 : abort_at(__LINE__, #condition, __VA_ARGS__))
 
 static int64_t now_ms(void)
 {

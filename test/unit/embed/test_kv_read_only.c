@@ -12,7 +12,7 @@
 
 #include "embed_case.h"
 
-static const struct pyr_kv_index INDEXES[] = {
+static const struct pyr_kv_index known_indexes[] = {
     {.name = "city", .kind = PYR_KV_INDEX_TEXT, .field = "address.city"},
     {.name = "tag", .kind = PYR_KV_INDEX_BYTES, .first = 2, .bytes = 3},
 };
@@ -57,7 +57,7 @@ static bool has_key(struct pyr_kv *kv, const char *key)
     return is_found;
 }
 
-/* Check that @kv has the first @count of INDEXES, and close it. */
+/* Check that @kv has the first @count of the known indexes, and close it. */
 static void expect_indexes(struct pyr_kv *kv, size_t count)
 {
     struct pyr_kv_info info;
@@ -65,11 +65,12 @@ static void expect_indexes(struct pyr_kv *kv, size_t count)
     pyr_kv_describe(kv, &info);
     CHECK_INT(info.index_count, count);
     for (size_t index = 0; index < count; index++) {
-        CHECK_TEXT(info.indexes[index].name, INDEXES[index].name);
-        CHECK_TEXT(info.indexes[index].field, INDEXES[index].field ? INDEXES[index].field : "");
-        CHECK_INT(info.indexes[index].kind, INDEXES[index].kind);
-        CHECK_INT(info.indexes[index].first, INDEXES[index].first);
-        CHECK_INT(info.indexes[index].bytes, INDEXES[index].bytes);
+        CHECK_TEXT(info.indexes[index].name, known_indexes[index].name);
+        CHECK_TEXT(info.indexes[index].field,
+                   known_indexes[index].field ? known_indexes[index].field : "");
+        CHECK_INT(info.indexes[index].kind, known_indexes[index].kind);
+        CHECK_INT(info.indexes[index].first, known_indexes[index].first);
+        CHECK_INT(info.indexes[index].bytes, known_indexes[index].bytes);
     }
     pyr_kv_close(kv);
 }
@@ -92,7 +93,7 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     const char *dir = embed_path(case_dir(), "store");
     const char *backup = embed_path(case_dir(), "backup");
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = open_table(store, "users", INDEXES, 2);
+    struct pyr_kv *kv = open_table(store, "users", known_indexes, 2);
     put_text(kv, "ada", "{\"address\":{\"city\":\"London\"}}");
     CHECK_OK(pyr_log_backup(pyr_kv_log(kv), backup, &error), error);
     pyr_kv_close(kv);
@@ -111,9 +112,9 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     expect_indexes(open_view(dir), 2);
     expect_indexes(open_view(backup), 2);
 
-    expect_indexes(open_table(store, "users", INDEXES, 1), 1);
+    expect_indexes(open_table(store, "users", known_indexes, 1), 1);
     expect_indexes(open_table(store, "users", NULL, 0), 1);
-    expect_indexes(open_table(store, "users", INDEXES, 0), 0);
+    expect_indexes(open_table(store, "users", known_indexes, 0), 0);
     expect_indexes(open_table(store, "users", NULL, 0), 0);
     pyr_store_close(store);
 }
@@ -123,13 +124,13 @@ TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
     const char *dir = case_dir();
     struct pyr_store *store = embed_open_store(dir);
     struct pyr_kv *kv = NULL;
-    expect_indexes(open_table(store, "users", INDEXES, 2), 2);
+    expect_indexes(open_table(store, "users", known_indexes, 2), 2);
 
     damage_byte(embed_path(dir, "users-0/table.indexes"), 29);
 
     CHECK_ERR(pyr_kv_open(store, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
     CHECK(strstr(error.message, "pass the table's indexes"));
-    expect_indexes(open_table(store, "users", INDEXES, 2), 2);
+    expect_indexes(open_table(store, "users", known_indexes, 2), 2);
     expect_indexes(open_table(store, "users", NULL, 0), 2);
     pyr_store_close(store);
 }
@@ -227,7 +228,7 @@ static void *write_window(void *ctx)
             {.key = "last", .key_bytes = 4, .value = &step, .value_bytes = sizeof step}};
         CHECK_INT(pyr_kv_write(writer->kv, writes, 3, NULL, NULL), PYR_OK);
         writer->acknowledged = step;
-        if (step % (4 * WINDOW) == 0) { /* Lets compaction drop the tombstones. */
+        if (step % (INT64_C(4) * WINDOW) == 0) { /* Lets compaction drop the tombstones. */
             CHECK_INT(pyr_kv_snapshot(writer->kv, NULL), PYR_OK);
             embed_trigger_cleanup(writer->kv);
         }

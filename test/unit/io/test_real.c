@@ -789,6 +789,24 @@ static uint32_t collected_take(struct collected *set, struct io_loop *loop, uint
     return count;
 }
 
+static void expect_one_edge(const struct file_case *fixture,
+                            struct collected *set,
+                            uint32_t index,
+                            bool is_reaped_early,
+                            uint64_t end_ns)
+{
+    struct io_loop *loop = fixture->loop;
+
+    io_loop_wait(loop, io_now_mono_ns(fixture->io) + NS_PER_MS);
+    CHECK_INT(collected_take(set, loop, index), 0);
+    CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
+    if (is_reaped_early) {
+        (void)io_loop_dispatch(loop);
+    }
+    io_loop_wait(loop, end_ns); /* IO-13 */
+    CHECK_INT(collected_take(set, loop, index), 1);
+}
+
 TEST(io_loop_collect, delivers_each_edge_once_and_none_that_was_forgotten)
 {
     struct file_case fixture = fixture_create(true);
@@ -801,16 +819,8 @@ TEST(io_loop_collect, delivers_each_edge_once_and_none_that_was_forgotten)
 
     for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
         struct collected *set = &sets[index];
-        for (int is_reaped_early = 0; is_reaped_early <= 1; is_reaped_early++) {
-            io_loop_wait(loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
-            CHECK_INT(collected_take(set, loop, index), 0);
-            CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
-            if (is_reaped_early) {
-                (void)io_loop_dispatch(loop);
-            }
-            io_loop_wait(loop, end_ns); /* IO-13 */
-            CHECK_INT(collected_take(set, loop, index), 1);
-        }
+        expect_one_edge(&fixture, set, index, false, end_ns);
+        expect_one_edge(&fixture, set, index, true, end_ns);
 
         io_loop_wait(loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
         CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);

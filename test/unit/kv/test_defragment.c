@@ -100,6 +100,21 @@ static bool is_intact(const struct kv_entry *entry)
     return get_be64(entry->data + sizeof(uint64_t)) == get_be64(entry->data + KEY_BYTES);
 }
 
+/* Return the number of keys that were looked up. */
+static uint64_t look_up_kept_keys(struct fixture *fixture, struct kv_reader_slot *slot)
+{
+    uint64_t count = 0;
+    for (uint64_t number = 0; number < fixture->key_count; number += KEPT_EVERY, count++) {
+        uint8_t key[KEY_BYTES];
+        const struct kv_entry *entry =
+            kv_table_get(fixture->engine.table, slot, key_of(number, key));
+        if (!entry || !is_intact(entry)) {
+            fixture->error = "a lookup missed a key, or saw a wrong value";
+        }
+    }
+    return count;
+}
+
 /* Look up and scan the keys that thin_out keeps, until told to stop. */
 static void *reader_main(void *ctx)
 {
@@ -107,14 +122,7 @@ static void *reader_main(void *ctx)
     struct kv_table *table = fixture->engine.table;
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     do {
-        uint64_t missing = 0;
-        for (uint64_t number = 0; number < fixture->key_count; number += KEPT_EVERY, missing++) {
-            uint8_t key[KEY_BYTES];
-            const struct kv_entry *entry = kv_table_get(table, slot, key_of(number, key));
-            if (!entry || !is_intact(entry)) {
-                fixture->error = "a lookup missed a key, or saw a wrong value";
-            }
-        }
+        uint64_t missing = look_up_kept_keys(fixture, slot);
         struct kv_cursor cursor;
         for (const struct kv_entry *entry = kv_table_last(table, slot, &cursor); entry;
              entry = kv_table_step(table, slot, &cursor, true)) {

@@ -90,7 +90,7 @@ TEST(cache_drop_flushed, frees_all_memory_once_the_log_is_quiet)
     setup(&fixture, 256 * MIB);
     put_range(&fixture, 64 * KIB, 0, 400);
 
-    cache_mark_written(&fixture.cache, &fixture.log, 200 * 64 * KIB);
+    cache_mark_written(&fixture.cache, &fixture.log, 200 * (64 * KIB));
     cache_drop_flushed(&fixture.cache, &fixture.log, true);
     CHECK(cache_first(&fixture.log) > 180 && cache_first(&fixture.log) <= 200); /* CCH-2 */
 

@@ -15,7 +15,7 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_PREVOTE_RESPONSE] = {.as.vote_response = {.is_granted = false, .is_removed = true}},
     [CONSENSUS_VOTE] = {.as.vote_request = {.log = {14, 15}, .transfer_epoch = 16}},
     [CONSENSUS_VOTE_RESPONSE] = {.as.vote_response = {.is_granted = true, .committed = {65, 66}}},
-    [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38, {true, 67}}},
+    [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38, {true, 67}, true}},
     [CONSENSUS_APPEND_RESPONSE] =
         {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}, 63, {68, 69}}},
     [CONSENSUS_GET_LOG_END] =
@@ -81,6 +81,7 @@ static bool is_same(const struct consensus_message *left, const struct consensus
                batches[0]->offset_end == batches[1]->offset_end &&
                batches[0]->committed == batches[1]->committed &&
                batches[0]->durable == batches[1]->durable &&
+               batches[0]->counts_all_voters == batches[1]->counts_all_voters &&
                batches[0]->divergence.is_found == batches[1]->divergence.is_found &&
                batches[0]->divergence.offset == batches[1]->divergence.offset;
     case CONSENSUS_APPEND_RESPONSE:

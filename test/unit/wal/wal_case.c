@@ -148,15 +148,15 @@ enum pyr_err wal_case_try_append(struct wal_case *c,
     static uint8_t dots[12 << 20];
     CHECK(bytes <= sizeof dots);
     memset(dots, '.', bytes);
-    size_t count = strlen(text);
-    memcpy(dots, text, count);
+    const struct bytes start = {(const uint8_t *)text, strlen(text)};
+    memcpy(dots, start.data, start.count);
     struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND,
         .log = {{9}},
         .offset = (int64_t)c->number,
         .epoch = 3,
         .number = c->number,
-        .parts = {{dots, MAX(bytes, count)}},
+        .parts = {{dots, MAX(bytes, start.count)}},
     };
     entry.checked_bytes = (uint32_t)entry.parts[0].count;
     struct wal_need need = {WAL_NEED_DURABLE_NOW, 0};

@@ -485,7 +485,8 @@ TEST(lost_disks, unsynced_acknowledgements_heal_only_if_a_survivor_has_not_crash
     for (int step = 0; !(condition); step++) {        \
         CHECK(step < TURNS_MAX * TURN_MS);            \
         cluster_sim_run((scene)->cluster, NS_PER_MS); \
-    }
+    }                                                 \
+    (void)0
 
 static void transfer(struct scene *scene, int32_t from, int32_t to)
 {

@@ -67,6 +67,17 @@ static uint32_t checksum_files(void)
     return sum;
 }
 
+static void create_parents(struct io *io, char *path)
+{
+    for (char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        if (io_create_dir(io, path) == 0) {
+            CHECK_INT(io_dir_sync_parent(io, path, NULL), PYR_OK);
+        }
+        *slash = '/';
+    }
+}
+
 /* Replace the directory @to with the directory @from of @source. */
 static void copy_dir(struct sim_disk *source, const char *from, const char *to)
 {
@@ -81,13 +92,7 @@ static void copy_dir(struct sim_disk *source, const char *from, const char *to)
             continue;
         }
         (void)snprintf(copy, sizeof copy, "%s%s", to, path + strlen(from));
-        for (char *slash = strchr(copy + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
-            *slash = '\0';
-            if (io_create_dir(io, copy) == 0) {
-                CHECK_INT(io_dir_sync_parent(io, copy, NULL), PYR_OK);
-            }
-            *slash = '/';
-        }
+        create_parents(io, copy);
         struct bytes_mut contents = sim_damage_read(source, path);
         CHECK_INT(io_path_replace(io, copy, "/copy.new",
                                   (struct bytes){contents.data, contents.count}, true, NULL),
