@@ -39,6 +39,9 @@ struct pyr_client;
  * Records are never skipped silently. When the consumer reaches offsets whose records no longer
  * exist, the poll returns an empty batch that describes the gap. The next poll continues after it.
  *
+ * A program with an event loop waits for pyr_consumer_descriptor, and polls with a timeout of 0. No
+ * call with a timeout of 0 waits for the network, and no call exceeds its timeout.
+ *
  * Only one thread at a time may use a consumer. Only pyr_consumer_wake is thread-safe.
  */
 
@@ -95,6 +98,34 @@ struct pyr_batch {
     uint64_t reserved[4];
 };
 
+/* How far a consumer has come in one partition. An offset or a lag of -1 is not known. */
+struct pyr_progress {
+    const char *topic; /* Valid until the next call on the consumer. */
+    uint32_t partition;
+    bool is_paused;
+    int64_t position;  /* Offset of the next record that a poll will return. */
+    int64_t committed; /* The group's committed offset. */
+    /* End of the readable records, as of the last response that a poll has seen. A paused partition
+     * receives none. */
+    int64_t end;
+    int64_t lag; /* Offsets from `position` to `end`. */
+    /* Space for future fields. */
+    uint64_t reserved[4];
+};
+
+/* A consumer's counters since it was opened. */
+struct pyr_consumer_stat {
+    uint64_t records;          /* Records that polls have returned. */
+    uint64_t bytes;            /* Size of their keys and values. */
+    uint64_t gaps;             /* Gaps that polls have reported. */
+    uint64_t assignments;      /* Assignments received from a group: one for each rebalance. */
+    uint64_t assignments_lost; /* Assignments that were revoked without a last commit. */
+    uint64_t commits;          /* Commits that succeeded. */
+    uint64_t commits_failed;   /* Commits that failed, or whose outcome is unknown. */
+    /* Space for future fields. */
+    uint64_t reserved[16];
+};
+
 struct pyr_consumer;
 
 /* Pass as a partition number to select all partitions. */
@@ -110,13 +141,14 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_open(struct pyr_client *client,
                                                       struct pyr_consumer **ret_consumer,
                                                       struct pyr_error *reterr);
 
-/** Close @consumer (NULL does nothing). Batches that it returned become invalid. */
+/** Close @consumer (NULL does nothing). Batches that it returned become invalid. It first leaves
+ * its group, which blocks, unless pyr_consumer_leave_within was called. */
 PYR_API void pyr_consumer_close(struct pyr_consumer *consumer);
 
 /**
  * Assign @partition of @topic, or PYR_PARTITION_ALL, starting at @offset, PYR_READ_FIRST or
  * PYR_READ_END. A partition that is already assigned seeks to that position. Blocks until the
- * position is resolved.
+ * position is resolved, except for a seek to an offset, and in the callback on_assigned.
  *
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_INVALID: the partition does not exist.
  * PYR_ERR_IO: no node is reachable. After an error, some of the partitions may be assigned.
@@ -150,9 +182,7 @@ PYR_API void pyr_consumer_resume(struct pyr_consumer *consumer,
                                  int32_t partition);
 
 /**
- * Return the next records of one partition, waiting up to @timeout_ms (negative: forever). In a
- * group, the call can take a few seconds longer if the coordinator is unavailable during a
- * rebalance.
+ * Return the next records of one partition, waiting up to @timeout_ms (negative: forever).
  *
  * PYR_ERR_TIMEOUT: no records arrived. PYR_ERR_CLOSED: pyr_consumer_wake was called. Other errors
  * name their partition, and the next call retries from the same offset. PYR_ERR_CORRUPT: the
@@ -167,6 +197,29 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_poll(struct pyr_consumer *consu
 /** Interrupt the current poll, or else the next one, with PYR_ERR_CLOSED, for example to shut down.
  * Thread-safe. */
 PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
+
+/**
+ * Store a file descriptor for an event loop in *@ret_fd. Whenever it is readable, call
+ * pyr_consumer_poll with a timeout of 0. It stays readable until a poll returns PYR_ERR_TIMEOUT.
+ * A group also needs these polls to rebalance; to receive no records for a while, pause the
+ * partitions and keep polling.
+ *
+ * The descriptor belongs to the consumer: do not read or close it, and remove it from the event
+ * loop before closing the consumer. Errors: PYR_ERR_NO_FILES, PYR_ERR_NO_MEMORY.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
+                                                            int *ret_fd,
+                                                            struct pyr_error *reterr);
+
+/** Describe up to @capacity assigned partitions in @ret_partitions, and return how many the
+ * consumer has. Does not wait. */
+PYR_API size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
+                                     struct pyr_progress *ret_partitions,
+                                     size_t capacity);
+
+/** Store the counters of @consumer in @ret_stat. */
+PYR_API void pyr_consumer_stat(const struct pyr_consumer *consumer,
+                               struct pyr_consumer_stat *ret_stat);
 
 /*
  * -- Group --
@@ -249,6 +302,13 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join(struct pyr_consumer *consu
                                                       const struct pyr_group_options *options,
                                                       struct pyr_error *reterr);
 
+/** Join like pyr_consumer_join, without blocking. Polls report a missing topic or an unreachable
+ * cluster, and the consumer keeps trying. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
+                                                            const char *group,
+                                                            const struct pyr_group_options *options,
+                                                            struct pyr_error *reterr);
+
 /** Return whether a poll has applied the group's assignment, and none has revoked it since. The
  * assignment is empty if the other members have all the partitions. */
 PYR_API bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer);
@@ -256,6 +316,18 @@ PYR_API bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer);
 /** Leave the group, if any, so that other members take over immediately. Closing also leaves.
  * Records from the last poll are delivered again unless they were committed. */
 PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);
+
+/**
+ * Leave like pyr_consumer_leave, waiting up to @timeout_ms (negative: forever). Commits that were
+ * started are finished first.
+ *
+ * PYR_ERR_TIMEOUT: the consumer has not left yet. Instead of polling, call again when
+ * pyr_consumer_descriptor is readable; or close the consumer, which then does not wait. After any
+ * other error, the consumer has left, but its last commit failed.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
+                                                              int64_t timeout_ms,
+                                                              struct pyr_error *reterr);
 
 /**
  * Commit the offsets of all records returned so far. Blocks.
@@ -267,8 +339,20 @@ PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
                                                         struct pyr_error *reterr);
 
-/** Commit like pyr_consumer_commit, without blocking. If it fails, the next commit covers the same
- * offsets. */
+/** Commit like pyr_consumer_commit, waiting up to @timeout_ms (negative: forever). PYR_ERR_TIMEOUT:
+ * the outcome is not known yet; to learn it, call again. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_within(struct pyr_consumer *consumer,
+                                                               int64_t timeout_ms,
+                                                               struct pyr_error *reterr);
+
+/** Like pyr_consumer_descriptor, but the descriptor becomes readable when a commit that returned
+ * PYR_ERR_TIMEOUT should be called again. Watch it only while waiting for such a commit. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
+                                                                   int *ret_fd,
+                                                                   struct pyr_error *reterr);
+
+/** Commit like pyr_consumer_commit, without waiting for the result. If it fails, the next commit
+ * covers the same offsets, and a poll reports a permanent error. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
                                                               struct pyr_error *reterr);
 
@@ -287,6 +371,14 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset(struct pyr_consum
                                                                uint32_t partition,
                                                                int64_t offset,
                                                                struct pyr_error *reterr);
+
+/** Commit like pyr_consumer_commit_offset, waiting like pyr_consumer_commit_within. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset_within(struct pyr_consumer *consumer,
+                                                                      const char *topic,
+                                                                      uint32_t partition,
+                                                                      int64_t offset,
+                                                                      int64_t timeout_ms,
+                                                                      struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

@@ -671,6 +671,13 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch
                                                       struct pyr_record *ret_change,
                                                       struct pyr_error *reterr);
 
+/** Store a file descriptor for an event loop in *@ret_fd. Whenever it is readable, call
+ * pyr_kv_watch_next with a timeout of 0, which never waits for the network. The rules and errors of
+ * pyr_consumer_descriptor apply. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
+                                                            int *ret_fd,
+                                                            struct pyr_error *reterr);
+
 /**
  * Declare that all events below @version have been processed. Compaction may then remove them from
  * the log, so a watcher that starts at an earlier version can miss them. Thread-safe.

@@ -64,6 +64,9 @@ bool client_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_t
     if (until_ns == IO_TIME_NEVER) {
         return pthread_cond_wait(condition, lock) == 0;
     }
+    if (until_ns == 0) {
+        return false;
+    }
     return pthread_cond_timedwait(condition, lock, &until) == 0;
 }
 
@@ -112,6 +115,17 @@ void client_timer_start(struct client *client, struct client_timer *timer, uint6
     client_lock(client);
     timer_schedule(client, timer, due_ns);
     client_unlock(client);
+}
+
+bool client_timer_try_stop(struct client *client, struct client_timer *timer)
+{
+    client_lock(client);
+    bool is_stopped = !timer->is_running;
+    if (is_stopped && list_is_linked(&timer->node)) {
+        list_remove(&timer->node);
+    }
+    client_unlock(client);
+    return is_stopped;
 }
 
 void client_timer_stop(struct client *client, struct client_timer *timer)

@@ -330,6 +330,11 @@ MUST_CHECK enum pyr_err client_call_start(struct client *client,
 /** Expire the deadline of the started @call, so that it completes as soon as possible. */
 void client_call_cancel(struct client *client, struct client_call *call);
 
+/** End the started @call, which must not be part of a stream, without running its callback. Return
+ * false if it is too late: the callback has run, or is about to. In both cases, the client no
+ * longer uses the call's partition. */
+bool client_call_abandon(struct client *client, struct client_call *call);
+
 /** Release the response of @call. */
 void client_call_release(struct client *client, struct client_call *call);
 
@@ -416,7 +421,7 @@ struct io *client_io(struct client *client);
 void client_cond_init(pthread_cond_t *condition);
 
 /** Wait on @condition like pthread_cond_wait. Return false if the monotonic time @until_ns, which
- * may be IO_TIME_NEVER, has passed. */
+ * may be IO_TIME_NEVER, has passed. With 0, it makes no system call. */
 bool client_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_t until_ns);
 
 /* A one-shot timer, owned by the caller. Zero it, then set run and ctx. */
@@ -435,3 +440,6 @@ void client_timer_start(struct client *client, struct client_timer *timer, uint6
 
 /** Cancel @timer and wait until it is not running. Must not be called from its callback. */
 void client_timer_stop(struct client *client, struct client_timer *timer);
+
+/** Cancel @timer without waiting. Return false, and do nothing, if it is running. */
+bool client_timer_try_stop(struct client *client, struct client_timer *timer);

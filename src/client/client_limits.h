@@ -115,12 +115,9 @@
 #define CONSUMER_RECORDS_DEFAULT 500
 #define CONSUMER_RECORDS_MAX     100000
 
-/* For consumers in a group: how often a poll checks for a rebalance, how long each check may wait,
- * and the default auto-commit interval (as in Kafka). */
-#define CONSUMER_GROUP_NS          UINT64_C(100000000)
-#define CONSUMER_STEP_MS_MAX       100
+/* The default auto-commit interval of a consumer in a group, as in Kafka. */
 #define CONSUMER_COMMIT_MS_DEFAULT 5000
 
-/* How long a poll may exceed its timeout in order to commit the offsets of revoked partitions.
- * Without that commit, the partitions' new owner rereads some records. */
-#define CONSUMER_REVOKE_COMMIT_MS_MAX 3000
+/* The timeout of a commit whose result the application does not await. It limits how long the last
+ * commit of revoked partitions delays a rebalance. */
+#define CONSUMER_BACKGROUND_COMMIT_MS 3000

@@ -534,6 +534,23 @@ void client_call_cancel(struct client *client, struct client_call *call)
     client_unlock(client);
 }
 
+bool client_call_abandon(struct client *client, struct client_call *call)
+{
+    ASSERT(!call->stream);
+
+    client_lock(client);
+    bool is_abandoned = true;
+    if (call->state != CALL_ENDED) {
+        call_end(client, call);
+    } else if (list_is_linked(&call->list_node)) {
+        list_remove(&call->list_node); /* Its callback was waiting for the housekeeper. */
+    } else {
+        is_abandoned = false;
+    }
+    client_unlock(client);
+    return is_abandoned;
+}
+
 void client_call_release(struct client *client, struct client_call *call)
 {
     ASSERT(call->state == CALL_ENDED);

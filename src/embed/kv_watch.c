@@ -26,6 +26,10 @@ struct pyr_kv_watch {
     struct bytes first;
     struct bytes end; /* Empty if there is no upper bound. */
     bool has_range;
+    /* For an embedded table: the descriptor, and its place among the store's waiters. The store's
+     * lock guards both. */
+    struct notifier notifier;
+    struct waiter waiter;
     int64_t positions[]; /* The next version of each partition. */
 };
 
@@ -137,10 +141,63 @@ struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch)
     return watch->served;
 }
 
+enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
+                                     int *ret_fd,
+                                     struct pyr_error *reterr)
+{
+    TRY(kv_check_fork(watch->kv, reterr));
+    if (watch->served) {
+        return served_watch_descriptor(watch->served, ret_fd, reterr);
+    }
+    store_lock(watch->kv->log->store);
+    enum pyr_err err = notifier_open(&watch->notifier, ret_fd, reterr);
+    store_unlock(watch->kv->log->store);
+    return err;
+}
+
+/* The caller holds the store's lock. */
+static void waiter_remove(struct pyr_kv_watch *watch)
+{
+    if (list_is_linked(&watch->waiter.link)) {
+        list_remove(&watch->waiter.link);
+    }
+}
+
+/* Make the descriptor unreadable until the log has another record, or until keys expire in
+ * @delay_ms, which is negative if none will. */
+static void descriptor_reset(struct pyr_kv_watch *watch, int64_t delay_ms)
+{
+    struct pyr_log *log = watch->kv->log;
+    int64_t offset = pyr_reader_position(watch->log).offset;
+
+    store_lock(log->store);
+    waiter_remove(watch);
+    watch->waiter = (struct waiter){.kind = WAITER_COMMITTED,
+                                    .is_passive = true,
+                                    .log = log,
+                                    .shard = log->partition->shard,
+                                    .offset_end = offset + 1,
+                                    .notifier = &watch->notifier};
+    if (waiter_is_ready(&watch->waiter)) {
+        notifier_raise(&watch->notifier);
+    } else {
+        notifier_reset(&watch->notifier, store_deadline_ns(log->store, delay_ms));
+        list_push_back(&log->store->waiters, &watch->waiter.link);
+        store_ensure_driver(log->store);
+    }
+    store_unlock(log->store);
+}
+
 void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 {
     if (!watch || kv_check_fork(watch->kv, NULL) != PYR_OK) {
         return;
+    }
+    if (watch->notifier.is_open) {
+        store_lock(watch->kv->log->store);
+        waiter_remove(watch);
+        store_unlock(watch->kv->log->store);
+        notifier_close(&watch->notifier);
     }
     pyr_reader_close(watch->log);
     served_watch_close(watch->served);
@@ -225,7 +282,13 @@ static enum pyr_err read_record(struct pyr_kv_watch *watch,
         bool is_sweep_first = delay_ms >= 0 && (left_ms < 0 || delay_ms <= left_ms);
         enum pyr_err err =
             pyr_reader_next(watch->log, is_sweep_first ? delay_ms : left_ms, ret_record, reterr);
-        if (err != PYR_ERR_TIMEOUT || !is_sweep_first) {
+        if (err != PYR_ERR_TIMEOUT) {
+            return err;
+        }
+        if (!is_sweep_first) {
+            if (watch->notifier.is_open) {
+                descriptor_reset(watch, delay_ms);
+            }
             return err;
         }
     }

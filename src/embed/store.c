@@ -73,8 +73,9 @@ static struct waiter *waiter_complete(struct waiter *waiter,
 {
     list_remove(&waiter->link);
     waiter->err = err;
-    bool must_post = !waiter->is_posted; /* EMB-3 */
-    if (must_post) {
+    if (waiter->notifier) {
+        notifier_raise(waiter->notifier);
+    } else if (!waiter->is_posted) { /* EMB-3 */
         waiter->is_posted = true;
         waiter->next = to_wake;
         to_wake = waiter;

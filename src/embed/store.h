@@ -40,6 +40,7 @@
 #include "base/list.h"
 #include "embed/embed_limits.h"
 #include "io/mutex.h"
+#include "io/notifier.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
 #include "trace/slow_log.h"
@@ -72,6 +73,8 @@ struct waiter {
     enum pyr_err err;        /* The result of the wait. Written before is_done is set. */
     atomic_bool is_released; /* Set just before the final sem_post that wakes the waiting thread. */
     sem_t wake;
+    /* If set, an event loop waits instead of a thread, and this is raised instead of `wake`. */
+    struct notifier *notifier;
     struct list_node link; /* In the store's list of waiters. */
     struct waiter *next;   /* The next completed waiter to wake. */
 };

@@ -100,7 +100,7 @@ static void given(void *ctx, const struct client_assignment *shares, uint32_t co
     reader->assignment_count++;
 }
 
-static void taken(void *ctx, const struct client_assignment *shares, uint32_t count, bool is_lost)
+static bool taken(void *ctx, const struct client_assignment *shares, uint32_t count, bool is_lost)
 {
     struct reader *reader = ctx;
     for (uint32_t index = 0; index < count; index++) {
@@ -109,6 +109,7 @@ static void taken(void *ctx, const struct client_assignment *shares, uint32_t co
     }
     reader->was_lost = is_lost;
     CHECK_INT(reader->owned, 0);
+    return true;
 }
 
 static void reader_open(struct reader *reader,
@@ -178,31 +179,8 @@ static enum pyr_err commit_all(struct reader *reader, int64_t offset)
     for (uint32_t index = 0; index < count; index++) {
         rows[index] = (struct client_commit_offset){.assignment = &shares[index], .offset = offset};
     }
-    return client_group_commit(reader->group, rows, count, 0, NULL);
-}
-
-static void committed(struct client_commit *commit)
-{
-    int error = sem_post(commit->ctx);
-    CHECK_INT(error, 0);
-}
-
-/* Start an asynchronous commit of @offset, then commit @offset + 1 synchronously. */
-static void commit_twice(struct reader *reader, int64_t offset)
-{
-    uint32_t count = 0;
-    sem_t done;
-    CHECK_INT(sem_init(&done, 0, 0), 0);
-    const struct client_commit_offset row = {.assignment =
-                                                 client_group_assignments(reader->group, &count),
-                                             .offset = offset};
-    struct client_commit commit = {.done = committed, .ctx = &done};
-    CHECK(count > 0);
-    CHECK_INT(client_group_commit_start(reader->group, &row, 1, &commit, NULL), PYR_OK);
-    CHECK_INT(commit_all(reader, offset + 1), PYR_OK); /* CLG-2 */
-    CHECK_INT(sem_wait(&done), 0);
-    CHECK_INT(commit.error.code, PYR_OK);
-    CHECK_INT(sem_destroy(&done), 0);
+    CHECK_INT(client_group_commit_start(reader->group, rows, count, 0, NULL), PYR_OK);
+    return client_group_commit_wait(reader->group, NULL);
 }
 
 /* Move the group coordinator by transferring leadership of its partition to each node in turn. */
@@ -236,7 +214,7 @@ SLOW_TEST(client_group, rebalances_and_survives_coordinator_move)
     reader_open(&readers[0], &fixture, PYR_ASSIGNOR_STICKY, NULL);
     settle(readers, 1);
     CHECK_INT(readers[0].offsets[0], -1);
-    commit_twice(&readers[0], 6);
+    CHECK_INT(commit_all(&readers[0], 7), PYR_OK);
 
     reader_open(&readers[1], &fixture, PYR_ASSIGNOR_STICKY, NULL);
     reader_open(&readers[2], &fixture, PYR_ASSIGNOR_RANGE, NULL);

@@ -27,7 +27,7 @@ static void on_group_joined(void *ctx, const struct client_assignment *assignmen
     (void)count;
 }
 
-static void on_group_lost(void *ctx,
+static bool on_group_lost(void *ctx,
                           const struct client_assignment *assignments,
                           uint32_t count,
                           bool is_lost)
@@ -38,6 +38,7 @@ static void on_group_lost(void *ctx,
     (void)is_lost;
 
     forwarder->has_lost_group = true;
+    return true;
 }
 
 static enum pyr_err choose_names(struct forwarder *forwarder, struct pyr_error *reterr)
@@ -87,7 +88,8 @@ static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr
     TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
     forwarder->is_first_run = !group || group->partition_count == 0;
     pyr_group_free(group);
-    return client_group_open(forwarder->client, &options, &forwarder->group, reterr);
+    TRY(client_group_open(forwarder->client, &options, &forwarder->group, reterr));
+    return client_group_resolve(forwarder->group, reterr);
 }
 
 enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr)
@@ -274,8 +276,7 @@ static enum pyr_err commit_page(struct forwarder *forwarder,
     if (page->count == 0) {
         return PYR_OK;
     }
-    enum pyr_err err =
-        client_group_commit_rows(forwarder->group, page->rows, page->count, 0, reterr);
+    enum pyr_err err = client_group_commit_rows(forwarder->group, page->rows, page->count, reterr);
     for (uint32_t index = 0; index < page->count; index++) {
         /* After a failure, either the old or the new position may be stored, so commit it again
          * next time. */

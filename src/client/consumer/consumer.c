@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opens and closes a consumer, and manages its assigned partitions.
+ * Opens and closes a consumer, manages its assigned partitions, and reports its progress.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -61,6 +61,8 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         source_close(consumer, &consumer->sources[index]);
     }
+    notifier_close(&consumer->poll_notifier);
+    notifier_close(&consumer->commit_notifier);
     (void)pthread_cond_destroy(&consumer->wakeup);
     (void)pthread_mutex_destroy(&consumer->lock);
     free(consumer->headers);
@@ -146,7 +148,9 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
                             .offset_returned = -1,
                             .offset_processed = -1,
                             .offset_to_commit = -1,
-                            .offset_last_commit = -1};
+                            .offset_last_commit = -1,
+                            .offset_committed = -1,
+                            .offset_end = -1};
     if (consumer->source_count == consumer->source_capacity) {
         uint32_t space = consumer->source_capacity > 0 ? 2 * consumer->source_capacity : 4;
         struct source *sources = realloc(consumer->sources, space * sizeof *sources);
@@ -156,7 +160,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         consumer->sources = sources;
         consumer->source_capacity = space;
     }
-    TRY(api_topic_open(consumer->client, name, &source.topic, reterr));
+    TRY(client_topic_open_nowait(consumer->client->client, name, &source.topic, reterr));
     source.partition = client_topic_partition(consumer->client->client, source.topic, number);
     consumer->sources[consumer->source_count++] = source;
     return PYR_OK;
@@ -239,6 +243,7 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
         }
     }
     client_topic_close(consumer->client->client, open);
+    consumer_notify(consumer);
     return err;
 }
 
@@ -286,6 +291,7 @@ void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int
 {
     if (api_check_fork(consumer->client, NULL) == PYR_OK) {
         sources_remove(consumer, topic, partition);
+        consumer_notify(consumer);
     }
 }
 
@@ -308,6 +314,7 @@ static void sources_pause(struct pyr_consumer *consumer,
         }
         source->is_paused = is_paused;
     }
+    consumer_notify(consumer);
 }
 
 void pyr_consumer_pause(struct pyr_consumer *consumer, const char *topic, int32_t partition)
@@ -318,4 +325,41 @@ void pyr_consumer_pause(struct pyr_consumer *consumer, const char *topic, int32_
 void pyr_consumer_resume(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
     sources_pause(consumer, topic, partition, false);
+}
+
+/* -- Progress -- */
+
+/* Return the offset of the next record that a poll returns from @source, or -1 if unknown. */
+static int64_t source_position(const struct source *source)
+{
+    if (source->is_started) {
+        return client_reader_offset(source->reader);
+    }
+    return source->position.is_time ? -1 : MAX(source->position.offset, -1);
+}
+
+size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
+                             struct pyr_progress *ret_partitions,
+                             size_t capacity)
+{
+    for (size_t index = 0; index < MIN(capacity, consumer->source_count); index++) {
+        const struct source *source = &consumer->sources[index];
+        int64_t position = source_position(source);
+        bool has_lag = position >= 0 && source->offset_end >= 0;
+
+        ret_partitions[index] =
+            (struct pyr_progress){.topic = client_topic_name(source->topic),
+                                  .partition = source->number,
+                                  .is_paused = source->is_paused,
+                                  .position = position,
+                                  .committed = source->offset_committed,
+                                  .end = source->offset_end,
+                                  .lag = has_lag ? MAX(source->offset_end - position, 0) : -1};
+    }
+    return consumer->source_count;
+}
+
+void pyr_consumer_stat(const struct pyr_consumer *consumer, struct pyr_consumer_stat *ret_stat)
+{
+    *ret_stat = consumer->stat;
 }

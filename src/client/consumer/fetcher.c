@@ -39,9 +39,11 @@ struct client_reader {
     struct pyr_error refusal;
     struct client_call fetch;
     bool is_fetching;     /* `fetch` was started and its result not yet consumed. */
-    pthread_mutex_t lock; /* Guards has_ended. */
+    bool is_obsolete;     /* The reader has moved just as `fetch` completed. */
+    pthread_mutex_t lock; /* Guards has_ended and is_closed. */
     pthread_cond_t ended;
     bool has_ended; /* `fetch` has completed. */
+    bool is_closed; /* The reader was closed just as `fetch` completed; its callback frees it. */
 
     struct transport_buffer *frame; /* The current response. */
     struct bytes rest;              /* Unread batches of the current response. */
@@ -55,12 +57,25 @@ struct client_reader {
 
 /* -- Fetching -- */
 
+static void reader_free(struct client_reader *reader)
+{
+    client_call_release(reader->client, &reader->fetch);
+    (void)pthread_mutex_destroy(&reader->lock);
+    (void)pthread_cond_destroy(&reader->ended);
+    io_free(reader->client->io, reader);
+}
+
 static void fetch_done(struct client_call *call)
 {
     struct client_reader *reader = call->ctx;
 
     (void)pthread_mutex_lock(&reader->lock);
     ASSERT(!reader->has_ended);
+    if (reader->is_closed) {
+        (void)pthread_mutex_unlock(&reader->lock);
+        reader_free(reader);
+        return;
+    }
     reader->has_ended = true;
     (void)pthread_cond_signal(&reader->ended);
     /* Call back under the lock, so that the reader cannot be closed meanwhile. */
@@ -125,6 +140,11 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
     return reader_send(reader, &message, reterr);
 }
 
+static uint64_t deadline_of(const struct client_reader *reader, uint32_t timeout_ms)
+{
+    return timeout_ms == 0 ? 0 : client_deadline_ns(reader->client, timeout_ms);
+}
+
 /* Wait for the in-flight fetch. Return false if @deadline_ns passes first. */
 static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
 {
@@ -141,11 +161,25 @@ static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
     return !reader->is_fetching;
 }
 
-/* Resolve the pending seek position to an offset. */
+/* Wait for an obsolete fetch, if there is one, and drop its result. Return false if @deadline_ns
+ * passes first. */
+static bool obsolete_fetch_drop(struct client_reader *reader, uint64_t deadline_ns)
+{
+    if (reader->is_obsolete && fetch_wait(reader, deadline_ns)) {
+        client_call_release(reader->client, &reader->fetch);
+        reader->is_obsolete = false;
+    }
+    return !reader->is_obsolete;
+}
+
+/* Resolve the pending seek position to an offset. Every read starts here. */
 static enum pyr_err position_resolve(struct client_reader *reader,
                                      uint64_t deadline_ns,
                                      struct pyr_error *reterr)
 {
+    if (!obsolete_fetch_drop(reader, deadline_ns)) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    }
     while (reader->is_resolving) {
         if (!reader->is_fetching) {
             struct wire_message message = list_offsets_request(
@@ -162,7 +196,7 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         /* The reader starts afresh at this position, so it needs none of the tombstones that
          * compaction has already removed. Disable the check for missed tombstones. */
         reader->cleaned_to = INT64_MAX;
-        TRY(err);
+        TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
     }
     return PYR_OK;
 }
@@ -346,7 +380,9 @@ static enum pyr_err batches_fill(struct client_reader *reader,
         }
         enum pyr_err err = response_accept(reader, reterr);
         client_call_release(reader->client, &reader->fetch);
-        TRY(err);
+        /* Repeat a fetch that has timed out. A caller that gets PYR_ERR_TIMEOUT waits for the next
+         * response, so there must be one. */
+        TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
         if (reader->frame && !is_past_end(reader, reader->offset_next)) {
             /* If the prefetch cannot start, the next read starts it. */
             (void)fetch_start(reader, NULL);
@@ -421,15 +457,15 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
     return PYR_OK;
 }
 
-/* Discard all fetched data, so that the next read fetches from `offset`. */
+/* Discard all fetched data, so that the next read fetches from `offset`. Does not wait. */
 static void reader_reset(struct client_reader *reader)
 {
-    if (reader->is_fetching) {
-        client_call_cancel(reader->client, &reader->fetch);
-        bool has_ended = fetch_wait(reader, IO_TIME_NEVER);
-        ASSERT(has_ended); /* CLI-1 */
+    if (reader->is_fetching && client_call_abandon(reader->client, &reader->fetch)) {
+        reader->is_fetching = false;
         client_call_release(reader->client, &reader->fetch);
     }
+    reader->is_obsolete = reader->is_fetching;
+    (void)obsolete_fetch_drop(reader, 0);
     response_release(reader);
     reader->offset_next = reader->offset;
 }
@@ -472,7 +508,7 @@ enum pyr_err client_reader_next(struct client_reader *reader,
                                 struct record_view *ret_record,
                                 struct pyr_error *reterr)
 {
-    uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
+    uint64_t deadline_ns = deadline_of(reader, timeout_ms);
     enum pyr_err err = position_resolve(reader, deadline_ns, reterr);
 
     while (err == PYR_OK && !is_past_end(reader, reader->offset)) {
@@ -499,7 +535,7 @@ enum pyr_err client_reader_batches(struct client_reader *reader,
                                    struct bytes *ret_batches,
                                    struct pyr_error *reterr)
 {
-    uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
+    uint64_t deadline_ns = deadline_of(reader, timeout_ms);
 
     reader->is_walking = false;
     enum pyr_err err = position_resolve(reader, deadline_ns, reterr);
@@ -594,8 +630,7 @@ enum pyr_err client_reader_resolve(struct client_reader *reader,
                                    uint32_t timeout_ms,
                                    struct pyr_error *reterr)
 {
-    return position_resolve(reader, io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS),
-                            reterr);
+    return position_resolve(reader, deadline_of(reader, timeout_ms), reterr);
 }
 
 int64_t client_reader_offset(const struct client_reader *reader)
@@ -660,10 +695,15 @@ enum pyr_err client_reader_open(struct client *client,
 
 void client_reader_close(struct client_reader *reader)
 {
-    if (reader) {
-        reader_reset(reader);
-        (void)pthread_mutex_destroy(&reader->lock);
-        (void)pthread_cond_destroy(&reader->ended);
-        io_free(reader->client->io, reader);
+    if (!reader) {
+        return;
+    }
+    reader_reset(reader);
+    (void)pthread_mutex_lock(&reader->lock);
+    bool awaits_callback = reader->is_fetching && !reader->has_ended;
+    reader->is_closed = true;
+    (void)pthread_mutex_unlock(&reader->lock);
+    if (!awaits_callback) {
+        reader_free(reader);
     }
 }

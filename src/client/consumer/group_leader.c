@@ -9,8 +9,6 @@
 #include "client/internal.h"
 #include "kv/entry.h"
 
-enum { TOPIC_WAIT_MS = 1000 };
-
 /* The previous owner of a partition. If two members claim it, the later generation wins. */
 struct claim {
     bool is_claimed;
@@ -22,6 +20,8 @@ struct claim {
 struct table {
     struct client *client;
     struct io *io;
+    struct group_lookup *lookup;
+    struct group_assignments *result;
     struct wire_group_member *rows; /* Members, sorted by ID. */
     struct assign assign;
     struct assign_topic *topics;     /* The subscribed topics, sorted by name. */
@@ -87,23 +87,54 @@ static enum pyr_err no_memory(struct pyr_error *reterr)
     return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition assignment");
 }
 
-/* Look up the partition count of @topic; 0 if it does not exist. Other errors are returned, because
- * treating them as 0 would leave partitions unassigned. */
-static enum pyr_err topic_count(struct client *client,
-                                struct assign_topic *topic,
-                                struct pyr_error *reterr)
+enum pyr_err group_lookup_poll(struct client *client,
+                               struct group_lookup *lookup,
+                               struct client_topic *topic,
+                               struct pyr_error *reterr)
 {
-    char name[TOPIC_NAME_BYTES_MAX + 1];
-    struct client_topic *open = NULL;
-    if (topic->name.count == 0 || topic->name.count > TOPIC_NAME_BYTES_MAX) {
+    struct client_topic_wait wait = lookup->wait;
+
+    TRY(client_topic_poll(client, topic, &wait, &lookup->timer, reterr));
+    return wait.is_over ? PYR_OK : PYR_ERR_TIMEOUT;
+}
+
+/* Open the topics of @table, unless an earlier call has. A topic with an invalid name stays
+ * NULL. */
+static enum pyr_err topics_retain(struct table *table, struct pyr_error *reterr)
+{
+    struct group_assignments *result = table->result;
+    if (result->topics) {
         return PYR_OK;
     }
-    memcpy(name, topic->name.data, topic->name.count);
-    name[topic->name.count] = '\0';
-    enum pyr_err err = client_topic_open(client, name, TOPIC_WAIT_MS, &open, reterr);
+    result->topics = CLIENT_NEW(table->io, struct client_topic *, table->assign.topic_count);
+    if (!result->topics) {
+        return no_memory(reterr);
+    }
+    result->topic_count = table->assign.topic_count;
+
+    for (uint32_t index = 0; index < result->topic_count; index++) {
+        struct bytes name = table->topics[index].name;
+        char text[TOPIC_NAME_BYTES_MAX + 1] = "";
+        if (name.count == 0 || name.count > TOPIC_NAME_BYTES_MAX || name.data[0] == '\0') {
+            continue;
+        }
+        memcpy(text, name.data, name.count);
+        TRY(client_topic_open_nowait(table->client, text, &result->topics[index], reterr));
+    }
+    return PYR_OK;
+}
+
+/* Look up the partition count of topic @index; 0 if it does not exist. Other errors are returned,
+ * because treating them as 0 would leave partitions unassigned. */
+static enum pyr_err topic_count(struct table *table, uint32_t index, struct pyr_error *reterr)
+{
+    struct client_topic *topic = table->result->topics[index];
+    if (!topic) {
+        return PYR_OK;
+    }
+    enum pyr_err err = group_lookup_poll(table->client, table->lookup, topic, reterr);
     if (err == PYR_OK) {
-        topic->count = client_topic_partitions(client, open);
-        client_topic_close(client, open);
+        table->topics[index].count = client_topic_partitions(table->client, topic);
     }
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
@@ -161,8 +192,9 @@ static enum pyr_err table_fill(struct table *table,
         topics_add(table, &response->members[member]);
     }
     qsort(table->rows, response->member_count, sizeof *table->rows, rows_order);
+    TRY(topics_retain(table, reterr));
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        TRY(topic_count(table->client, &table->topics[topic], reterr));
+        TRY(topic_count(table, topic, reterr));
         table->topics[topic].first = assign->partition_count;
         assign->partition_count += table->topics[topic].count;
     }
@@ -252,7 +284,8 @@ static enum pyr_err assignments_encode(struct table *table,
 
 enum pyr_err group_assignments_compute(struct client *client,
                                        const struct wire_group_join_response *response,
-                                       struct group_assignments *ret_assignments,
+                                       struct group_lookup *lookup,
+                                       struct group_assignments *assignments,
                                        struct pyr_error *reterr)
 {
     static const struct {
@@ -272,28 +305,30 @@ enum pyr_err group_assignments_compute(struct client *client,
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "unsupported partition assignor '%.*s'",
                        (int)response->protocol.count, (const char *)response->protocol.data);
     }
-    struct table table = {.client = client, .io = client_io(client)};
-    struct group_assignments assignments = {0};
+    struct table table = {.client = client,
+                          .io = client_io(client),
+                          .lookup = lookup,
+                          .result = assignments};
     enum pyr_err err = table_fill(&table, response, reterr);
     if (err == PYR_OK) {
         assignors[chosen].run(&table.assign);
         if (bytes_equal(response->protocol, bytes_of_text(ASSIGNOR_COOPERATIVE))) {
             withhold_moved_partitions(&table);
         }
-        err = assignments_encode(&table, &assignments, reterr);
+        err = assignments_encode(&table, assignments, reterr);
     }
     table_free(&table);
-    if (err != PYR_OK) {
-        group_assignments_free(client, &assignments);
-        return err;
-    }
-    *ret_assignments = assignments;
-    return PYR_OK;
+    return err;
 }
 
 void group_assignments_free(struct client *client, struct group_assignments *group_assignments)
 {
     struct io *io = client_io(client);
+
+    for (uint32_t index = 0; index < group_assignments->topic_count; index++) {
+        client_topic_close(client, group_assignments->topics[index]);
+    }
+    io_free(io, group_assignments->topics);
     io_free(io, group_assignments->rows);
     io_free(io, group_assignments->texts);
     *group_assignments = (struct group_assignments){0};

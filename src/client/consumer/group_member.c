@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opens and closes a consumer group member, and sends its heartbeats.
+ * Opens and closes a consumer group member, and sends its requests and heartbeats.
  *
  * The client's background thread sends the heartbeats. Their responses only set flags, which are
  * acted on when the application next calls client_group_step.
@@ -27,6 +27,17 @@ static enum pyr_err groups_topic_create(struct client *client,
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 
+void coordinator_choose(struct client *client,
+                        const char *name,
+                        struct client_coordinator *coordinator)
+{
+    uint32_t count = client_topic_partitions(client, coordinator->topic);
+    int32_t number = partitioner_partition(bytes_of_text(name), (int32_t)count);
+
+    coordinator->partition = client_topic_partition(client, coordinator->topic, (uint32_t)number);
+    coordinator->log = client_partition_log(client, coordinator->partition);
+}
+
 enum pyr_err client_find_coordinator(struct client *client,
                                      const char *name,
                                      bool should_create,
@@ -41,28 +52,52 @@ enum pyr_err client_find_coordinator(struct client *client,
         err = client_topic_open(client, OFFSETS_TOPIC, timeout_ms, &topic, reterr);
     }
     TRY(err);
-    int32_t number =
-        partitioner_partition(bytes_of_text(name), (int32_t)client_topic_partitions(client, topic));
     ret_coordinator->topic = topic;
-    ret_coordinator->partition = client_topic_partition(client, topic, (uint32_t)number);
-    ret_coordinator->log = client_partition_log(client, ret_coordinator->partition);
+    coordinator_choose(client, name, ret_coordinator);
     return PYR_OK;
 }
 
-enum pyr_err group_call_coordinator(struct client_group *group,
-                                    struct client_call *call,
-                                    struct wire_message *message,
-                                    uint32_t timeout_ms,
-                                    struct pyr_error *reterr)
+/* -- Events -- */
+
+void group_notify(struct client_group *group)
 {
-    *call = (struct client_call){.target = CLIENT_LEADER,
-                                 .partition = group->coordinator.partition,
-                                 .is_idempotent = true,
-                                 .deadline_ns = client_deadline_ns(group->client, timeout_ms)};
-    return client_call_sync(group->client, call, message, NULL, reterr);
+    group->event_count++;
+    (void)pthread_cond_broadcast(&group->changed);
+    if (group->options.on_event) {
+        group->options.on_event(group->options.ctx);
+    }
 }
 
-/* -- Coordinator responses -- */
+uint64_t group_event_count(struct client_group *group)
+{
+    (void)pthread_mutex_lock(&group->lock);
+    uint64_t count = group->event_count;
+    (void)pthread_mutex_unlock(&group->lock);
+    return count;
+}
+
+bool group_wait(struct client_group *group, uint64_t seen, uint64_t deadline_ns)
+{
+    bool has_time = io_now_mono_ns(group->io) < deadline_ns;
+
+    (void)pthread_mutex_lock(&group->lock);
+    while (group->event_count == seen && has_time) {
+        has_time = client_cond_wait(&group->changed, &group->lock, deadline_ns);
+    }
+    (void)pthread_mutex_unlock(&group->lock);
+    return has_time;
+}
+
+static void on_metadata(struct client_timer *timer)
+{
+    struct client_group *group = timer->ctx;
+
+    (void)pthread_mutex_lock(&group->lock);
+    group_notify(group);
+    (void)pthread_mutex_unlock(&group->lock);
+}
+
+/* -- Requests -- */
 
 struct wire_group_request group_identity(const struct client_group *group)
 {
@@ -74,19 +109,18 @@ struct wire_group_request group_identity(const struct client_group *group)
                                        .generation = group->generation};
 }
 
-void group_apply_verdict(struct client_group *group,
-                         enum wire_verdict verdict,
-                         int32_t generation,
-                         uint64_t sent_ns)
+/* Handle the coordinator's result code @verdict for @request. The caller holds the lock. */
+static void verdict_apply(const struct group_request *request, enum wire_verdict verdict)
 {
+    struct client_group *group = request->group;
     bool is_member = verdict == WIRE_VERDICT_DONE || verdict == WIRE_VERDICT_WAIT ||
                      verdict == WIRE_VERDICT_REJOIN;
-    (void)pthread_mutex_lock(&group->lock);
-    if (generation != group->generation) {
+
+    if (request->generation != group->generation) {
         /* Ignore the coordinator's response. It is for an earlier group generation, and the member
          * has rejoined since. */
     } else if (is_member) {
-        group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
+        group->confirmed_ns = MAX(request->sent_ns, group->confirmed_ns);
         if (verdict == WIRE_VERDICT_REJOIN) {
             group->must_join = true;
         }
@@ -96,26 +130,84 @@ void group_apply_verdict(struct client_group *group,
             group->is_fenced = true;
         }
     }
+}
+
+static void request_done(struct client_call *call)
+{
+    struct group_request *request = call->ctx;
+    struct client_group *group = request->group;
+    const struct wire_message *response = &call->response;
+    bool is_rejected = call->error.code == PYR_ERR_CONDITION;
+
+    (void)pthread_mutex_lock(&group->lock);
+    ASSERT(request->is_in_flight);
+    request->is_in_flight = false;
+    if (response->kind == WIRE_GROUP_HEARTBEAT_RESPONSE &&
+        (is_rejected || call->error.code == PYR_OK)) {
+        verdict_apply(request, (enum wire_verdict)response->as.group_response.verdict);
+    } else if (response->kind == WIRE_OFFSETS_COMMIT_RESPONSE && is_rejected) {
+        verdict_apply(request, (enum wire_verdict)response->as.offsets_response.verdict);
+    }
+    bool is_routine =
+        request == &group->heartbeat && !group->must_join && !group->is_lost && !group->is_leaving;
+    if (!is_routine) {
+        group_notify(group);
+    }
     (void)pthread_mutex_unlock(&group->lock);
+}
+
+enum pyr_err group_request_send(struct group_request *request,
+                                struct wire_message *message,
+                                uint32_t timeout_ms,
+                                struct pyr_error *reterr)
+{
+    struct client_group *group = request->group;
+    bool is_for_controller = message->kind == WIRE_TOPIC_CREATE;
+
+    client_call_release(group->client, &request->call);
+    request->call = (struct client_call){
+        .target = is_for_controller ? CLIENT_CONTROLLER : CLIENT_LEADER,
+        .partition = group->coordinator.partition,
+        .is_idempotent = true,
+        .deadline_ns = client_deadline_ns(group->client, timeout_ms),
+        .done = request_done,
+        .ctx = request,
+    };
+    request->sent_ns = io_now_mono_ns(group->io);
+
+    (void)pthread_mutex_lock(&group->lock);
+    ASSERT(!request->is_in_flight); /* CLG-2 */
+    request->is_in_flight = true;
+    (void)pthread_mutex_unlock(&group->lock);
+
+    enum pyr_err err = client_call_start(group->client, &request->call, message, NULL, reterr);
+    if (err != PYR_OK) {
+        (void)pthread_mutex_lock(&group->lock);
+        request->is_in_flight = false;
+        (void)pthread_mutex_unlock(&group->lock);
+    }
+    return err;
+}
+
+bool group_request_is_in_flight(struct group_request *request)
+{
+    (void)pthread_mutex_lock(&request->group->lock);
+    bool is_in_flight = request->is_in_flight;
+    (void)pthread_mutex_unlock(&request->group->lock);
+    return is_in_flight;
+}
+
+bool group_request_cancel(struct group_request *request)
+{
+    bool is_in_flight = group_request_is_in_flight(request);
+
+    if (is_in_flight) {
+        client_call_cancel(request->group->client, &request->call);
+    }
+    return is_in_flight;
 }
 
 /* -- Heartbeats -- */
-
-static void heartbeat_done(struct client_call *call)
-{
-    struct client_group *group = call->ctx;
-    bool has_verdict = call->error.code == PYR_OK || call->error.code == PYR_ERR_CONDITION;
-    if (call->response.kind == WIRE_GROUP_HEARTBEAT_RESPONSE && has_verdict) {
-        group_apply_verdict(group, (enum wire_verdict)call->response.as.group_response.verdict,
-                            group->heartbeat_generation, group->heartbeat_ns);
-    }
-    client_call_release(group->client, call);
-    (void)pthread_mutex_lock(&group->lock);
-    ASSERT(group->is_heartbeat_in_flight);
-    group->is_heartbeat_in_flight = false;
-    (void)pthread_cond_broadcast(&group->idle);
-    (void)pthread_mutex_unlock(&group->lock);
-}
 
 static uint64_t heartbeat_interval_ns(const struct client_group *group)
 {
@@ -127,36 +219,40 @@ static void heartbeat_run(struct client_timer *timer)
 {
     struct client_group *group = timer->ctx;
     uint64_t now_ns = io_now_mono_ns(group->io);
+    struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT};
+    char id[MEMBER_ID_BYTES];
+
     (void)pthread_mutex_lock(&group->lock);
     bool is_stuck = now_ns > group->stepped_ns + group->options.rebalance_ms * NS_PER_MS;
     bool is_member = group->generation > 0 && !group->is_lost;
-    bool is_due = is_member && !group->is_closing && !group->is_heartbeat_in_flight && !is_stuck;
-    struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT,
-                                   .as.group_request = group_identity(group)};
+    bool is_due = is_member && !group->heartbeat.is_in_flight && !is_stuck;
     if (is_due) {
-        ASSERT(!group->heartbeat.response_frame);
-        group->is_heartbeat_in_flight = true;
-        group->heartbeat_ns = now_ns;
-        group->heartbeat_generation = group->generation;
-        group->heartbeat =
-            (struct client_call){.target = CLIENT_LEADER,
-                                 .partition = group->coordinator.partition,
-                                 .is_idempotent = true,
-                                 .deadline_ns = now_ns + group->options.session_ms * NS_PER_MS,
-                                 .done = heartbeat_done,
-                                 .ctx = group};
+        /* Copy the ID, because the member may choose a new one once the lock is released. */
+        message.as.group_request = group_identity(group);
+        message.as.group_request.member = bytes_of_text(memcpy(id, group->id, sizeof id));
+        group->heartbeat.generation = group->generation;
     }
-    bool is_closing = group->is_closing;
     (void)pthread_mutex_unlock(&group->lock);
-    if (is_due &&
-        client_call_start(group->client, &group->heartbeat, &message, NULL, NULL) != PYR_OK) {
-        /* The heartbeat could not be sent. Run its completion callback, so that the next heartbeat
-         * can start. */
-        heartbeat_done(&group->heartbeat);
+
+    if (is_due) {
+        /* If the heartbeat cannot be sent, the next one may be. */
+        (void)group_request_send(&group->heartbeat, &message, group->options.session_ms, NULL);
     }
-    if (!is_closing) {
-        client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
+    client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
+}
+
+uint64_t client_group_due_ns(struct client_group *group)
+{
+    /* Regular steps show that the application is not stuck, and notice new partitions. */
+    uint64_t half_ns = group->options.rebalance_ms * NS_PER_MS / 2;
+
+    (void)pthread_mutex_lock(&group->lock);
+    uint64_t due_ns = group->stepped_ns + MIN(heartbeat_interval_ns(group), half_ns);
+    if (group->phase == GROUP_PHASE_STABLE) {
+        due_ns = MIN(due_ns, group->confirmed_ns + (group->options.session_ms * NS_PER_MS));
     }
+    (void)pthread_mutex_unlock(&group->lock);
+    return due_ns;
 }
 
 /* -- Opening and closing -- */
@@ -202,11 +298,11 @@ static enum pyr_err group_init(struct client_group *group,
     if (group->options.rebalance_ms == 0) {
         group->options.rebalance_ms = CLIENT_REBALANCE_MS_DEFAULT;
     }
-    TRY(client_find_coordinator(group->client, options->name, true, 0, &group->coordinator,
-                                reterr));
+
+    TRY(client_topic_open_nowait(group->client, OFFSETS_TOPIC, &group->coordinator.topic, reterr));
     for (uint32_t index = 0; index < options->topic_count; index++) {
         struct group_topic *topic = &group->topics[index];
-        TRY(client_topic_open(group->client, topic->name, 0, &topic->topic, reterr));
+        TRY(client_topic_open_nowait(group->client, topic->name, &topic->topic, reterr));
     }
     return PYR_OK;
 }
@@ -244,18 +340,23 @@ static enum pyr_err check_group_options(const struct client_group_options *optio
 static void group_free(struct client_group *group)
 {
     struct client *client = group->client;
-    ASSERT(!group->is_heartbeat_in_flight);
+    ASSERT(!group->request.is_in_flight && !group->heartbeat.is_in_flight);
+    ASSERT(!group->commit.is_in_flight);
+
     for (uint32_t index = 0; group->topics && index < group->options.topic_count; index++) {
         client_topic_close(client, group->topics[index].topic);
     }
     client_topic_close(client, group->coordinator.topic);
     group_assignments_free(client, &group->computed);
     client_call_release(client, &group->join);
+    client_call_release(client, &group->request.call);
+    client_call_release(client, &group->heartbeat.call);
+    client_call_release(client, &group->commit.call);
     io_free(group->io, group->owned);
     io_free(group->io, group->assignments);
     io_free(group->io, group->topics);
     io_free(group->io, group->texts);
-    (void)pthread_cond_destroy(&group->idle);
+    (void)pthread_cond_destroy(&group->changed);
     (void)pthread_mutex_destroy(&group->lock);
     io_free(group->io, group);
 }
@@ -276,8 +377,12 @@ enum pyr_err client_group_open(struct client *client,
     group->prng = prng_of(io_random_seed(io), 0);
     group->stepped_ns = io_now_mono_ns(io);
     group->timer = (struct client_timer){.run = heartbeat_run, .ctx = group};
+    group->lookup.timer = (struct client_timer){.run = on_metadata, .ctx = group};
+    group->request.group = group;
+    group->heartbeat.group = group;
+    group->commit.group = group;
     (void)pthread_mutex_init(&group->lock, NULL);
-    client_cond_init(&group->idle);
+    client_cond_init(&group->changed);
     enum pyr_err err = group_init(group, options, reterr);
     if (err != PYR_OK) {
         group_free(group);
@@ -288,37 +393,31 @@ enum pyr_err client_group_open(struct client *client,
     return PYR_OK;
 }
 
+const char *client_group_name(const struct client_group *group)
+{
+    return group->options.name;
+}
+
 void client_group_close(struct client_group *group)
 {
     if (!group) {
         return;
     }
-    (void)pthread_mutex_lock(&group->lock);
-    group->is_closing = true;
-    bool is_lost = group->is_lost || group->is_fenced;
-    (void)pthread_mutex_unlock(&group->lock);
+    uint64_t seen = group_event_count(group);
+    bool must_leave = !group->is_leaving;
+    while (must_leave && !client_group_leave(group)) {
+        (void)group_wait(group, seen, IO_TIME_NEVER);
+        seen = group_event_count(group);
+    }
     client_timer_stop(group->client, &group->timer);
-    (void)pthread_mutex_lock(&group->lock);
-    while (group->is_heartbeat_in_flight) {
-        client_call_cancel(group->client, &group->heartbeat);
-        (void)pthread_cond_wait(&group->idle, &group->lock);
-    }
-    (void)pthread_mutex_unlock(&group->lock);
-    group_revoke(group, is_lost);
-    (void)pthread_mutex_lock(&group->lock);
-    while (group->is_committing || group->callbacks_running > 0) {
-        (void)pthread_cond_wait(&group->idle, &group->lock);
-    }
-    (void)pthread_mutex_unlock(&group->lock);
-    bool keeps_partitions = group->options.instance && !group->options.only_commits;
-    if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !keeps_partitions) {
-        /* If this request to leave the group is lost, the coordinator removes the member when its
-         * session expires. */
-        struct client_call call;
-        struct wire_message message = {.kind = WIRE_GROUP_LEAVE,
-                                       .as.group_request = group_identity(group)};
-        (void)group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, NULL);
-        client_call_release(group->client, &call);
+    client_timer_stop(group->client, &group->lookup.timer);
+
+    struct group_request *requests[] = {&group->request, &group->heartbeat, &group->commit};
+    for (size_t index = 0; index < COUNT_OF(requests); index++) {
+        while (group_request_cancel(requests[index])) {
+            (void)group_wait(group, seen, IO_TIME_NEVER);
+            seen = group_event_count(group);
+        }
     }
     group_free(group);
 }

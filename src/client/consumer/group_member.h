@@ -17,6 +17,9 @@
  * stops if client_group_step is not called for rebalance_ms, so a stuck application loses its
  * partitions.
  *
+ * With a timeout of 0, a step does what it can without waiting. The application takes the next one
+ * after the callback on_event, or at the time that client_group_due_ns returns.
+ *
  * A new owner starts at the committed offset, so records that were processed but not committed are
  * read again.
  *
@@ -66,24 +69,35 @@ struct client_group_options {
     /** Called with a new assignment, which stays valid until it is revoked. */
     void (*on_assigned)(void *ctx, const struct client_assignment *assignments, uint32_t count);
     /** Called on revocation: stop reading and commit. If @is_lost, other members may already own
-     * the partitions and a commit would fail. */
-    void (*on_revoked)(void *ctx,
+     * the partitions and a commit would fail. Return false to keep the partitions until a commit
+     * has finished; the next step then calls again. */
+    bool (*on_revoked)(void *ctx,
                        const struct client_assignment *assignments,
                        uint32_t count,
                        bool is_lost);
+    /** Called on any thread when a step has work to do. Must not block or call the member. May be
+     * NULL. */
+    void (*on_event)(void *ctx);
     void *ctx;
 };
 
-/** Open a group member, with no partitions yet, and create the internal offsets topic if needed.
- * Blocks. The caller must close the member with client_group_close. PYR_ERR_NOT_FOUND: a topic
- * named in @options does not exist. PYR_ERR_INVALID: a name or timeout is invalid. */
+/** Open a group member, with no partitions yet. Does not wait. The caller must close the member
+ * with client_group_close. PYR_ERR_INVALID: a name or timeout is invalid. */
 MUST_CHECK enum pyr_err client_group_open(struct client *client,
                                           const struct client_group_options *options,
                                           struct client_group **ret_group,
                                           struct pyr_error *reterr);
 
-/** Revoke the assignment, leave the group and free @group (NULL does nothing). Waits for in-flight
- * commits, and briefly for the coordinator. */
+/** Take the first steps of client_group_step: look up the topics, and create the internal offsets
+ * topic if needed. Blocks. PYR_ERR_NOT_FOUND: a subscribed topic does not exist. */
+MUST_CHECK enum pyr_err client_group_resolve(struct client_group *group, struct pyr_error *reterr);
+
+/** Revoke the assignment and leave the group, without waiting. Return false if that is not
+ * finished; call again after the next event. It takes a few seconds at most. */
+bool client_group_leave(struct client_group *group);
+
+/** Free @group (NULL does nothing). It first leaves the group, unless client_group_leave was
+ * called; then any requests that are still in flight are canceled. */
 void client_group_close(struct client_group *group);
 
 /**
@@ -97,6 +111,12 @@ void client_group_close(struct client_group *group);
 MUST_CHECK enum pyr_err client_group_step(struct client_group *group,
                                           uint32_t timeout_ms,
                                           struct pyr_error *reterr);
+
+/** Return the name of the group of the member @group. */
+const char *client_group_name(const struct client_group *group);
+
+/** Return when the next client_group_step is due if no event comes first. */
+uint64_t client_group_due_ns(struct client_group *group);
 
 /** Return the assigned partitions, and store their number in *@ret_count. The array is valid until
  * the next client_group_step. */
@@ -112,38 +132,31 @@ struct client_commit_offset {
     int32_t epoch;  /* Leader epoch of the last processed record; 0: unknown. */
 };
 
-/* An asynchronous offset commit. This struct must stay valid until its `done` callback runs. */
-struct client_commit {
-    /* Completion callback. It runs on an I/O thread, and must not block. */
-    void (*done)(struct client_commit *commit);
-    void *ctx;
-    uint32_t timeout_ms;        /* The commit's timeout; 0: the client's timeout. */
-    struct pyr_error error;     /* The result; see client_group_commit. */
-    struct client_group *group; /* This and the following fields are private. */
-    uint64_t sent_ns;
-    int32_t generation;
-    struct client_call call;
-};
+/** Start to commit the @count offsets in @rows, with a timeout of @timeout_ms (0: the client's
+ * timeout). No other commit may be in flight (CLG-2). */
+MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
+                                                  const struct client_commit_offset *rows,
+                                                  uint32_t count,
+                                                  uint32_t timeout_ms,
+                                                  struct pyr_error *reterr);
+
+/** Return whether a commit is in flight. Its end is an event. */
+bool client_group_is_committing(struct client_group *group);
 
 /**
- * Commit the @count offsets in @rows. Waits for any earlier commit, then up to @timeout_ms (0: the
- * client's timeout).
+ * Wait for the last commit that was started, and return its result.
  *
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
  * client_group_step handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
-MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
-                                            const struct client_commit_offset *rows,
-                                            uint32_t count,
-                                            uint32_t timeout_ms,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_group_commit_wait(struct client_group *group,
+                                                 struct pyr_error *reterr);
 
-/** Like client_group_commit, but @rows may name partitions that are not assigned to this member,
- * and may carry a metadata string for each offset. */
+/** Commit @rows and wait for the result. They may name partitions that are not assigned to this
+ * member, and may carry a metadata string for each offset. */
 MUST_CHECK enum pyr_err client_group_commit_rows(struct client_group *group,
                                                  const struct wire_group_offset *rows,
                                                  uint32_t count,
-                                                 uint32_t timeout_ms,
                                                  struct pyr_error *reterr);
 
 /** Fetch the committed offsets of the @count partitions in @rows. The response in @ret_call lists
@@ -153,14 +166,6 @@ MUST_CHECK enum pyr_err client_group_fetch_rows(struct client_group *group,
                                                 uint32_t count,
                                                 struct client_call *ret_call,
                                                 struct pyr_error *reterr);
-
-/** Start an asynchronous commit of the @count offsets in @rows. PYR_ERR_BUSY: another commit is in
- * flight; include these offsets in a later commit. */
-MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
-                                                  const struct client_commit_offset *rows,
-                                                  uint32_t count,
-                                                  struct client_commit *commit,
-                                                  struct pyr_error *reterr);
 
 /* -- The coordinator -- */
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * State of a pyr_consumer, shared by consumer.c, poll.c and consumer_group.c.
+ * State of a pyr_consumer, shared by consumer.c, poll.c, consumer_group.c and consumer_commit.c.
  */
 #pragma once
 
@@ -9,8 +9,7 @@
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "client/consumer/group_member.h"
-
-struct membership;
+#include "io/notifier.h"
 
 /* A start position: an offset or a timestamp. */
 struct position {
@@ -34,11 +33,32 @@ struct source {
     int64_t offset_returned;    /* Offset after the last returned record; -1: none. */
     int64_t offset_processed;   /* Offset after the last processed record; -1: none. */
     int64_t offset_to_commit;   /* Offset for the next commit; -1: none. */
-    int64_t offset_last_commit; /* Last offset that this member committed; -1: none. */
+    int64_t offset_last_commit; /* Last offset that this member tried to commit; -1: none. */
+    int64_t offset_committed;   /* Last offset that the group is known to have; -1: none. */
+    int64_t offset_end;         /* Last known end of the readable records; -1: unknown. */
     /* The last poll result for this partition told the application that it had reached the end of
      * the partition (pyr_batch.is_partition_end). */
     bool is_end_reported;
     struct client_reader *reader;
+};
+
+/* A consumer's state in its group. */
+struct membership {
+    struct client_group *group;
+    struct pyr_group_options options; /* A shallow copy; its string pointers must not be used. */
+    uint32_t added; /* Number of assigned partitions that the consumer has started reading. */
+    bool is_assignment_pending; /* The application has not been notified of the new assignment. */
+    /* The application has been told of its assigned partitions, and not of their revocation. */
+    bool has_assignment;
+    bool is_revoking; /* The revoked partitions wait for their last commit. */
+    bool is_leaving;
+
+    uint64_t commit_ns;     /* Time of the next auto-commit. */
+    bool is_commit_wanted;  /* Each source's offset_to_commit is to be committed when possible. */
+    bool is_committing;     /* A commit was started, and its result is not handled yet. */
+    bool is_commit_awaited; /* The application has asked for the result, and not received it. */
+    struct pyr_error commit_result; /* The result of the last commit that ended. */
+    struct pyr_error commit_error;  /* A permanent error that the next poll reports. */
 };
 
 struct pyr_consumer {
@@ -64,10 +84,14 @@ struct pyr_consumer {
     struct pyr_header *headers;
     size_t header_capacity;
 
+    struct pyr_consumer_stat stat;
+
     pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t wakeup;
     uint64_t event_count; /* Counts responses and wakeups. */
     bool is_woken;
+    struct notifier poll_notifier;   /* See pyr_consumer_descriptor. */
+    struct notifier commit_notifier; /* See pyr_consumer_commit_descriptor. */
 };
 
 /** Resolve @position to an offset in @partition. Errors are those of client_find_offset. */
@@ -82,8 +106,22 @@ MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
  * Thread-safe. */
 void consumer_notify(void *ctx);
 
-/** Start consuming partition @number of topic @name from @position. The consumer must not have that
- * partition yet. Errors are PYR_ERR_NO_MEMORY and those of client_topic_open. */
+/** Like consumer_notify, for a caller that holds the consumer's lock. */
+void consumer_notify_locked(struct pyr_consumer *consumer);
+
+/** Return the number of notifications so far. Read it before looking for work. */
+uint64_t consumer_event_count(struct pyr_consumer *consumer);
+
+/** Wait for a notification after the first @seen, or until @due_ns, and return true. If
+ * @deadline_ns passes first, return false, and leave the rest of the wait to @notifier. */
+bool consumer_wait(struct pyr_consumer *consumer,
+                   struct notifier *notifier,
+                   uint64_t seen,
+                   uint64_t due_ns,
+                   uint64_t deadline_ns);
+
+/** Start consuming partition @number of topic @name from @position. The topic must be open, and the
+ * consumer must not have that partition yet. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
                                    const char *name,
                                    uint32_t number,
@@ -102,14 +140,24 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
 /* -- Groups -- */
 
 /**
- * Apply any change of the group assignment, and auto-commit if its interval has passed.
+ * Apply any change of the group assignment, and auto-commit if its interval has passed. Does not
+ * wait.
  *
  * PYR_ERR_TIMEOUT: a rebalance is in progress. Also returns a permanent error of an earlier
  * background commit.
  */
 MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
-                                            uint64_t deadline_ns,
                                             struct pyr_error *reterr);
+
+/** Return when the next consumer_group_step is due, or IO_TIME_NEVER outside a group. */
+uint64_t consumer_group_due_ns(struct pyr_consumer *consumer);
+
+/** Make the next commit include all processed records. Return whether that changes an offset. */
+bool consumer_mark_processed(struct pyr_consumer *consumer);
+
+/** Handle the result of the last commit, and start the next one if it is wanted. Return whether no
+ * commit is in flight afterward. */
+bool consumer_commits_advance(struct pyr_consumer *consumer);
 
 /** Commit the consumer's starting offset in the partition @source, before it reads any records.
  * Does not wait: PYR_ERR_TIMEOUT means that the commit has not finished, and the caller must call
@@ -118,5 +166,6 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
 MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
                                                            struct source *source);
 
-/** Leave the group of @consumer, if it is in one. */
+/** Leave the group of @consumer, if it is in one. If it has begun to leave, stop waiting for
+ * that. */
 void consumer_group_close(struct pyr_consumer *consumer);

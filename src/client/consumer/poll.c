@@ -20,17 +20,66 @@ enum { POLL_HEADERS_MAX = 32768 };
 
 /* -- Wakeups -- */
 
+void consumer_notify_locked(struct pyr_consumer *consumer)
+{
+    consumer->event_count++;
+    (void)pthread_cond_signal(&consumer->wakeup);
+    notifier_raise(&consumer->poll_notifier);
+    notifier_raise(&consumer->commit_notifier);
+}
+
 void consumer_notify(void *ctx)
 {
     struct pyr_consumer *consumer = ctx;
 
     (void)pthread_mutex_lock(&consumer->lock);
-    consumer->event_count++;
-    (void)pthread_cond_signal(&consumer->wakeup);
+    consumer_notify_locked(consumer);
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
-/* Return the number of responses and wakeups so far. Read and clear the pyr_consumer_wake flag. */
+uint64_t consumer_event_count(struct pyr_consumer *consumer)
+{
+    (void)pthread_mutex_lock(&consumer->lock);
+    uint64_t count = consumer->event_count;
+    (void)pthread_mutex_unlock(&consumer->lock);
+    return count;
+}
+
+bool consumer_wait(struct pyr_consumer *consumer,
+                   struct notifier *notifier,
+                   uint64_t seen,
+                   uint64_t due_ns,
+                   uint64_t deadline_ns)
+{
+    bool has_time = io_now_mono_ns(consumer->client->io) < deadline_ns;
+    bool is_due = false;
+
+    (void)pthread_mutex_lock(&consumer->lock);
+    while (consumer->event_count == seen && has_time && !is_due) {
+        if (!client_cond_wait(&consumer->wakeup, &consumer->lock, MIN(due_ns, deadline_ns))) {
+            is_due = due_ns < deadline_ns;
+            has_time = is_due;
+        }
+    }
+    if (!has_time && consumer->event_count == seen) {
+        notifier_reset(notifier, due_ns);
+    }
+    (void)pthread_mutex_unlock(&consumer->lock);
+    return has_time;
+}
+
+void pyr_consumer_wake(struct pyr_consumer *consumer)
+{
+    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
+        return;
+    }
+    (void)pthread_mutex_lock(&consumer->lock);
+    consumer->is_woken = true;
+    consumer_notify_locked(consumer);
+    (void)pthread_mutex_unlock(&consumer->lock);
+}
+
+/* Like consumer_event_count, and also read and clear the flag that pyr_consumer_wake sets. */
 static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
 {
     (void)pthread_mutex_lock(&consumer->lock);
@@ -41,31 +90,31 @@ static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
     return events;
 }
 
-/* Wait until a response or a wakeup arrives, which makes consumer->event_count differ from @seen.
- * Return false if @deadline_ns passes first. */
-static bool events_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
+static enum pyr_err descriptor_open(struct pyr_consumer *consumer,
+                                    struct notifier *notifier,
+                                    int *ret_fd,
+                                    struct pyr_error *reterr)
 {
-    bool has_time = true;
+    TRY(api_check_fork(consumer->client, reterr));
 
     (void)pthread_mutex_lock(&consumer->lock);
-    while (consumer->event_count == seen && has_time) {
-        has_time = client_cond_wait(&consumer->wakeup, &consumer->lock, deadline_ns);
-    }
-    bool has_event = consumer->event_count != seen;
+    enum pyr_err err = notifier_open(notifier, ret_fd, reterr);
     (void)pthread_mutex_unlock(&consumer->lock);
-    return has_event;
+    return err;
 }
 
-void pyr_consumer_wake(struct pyr_consumer *consumer)
+enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
+                                     int *ret_fd,
+                                     struct pyr_error *reterr)
 {
-    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
-        return;
-    }
-    (void)pthread_mutex_lock(&consumer->lock);
-    consumer->is_woken = true;
-    consumer->event_count++;
-    (void)pthread_cond_signal(&consumer->wakeup);
-    (void)pthread_mutex_unlock(&consumer->lock);
+    return descriptor_open(consumer, &consumer->poll_notifier, ret_fd, reterr);
+}
+
+enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
+                                            int *ret_fd,
+                                            struct pyr_error *reterr)
+{
+    return descriptor_open(consumer, &consumer->commit_notifier, ret_fd, reterr);
 }
 
 /* -- Polling -- */
@@ -96,6 +145,7 @@ static size_t records_collect(struct pyr_consumer *consumer,
 {
     size_t count = 0;
     size_t used = 0;
+    size_t bytes = 0;
     do {
         struct pyr_record *record = &consumer->records[count++];
         size_t wanted = MIN((size_t)view->header_count, POLL_HEADERS_MAX);
@@ -105,6 +155,7 @@ static size_t records_collect(struct pyr_consumer *consumer,
         }
         *record = public_record_from_view(view, consumer->headers + used, wanted);
         used += record->header_count;
+        bytes += record->key_bytes + record->value_bytes;
     } while (count < consumer->options.records_max && used < POLL_HEADERS_MAX &&
              headers_reserve(consumer, used + RECORD_HEADERS_MAX, NULL) == PYR_OK &&
              client_reader_more(source->reader, view));
@@ -117,6 +168,9 @@ static size_t records_collect(struct pyr_consumer *consumer,
         headers += record->header_count;
     }
     ASSERT(headers == consumer->headers + used);
+
+    consumer->stat.records += count;
+    consumer->stat.bytes += bytes;
     return count;
 }
 
@@ -201,6 +255,9 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     TRY(source_resolve_start(consumer, source, reterr));
     int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
+    if (client_reader_committed(source->reader) >= 0) {
+        source->offset_end = client_reader_committed(source->reader);
+    }
     /* The reader's offset can advance without returning any records, when it skips an aborted
      * transaction. In that case, report the end of the partition to the application again, so that
      * the consumer group commits the new offset. */
@@ -216,6 +273,9 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
         err = PYR_OK;
     }
     TRY(err);
+    if (batch.gap != PYR_GAP_NONE) {
+        consumer->stat.gaps++;
+    }
     batch.is_partition_end = source_is_at_end(source);
     source->is_end_reported = batch.is_partition_end;
     batch.is_end = all_ends_reported(consumer);
@@ -266,6 +326,11 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
 static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
+    if (consumer->membership && consumer->membership->is_leaving) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot poll while the consumer leaves its group; call "
+                       "pyr_consumer_leave_within until it has left");
+    }
     TRY(headers_reserve(consumer, RECORD_HEADERS_MAX, reterr));
     if (!consumer->records) {
         consumer->records = calloc(consumer->options.records_max, sizeof *consumer->records);
@@ -298,7 +363,7 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         }
         enum pyr_err err = PYR_OK;
         if (consumer->membership) {
-            err = consumer_group_step(consumer, deadline_ns, reterr);
+            err = consumer_group_step(consumer, reterr);
         }
         if (err == PYR_OK) {
             err = sources_poll(consumer, ret_batch, reterr);
@@ -306,10 +371,8 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         if (err != PYR_ERR_TIMEOUT) {
             return err;
         }
-        /* A group member wakes before the deadline to handle rebalances. */
-        uint64_t step_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
-        uint64_t until_ns = consumer->membership ? MIN(step_ns, deadline_ns) : deadline_ns;
-        has_time = events_wait(consumer, events, until_ns) || until_ns < deadline_ns;
+        has_time = consumer_wait(consumer, &consumer->poll_notifier, events,
+                                 consumer_group_due_ns(consumer), deadline_ns);
     }
     (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
     for (uint32_t index = 0; timeout_ms > 0 && index < consumer->source_count; index++) {

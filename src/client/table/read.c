@@ -693,15 +693,23 @@ int64_t served_pinned_version(const struct served_reader *reader, uint32_t parti
     return reader->cursors[partition].version;
 }
 
+struct wire_message served_stat_request(struct served_table *table,
+                                        uint32_t partition,
+                                        enum pyr_level level)
+{
+    const struct pyr_kv_read_options options = {.level = level};
+
+    return (struct wire_message){.kind = WIRE_TABLE_STAT,
+                                 .as.table_stat.query = query_of(table, &options, partition)};
+}
+
 enum pyr_err served_stat(struct served_table *table,
                          uint32_t partition,
                          enum pyr_level level,
                          struct wire_table_stat_response *ret_stat,
                          struct pyr_error *reterr)
 {
-    const struct pyr_kv_read_options options = {.level = level};
-    struct wire_message message = {.kind = WIRE_TABLE_STAT,
-                                   .as.table_stat.query = query_of(table, &options, partition)};
+    struct wire_message message = served_stat_request(table, partition, level);
     struct client_call call;
     TRY(served_call_init(table, partition, &call, reterr));
     enum pyr_err err = client_call_sync(table->client->client, &call, &message, NULL, reterr);

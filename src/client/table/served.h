@@ -207,6 +207,11 @@ MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
                                         int64_t *ret_versions,
                                         struct pyr_error *reterr);
 
+/** Return the request that served_stat sends. */
+struct wire_message served_stat_request(struct served_table *table,
+                                        uint32_t partition,
+                                        enum pyr_level level);
+
 /** Fetch the statistics of @partition, which must exist, at the consistency @level. The caller must
  * not use ret_stat->message, which points into a response that has been freed. */
 MUST_CHECK enum pyr_err served_stat(struct served_table *table,
@@ -235,6 +240,11 @@ MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
 /** Limit the memory for the decompressed batches of @watch with @budget, which is copied. Call this
  * before the first served_watch_next. */
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget);
+
+/** Implement pyr_kv_watch_descriptor. */
+MUST_CHECK enum pyr_err served_watch_descriptor(struct served_watch *watch,
+                                                int *ret_fd,
+                                                struct pyr_error *reterr);
 
 /** Free @watch (NULL does nothing). */
 void served_watch_close(struct served_watch *watch);

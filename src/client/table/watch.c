@@ -57,6 +57,10 @@ struct served_watch {
     /* How much more memory the watch may use for changes that it holds back until their transaction
      * ends. */
     size_t held_bytes_left;
+    /* The request that checks, at the end of a replay, whether its partition was left intact. */
+    struct client_call check;
+    bool is_checking;        /* `check` was started, and its result is not handled yet. */
+    bool is_check_in_flight; /* Guarded by the consumer's lock. */
     struct watched_partition partitions[];
 };
 
@@ -66,16 +70,73 @@ static struct client_reader *reader_of(const struct served_watch *watch, uint32_
     return watch->consumer->sources[partition].reader;
 }
 
-/* Return the leader epoch of @partition. Return -1 instead if the request fails, or if the leader
- * may have compacted records of the transactions that were open when the watch's snapshot was
- * taken. The watch cannot reread those transactions then, because a compacted record no longer
- * shows which transaction wrote it. */
-static int32_t uncompacted_epoch(const struct served_watch *watch, uint32_t partition)
+/* Return the leader epoch of @partition from the response in @call, and release that. Return -1
+ * instead if the request has failed, or if the leader may have compacted records of the
+ * transactions that were open when the watch's snapshot was taken. The watch cannot reread those
+ * transactions then, because a compacted record no longer shows which transaction wrote it. */
+static int32_t uncompacted_epoch(const struct served_watch *watch,
+                                 uint32_t partition,
+                                 struct client_call *call)
 {
-    struct wire_table_stat_response stat = {0};
-    enum pyr_err err = served_stat(watch->table, partition, PYR_LEVEL_LEADER, &stat, NULL);
-    bool is_intact = stat.compacted_end <= watch->partitions[partition].snapshot.start;
-    return err == PYR_OK && is_intact ? stat.epoch : -1;
+    const struct wire_table_stat_response *stat = &call->response.as.table_stat_response;
+    bool has_stat = call->error.code == PYR_OK && call->response.kind == WIRE_TABLE_STAT_RESPONSE;
+    bool is_intact = has_stat && stat->compacted_end <= watch->partitions[partition].snapshot.start;
+    int32_t epoch = is_intact ? stat->epoch : -1;
+
+    client_call_release(watch->table->client->client, call);
+    return epoch;
+}
+
+static void check_done(struct client_call *call)
+{
+    struct served_watch *watch = call->ctx;
+    struct pyr_consumer *consumer = watch->consumer;
+
+    (void)pthread_mutex_lock(&consumer->lock);
+    watch->is_check_in_flight = false;
+    consumer_notify_locked(consumer);
+    (void)pthread_mutex_unlock(&consumer->lock);
+}
+
+/* Ask the leader of @partition for what uncompacted_epoch() needs. */
+static void check_start(struct served_watch *watch, uint32_t partition)
+{
+    struct client *client = watch->table->client->client;
+    struct wire_message message = served_stat_request(watch->table, partition, PYR_LEVEL_LEADER);
+    ASSERT(!watch->is_checking);
+
+    watch->is_checking = true;
+    if (served_call_init(watch->table, partition, &watch->check, NULL) != PYR_OK) {
+        return;
+    }
+    watch->check.deadline_ns = client_deadline_ns(client, 0);
+    watch->check.done = check_done;
+    watch->check.ctx = watch;
+    watch->is_check_in_flight = true;
+    if (client_call_start(client, &watch->check, &message, NULL, NULL) != PYR_OK) {
+        watch->is_check_in_flight = false;
+    }
+}
+
+/* Wait until the check has ended, and return false if @deadline_ns passes first. */
+static bool check_wait(struct served_watch *watch, uint64_t deadline_ns)
+{
+    struct pyr_consumer *consumer = watch->consumer;
+
+    for (;;) {
+        (void)pthread_mutex_lock(&consumer->lock);
+        bool is_in_flight = watch->is_check_in_flight;
+        uint64_t seen = consumer->event_count;
+        (void)pthread_mutex_unlock(&consumer->lock);
+
+        if (!is_in_flight) {
+            watch->is_checking = false;
+            return true;
+        }
+        if (!consumer_wait(consumer, &consumer->poll_notifier, seen, IO_TIME_NEVER, deadline_ns)) {
+            return false;
+        }
+    }
 }
 
 static enum pyr_err partition_start(struct served_watch *watch,
@@ -92,7 +153,9 @@ static enum pyr_err partition_start(struct served_watch *watch,
     state->epoch = -1;
     bool has_open_transactions = start < state->snapshot.end;
     if (has_open_transactions) {
-        state->epoch = uncompacted_epoch(watch, partition);
+        check_start(watch, partition);
+        (void)check_wait(watch, IO_TIME_NEVER);
+        state->epoch = uncompacted_epoch(watch, partition, &watch->check);
     }
     if (state->epoch >= 0) {
         state->is_replaying = true;
@@ -147,9 +210,21 @@ void served_watch_set_budget(struct served_watch *watch, const struct reader_bud
     watch->held_bytes_left = CLIENT_NODE_WATCH_BYTES_MAX;
 }
 
+enum pyr_err served_watch_descriptor(struct served_watch *watch,
+                                     int *ret_fd,
+                                     struct pyr_error *reterr)
+{
+    return pyr_consumer_descriptor(watch->consumer, ret_fd, reterr);
+}
+
 void served_watch_close(struct served_watch *watch)
 {
     if (watch) {
+        if (watch->is_checking) {
+            client_call_cancel(watch->table->client->client, &watch->check);
+            (void)check_wait(watch, IO_TIME_NEVER);
+            client_call_release(watch->table->client->client, &watch->check);
+        }
         pyr_consumer_close(watch->consumer);
         for (uint32_t index = 0; index < watch->table->partition_count; index++) {
             held_deinit(&watch->partitions[index].held, watch->table->client->io);
@@ -264,34 +339,43 @@ static void position_update(struct served_watch *watch, uint32_t partition)
     }
 }
 
-static void replay_finish(struct served_watch *watch, uint32_t partition)
+/* End the replay of the current batch's partition, once its check has ended. */
+static enum pyr_err replay_finish(struct served_watch *watch,
+                                  int64_t timeout_ms,
+                                  struct pyr_error *reterr)
 {
+    uint32_t partition = watch->batch.partition;
     struct watched_partition *state = &watch->partitions[partition];
 
-    if (uncompacted_epoch(watch, partition) == state->epoch) {
+    if (!check_wait(watch, api_deadline_ns(watch->table->client, timeout_ms))) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    }
+    if (uncompacted_epoch(watch, partition, &watch->check) == state->epoch) {
         held_mark_seen(&state->held);
         state->is_replaying = false;
     } else {
         fall_back(watch, partition);
     }
+    position_update(watch, partition);
+    return PYR_OK;
 }
 
-/* Return the next change for the application, or NULL when the current batch is used up. The change
- * is either a record of that batch, or an earlier record that was held back until a transaction
- * ended in that batch. */
+/* Return the next change for the application, or NULL when the current batch is used up or a replay
+ * awaits its check. The change is either a record of that batch, or an earlier record that was held
+ * back until a transaction ended in that batch. */
 static const struct pyr_record *batch_next_change(struct served_watch *watch)
 {
     struct watched_partition *state = &watch->partitions[watch->batch.partition];
     const struct pyr_record *next = NULL;
 
-    while (!next) {
+    while (!next && !watch->is_checking) {
         struct held_change *ready = LIST_FRONT(&state->held.ready, struct held_change, link);
         if (ready) {
             change_take(watch, ready);
             bool is_hidden = ready->is_aborted || ready->is_seen || state->is_replaying;
             next = is_hidden ? NULL : &ready->record;
         } else if (state->is_replaying && state->read_end >= state->snapshot.end) {
-            replay_finish(watch, watch->batch.partition);
+            check_start(watch, watch->batch.partition);
         } else if (watch->returned < watch->batch.record_count) {
             const struct pyr_record *record = &watch->batch.records[watch->returned++];
             next = record_accept(watch, record) ? record : NULL;
@@ -361,7 +445,11 @@ enum pyr_err served_watch_next(struct served_watch *watch,
         if (timeout_ms > 0) {
             wait_ms = MAX(timeout_ms - elapsed_ms, 0);
         }
-        TRY(batch_poll(watch, wait_ms, reterr));
+        if (watch->is_checking) {
+            TRY(replay_finish(watch, wait_ms, reterr));
+        } else {
+            TRY(batch_poll(watch, wait_ms, reterr));
+        }
         change = batch_next_change(watch);
     }
     *ret_change = *change;

@@ -3,9 +3,12 @@
  * Tests assign/consumer_protocol.c and client/consumer/group_leader.c: the encoding matches
  * Kafka's, and malformed input is safe.
  */
+#include <unistd.h>
+
 #include "assign/consumer_protocol.h"
 #include "base/prng.h"
 #include "client/consumer/group_leader.h"
+#include "io/io.h"
 #include "lib/case.h"
 #include "unit/client/fake_node.h"
 
@@ -110,6 +113,29 @@ TEST(assignment, round_trips)
     CHECK(!subscription_part(&walk, &part));
 }
 
+static void ignore_timer(struct client_timer *timer)
+{
+    (void)timer;
+}
+
+/* Call group_assignments_compute until the metadata has arrived, or for a second. */
+static enum pyr_err compute(struct client *client,
+                            const struct wire_group_join_response *response,
+                            struct group_assignments *assignments)
+{
+    struct group_lookup lookup = {.wait.since_ns = io_now_mono_ns(client_io(client)),
+                                  .wait.deadline_ns = client_deadline_ns(client, 1000),
+                                  .timer.run = ignore_timer};
+    enum pyr_err err = PYR_ERR_TIMEOUT;
+
+    while (err == PYR_ERR_TIMEOUT) {
+        (void)usleep(1000);
+        err = group_assignments_compute(client, response, &lookup, assignments, NULL);
+    }
+    client_timer_stop(client, &lookup.timer);
+    return err;
+}
+
 /* A missing topic has no partitions. If the metadata is unavailable, assignment must fail, or
  * partitions would be left without an owner. */
 TEST(group_leader, fails_without_topic_metadata)
@@ -132,7 +158,7 @@ TEST(group_leader, fails_without_topic_metadata)
                                                       .members = &member,
                                                       .member_count = 1};
 
-    CHECK_INT(group_assignments_compute(client, &response, &assignments, NULL), PYR_OK);
+    CHECK_INT(compute(client, &response, &assignments), PYR_OK);
     struct subscription_walk walk;
     struct subscription_part part;
     assignment_begin(&walk, assignments.rows[0].assignment);
@@ -143,8 +169,9 @@ TEST(group_leader, fails_without_topic_metadata)
 
     fake_kill(cluster, 1);
     fake_kill(cluster, 2);
-    CHECK(group_assignments_compute(client, &response, &assignments, NULL) != PYR_OK);
+    CHECK(compute(client, &response, &assignments) != PYR_OK);
     CHECK(assignments.rows == NULL);
+    group_assignments_free(client, &assignments);
     client_close(client);
     fake_stop(cluster);
     free(cluster);
@@ -192,7 +219,7 @@ TEST(group_leader, withholds_a_partition_from_a_cooperative_member)
                                                           .members = members,
                                                           .member_count = 2};
         struct group_assignments assignments = {0};
-        CHECK_INT(group_assignments_compute(client, &response, &assignments, NULL), PYR_OK);
+        CHECK_INT(compute(client, &response, &assignments), PYR_OK);
         CHECK_INT(assigned_count(assignments.rows[0].assignment), 1);
         CHECK_INT(assigned_count(assignments.rows[1].assignment), 2 - claimed);
         group_assignments_free(client, &assignments);
