@@ -27,6 +27,7 @@ INCLUDE = ROOT / "include"
 HERE = Path(__file__).resolve().parent
 WORK = ROOT / "build" / "python-package"
 SOURCE = "".join(f"#include <pyralog/{name}.h>\n" for name in ("client", "consumer", "kv", "log", "producer")) + "#include <page.h>\n"
+CALLBACK = 'extern "Python" void on_delivered(void *, const struct pyr_receipt *, const struct pyr_error *);'  # See aio.py.
 MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY", "PYR_KV_KEEP_TTL")
 
 
@@ -72,7 +73,7 @@ def read_declarations():
             is_ours = Path(marker[1]).parent in (INCLUDE / "pyralog", HERE)
         elif is_ours:
             lines.append(line)
-    return "\n".join(lines + [f"static const int64_t {name};" for name in MACROS])
+    return "\n".join([*lines, CALLBACK] + [f"static const int64_t {name};" for name in MACROS])
 
 
 def bundled_files():

@@ -83,12 +83,15 @@ class Consumer(Resource):
 
     def subscribe(self, *topics: str, group: str, **options: Option) -> None:
         """Join `group`, whose members share the topics. `options` are the fields of struct pyr_group_options."""
+        self._join(lib.pyr_consumer_join, topics, group, options)
+
+    def _join(self, function: Any, topics: Iterable[str], group: str, options: Mapping[str, Option]) -> None:
         keep: list[object] = []
         c_options = make_options("pyr_group_options", options, keep)
         names = [ffi.new("char[]", encode_name(topic)) for topic in topics]
         array = ffi.new("char *[]", names)
         c_options.topics, c_options.topic_count = array, len(array)
-        self._handle.call(lib.pyr_consumer_join, encode_name(group), c_options)
+        self._handle.call(function, encode_name(group), c_options)
 
     def poll(self, timeout: float | None = None) -> Record | None:
         """Return the next record, or None after `timeout` seconds. Raises GapError once for missing records."""

@@ -68,6 +68,7 @@ class Handle:
         self._is_freeing = False
         self._is_freed = False
         self.is_closed = False
+        self.close_listeners: set[Callable[[], None]] = set()  # The closing thread calls them.
 
     def open(self, function: Any, *arguments: Any) -> None:
         """Call `function` with the parent's pointer, if there is a parent, and take the handle that it returns."""
@@ -142,6 +143,8 @@ class Handle:
 
     def _mark_closed(self) -> None:
         self.is_closed = True
+        for listener in self.close_listeners.copy():
+            listener()
         for child in self._children.copy():
             child._mark_closed()
         self._free_if_unused()

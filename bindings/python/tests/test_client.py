@@ -99,7 +99,7 @@ def test_gap_is_reported(client, name):
 
 def test_readme_examples_print_what_their_comments_say(address, tmp_path):
     examples = re.findall(r"^```python\n(.*?)^```", (Path(__file__).parents[1] / "README.md").read_text(), re.M | re.S)
-    assert len(examples) == 3
+    assert len(examples) == 4
     for example in examples:
         output = subprocess.check_output(
             [sys.executable, "-c", example.replace("127.0.0.1:9192", address)], cwd=tmp_path, text=True, timeout=SECONDS_MAX

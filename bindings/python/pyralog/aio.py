@@ -1,0 +1,283 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A producer, a consumer and a watch for asyncio.
+
+Each waits on a descriptor of the C library, so none of them blocks the event loop. Use each object from one event loop.
+Every coroutine can be canceled, for example by asyncio.timeout(). A canceled read loses no record; a canceled write may still
+take effect.
+"""
+
+import asyncio
+import itertools
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Self, TypeVar
+
+from . import _client, _log, _table
+from ._handle import Handle, Resource, error_from_c
+from ._native import ffi, lib
+from ._options import Option
+from ._records import END, FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, records_to_c
+from .errors import ClosedError, Error
+
+__all__ = ["Consumer", "Producer", "Watch"]
+
+T = TypeVar("T")
+
+# A task whose calls never have to wait lets the other tasks run after this many.
+_CALLS_PER_TURN = 100
+
+
+def _settle(future: asyncio.Future[T], result: T | Error) -> None:
+    if future.done():
+        return  # Its task was canceled.
+    if isinstance(result, Error):
+        future.set_exception(result)
+    else:
+        future.set_result(result)
+
+
+class _Descriptor:
+    """Lets tasks wait until a descriptor of a handle is readable, or until the handle is closed."""
+
+    def __init__(self, handle: Handle, function: Any) -> None:
+        self._handle = handle
+        slot = ffi.new("int *")
+        handle.call(function, slot)
+        self._fd: int = slot[0]
+        self._calls = itertools.count(1)
+
+    async def wait(self) -> None:
+        loop = asyncio.get_running_loop()
+        ready = loop.create_future()
+
+        def wake_from_any_thread() -> None:
+            with suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(_settle, ready, None)
+
+        # The copy stays valid if the handle is closed meanwhile, and lets several tasks wait.
+        fd = self._handle.run(lambda _: os.dup(self._fd))
+        try:
+            self._handle.close_listeners.add(wake_from_any_thread)
+            loop.add_reader(fd, _settle, ready, None)
+            if not self._handle.is_closed:
+                await ready
+        finally:
+            self._handle.close_listeners.discard(wake_from_any_thread)
+            loop.remove_reader(fd)
+            os.close(fd)
+
+    async def take_turns(self) -> None:
+        if next(self._calls) % _CALLS_PER_TURN == 0:
+            await asyncio.sleep(0)
+
+    async def retry(self, attempt: Callable[[], T | None]) -> T:
+        """Call `attempt` until it returns a result. It must reset the descriptor when it returns None."""
+        await self.take_turns()
+        while (result := attempt()) is None:
+            await self.wait()
+        return result
+
+    async def finish(self, function: Any, *arguments: Any) -> None:
+        """Call a C function whose last argument is a timeout, with 0, until it no longer times out."""
+        await self.retry(lambda: self._handle.call(function, *arguments, 0, allow=lib.PYR_ERR_TIMEOUT) or None)
+
+
+class _AsyncResource:
+    """An object that is closed by aclose(), an `async with` block, or the object that it was opened from."""
+
+    def __init__(self, resource: Resource) -> None:
+        self._resource, self._handle = resource, resource._handle
+
+    @property
+    def closed(self) -> bool:
+        return self._handle.is_closed
+
+    async def aclose(self) -> None:
+        self._handle.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+
+# The appends that await their receipts, by the number that their delivery callback gets.
+_deliveries: dict[int, asyncio.Future[Receipt]] = {}
+_delivery_numbers = itertools.count(1)
+
+
+def _on_delivered(number: Any, receipt: Any, error: Any) -> None:
+    """Pass a record's result to its future. This runs on another thread if that thread closes the client."""
+    if future := _deliveries.get(int(ffi.cast("uintptr_t", number))):
+        result = receipt_from_c(receipt) if error.code == lib.PYR_OK else error_from_c(error.code, error)
+        with suppress(RuntimeError):  # The loop is closed.
+            future.get_loop().call_soon_threadsafe(_settle, future, result)
+
+
+ffi.def_extern("on_delivered")(_on_delivered)
+
+
+class Producer(_AsyncResource):
+    """Appends to one topic. Tasks can share it. `options` are the fields of struct pyr_producer_options.
+
+    It opens in the background, so the first append raises the error if the topic does not exist.
+    """
+
+    def __init__(self, client: _client.Client, topic: str, **options: Option) -> None:
+        super().__init__(client.producer(topic, **options, is_polled=1))
+        self._descriptor = _Descriptor(self._handle, lib.pyr_producer_descriptor)
+        # Is held while a call waits for space or for a flush, so that the calls take effect in order.
+        self._lock = asyncio.Lock()
+        self._polled: asyncio.Future[None] | None = None  # The lock's holder waits here for the next poll.
+        self._waiter_count = 0
+        self._poller: asyncio.Task[None] | None = None  # Polls while there are waiters.
+
+    async def append(
+        self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
+    ) -> Receipt:
+        """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
+        record, number = Record(encode(value), encode(key), headers, timestamp_ms), next(_delivery_numbers)
+        future = _deliveries[number] = asyncio.get_running_loop().create_future()
+        try:
+            await self._start(record, partition, lib.on_delivered, ffi.cast("void *", number))
+            return await self._poll_until(future)
+        finally:
+            _deliveries.pop(number, None)
+
+    async def send(
+        self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
+    ) -> None:
+        """Append one record, and wait only if the producer is full. The next flush() or aclose() raises an error if it failed."""
+        await self._start(Record(encode(value), encode(key), headers, timestamp_ms), partition, ffi.NULL, ffi.NULL)
+
+    async def flush(self) -> None:
+        """Wait for all records that were sent, and raise the first error since the last flush."""
+        left, details = ffi.new("uint64_t *"), ffi.new("struct pyr_error *")
+        async with self._lock:
+            while (code := self._handle.run(lib.pyr_producer_flush_within, 0, left, details)) != lib.PYR_OK:
+                if left[0] == 0:
+                    raise error_from_c(code, details)
+                await self._next_poll()
+
+    async def aclose(self) -> None:
+        """Flush and close. If this is canceled, the records that are still pending are given up."""
+        try:
+            with suppress(ClosedError):
+                await self.flush()
+        finally:
+            with suppress(ClosedError):
+                self._handle.run(lib.pyr_producer_cancel)
+            self._handle.close()
+
+    async def _start(self, record: Record, partition: int | None, callback: Any, context: Any) -> None:
+        keep: list[object] = []
+        arguments = lib.PYR_PARTITION_ANY if partition is None else partition, records_to_c([record], keep), callback, context
+        async with self._lock:
+            await self._descriptor.take_turns()
+            while not self._handle.call(lib.pyr_producer_start, *arguments, allow=lib.PYR_ERR_BUSY):
+                await self._next_poll()
+
+    async def _next_poll(self) -> None:
+        self._polled = asyncio.get_running_loop().create_future()
+        try:
+            await self._poll_until(self._polled)
+        finally:
+            self._polled = None
+
+    async def _poll_until(self, future: asyncio.Future[T]) -> T:
+        self._waiter_count += 1
+        self._poller = self._poller or asyncio.create_task(self._poll_forever())
+        try:
+            return await future
+        finally:
+            self._waiter_count -= 1
+            if self._waiter_count == 0:
+                self._poller.cancel()
+                self._poller = None
+
+    async def _poll_forever(self) -> None:
+        while True:
+            try:
+                await self._descriptor.wait()
+                self._handle.call(lib.pyr_producer_poll, 0)
+                error = None
+            except Error as raised:
+                error = raised
+            if self._polled:
+                _settle(self._polled, error)
+            if isinstance(error, ClosedError):
+                return  # Closing has reported the result of every record.
+
+
+class Consumer(_AsyncResource):
+    """Reads partitions, alone or in a group. `options` are the fields of struct pyr_consumer_options.
+
+    One task can commit while another waits for records. A group rebalances only while a task waits for records.
+    """
+
+    def __init__(self, client: _client.Client, **options: Option) -> None:
+        self._consumer = client.consumer(**options)
+        super().__init__(self._consumer)
+        self._descriptor = _Descriptor(self._handle, lib.pyr_consumer_descriptor)
+        self._commit_descriptor = _Descriptor(self._handle, lib.pyr_consumer_commit_descriptor)
+        self._commit_lock = asyncio.Lock()
+        self._is_closing = False
+
+    async def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
+        """Read one partition, or all, from `offset`. This waits on a thread, and no other task may use the consumer meanwhile."""
+        await asyncio.to_thread(self._consumer.assign, topic, partition, offset)
+
+    def subscribe(self, *topics: str, group: str, **options: Option) -> None:
+        """Start to join `group`. `options` are the fields of struct pyr_group_options. A poll reports a missing topic."""
+        self._consumer._join(lib.pyr_consumer_join_start, topics, group, options)
+
+    async def poll(self) -> Record:
+        """Wait for the next record. Raises GapError once for missing records. After any error, the next poll tries again."""
+        return await self._descriptor.retry(self._try_poll)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Record:
+        return await self.poll()
+
+    async def commit(self) -> None:
+        """Commit the group's offsets for all records that were returned so far. It keeps trying while commits time out."""
+        async with self._commit_lock:
+            await self._commit_descriptor.finish(lib.pyr_consumer_commit_within)
+
+    async def aclose(self) -> None:
+        """Leave the group and close. If this is canceled, the group notices only when the session expires."""
+        self._is_closing = True
+        try:
+            with suppress(ClosedError):
+                await self._descriptor.finish(lib.pyr_consumer_leave_within)
+        finally:
+            self._handle.close()
+
+    def _try_poll(self) -> Record | None:
+        if self._is_closing:
+            raise ClosedError("the consumer is closed")
+        return self._consumer.poll(0)
+
+
+class Watch(_AsyncResource):
+    """Iterates over the changes of an embedded or a served table; a deletion has the value None. See Watch.open."""
+
+    def __init__(self, reader: _log.Reader) -> None:
+        super().__init__(reader)
+        self._reader = reader
+        self._descriptor = _Descriptor(self._handle, lib.pyr_kv_watch_descriptor)
+
+    @classmethod
+    async def open(cls, table: _table.Table, prefix: Data = b"", *, version: int = END) -> Self:
+        """Watch the keys of `table` that start with `prefix`, from `version` on."""
+        return cls(await asyncio.to_thread(table.watch, prefix, version=version, timeout=0))
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Record:
+        return await self._descriptor.retry(lambda: next(self._reader, None))
