@@ -30,6 +30,7 @@ PRINTED = [
     "PYR_OK\nPYR_ERR_FENCED\ngreetings-0: the log has a higher fencing token: another writer took over\n",
     "PYR_OK\n",
     "",
+    "greetings-0 lags by 0\n",
     "0 members, from offset 0 on\n",
 ]
 # Text that the example of each header section must print.
@@ -63,7 +64,7 @@ class Client(Case):
         """Compile and run @text, which is a whole program or a snippet. Return its output."""
         if "int main" not in text:
             text = (
-                "#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n"
+                "#include <poll.h>\n#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n"
                 + (text if "pyr_client_open" in text else OPENED + text + "    pyr_client_close(client);\n")
                 + "    return 0;\n}\n"
             )
