@@ -6,3 +6,9 @@ foreach name : ['account', 'append', 'batch', 'config', 'consume', 'counter', 'g
   example_programs += {name: executable('example_' + name, name + '.c',
     dependencies: [pyralog_dep, dep_threads], override_options: ['c_std=c99'])}
 endforeach
+
+dep_uv = dependency('libuv', required: false, method: 'pkg-config', include_type: 'system')
+if dep_uv.found()
+  example_programs += {'service': executable('example_service', 'service.c', dependencies: [pyralog_dep, dep_uv],
+    override_options: ['c_std=c99'])}
+endif

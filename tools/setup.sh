@@ -44,7 +44,7 @@ packages_package=(
 )
 packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
-    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
+    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind libuv1-dev
 )
 packages_ci=(abigail-tools ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from PyPI.
@@ -85,7 +85,7 @@ declare -A provides=(
     [libpcre2-dev]="header pcre2posix.h" [protobuf-compiler]="program protoc"
     [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
-    [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
+    [libuv1-dev]="header uv.h" [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
     [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
     [llvm]=unchecked [libclang-rt-dev]=unchecked [ca-certificates]=unchecked

@@ -22,6 +22,7 @@ modules = {
   'disk_errors': [],
   'disk_replace': [],
   'doctor': [],
+  'event_loop': [],
   'failover': ['Failover.test_leader'],
   'fill_compacted': [],
   'group_members': [],
@@ -79,8 +80,15 @@ if dep_sqlite.found()
 endif
 
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
-is_randomized = ['bad_sectors', 'disk_budget', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+# event_loop.c notices calls of these functions.
+sleep_wrappers = []
+foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', 'sem_wait', 'poll', 'clock_nanosleep', 'getaddrinfo']
+  sleep_wrappers += '-Wl,--wrap=' + name
+endforeach
 helpers = {
+  'event_loop': [example_programs.get('service', []),
+    executable('event_loop', 'event_loop.c', dependencies: [embed_dep, fixture_dep, slow_resolver_dep], link_args: sleep_wrappers)],
   'object_store': [objstore_tests],
   'sql': [sql_extension],
   'table_watch': [executable('table_view', 'table_view.c', dependencies: embed_dep)],
