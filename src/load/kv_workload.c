@@ -63,6 +63,18 @@ struct fill_batch {
     struct pyr_kv_write writes[FILL_BATCH];
 };
 
+static enum pyr_err write_fill_batch(const struct kv_workload *workload,
+                                     size_t count,
+                                     int signal_fd,
+                                     struct pyr_error *reterr)
+{
+    TRY(pyr_kv_write(workload->kv, workload->fill_batch->writes, count, NULL, reterr));
+    if (watch_signal_read(signal_fd)) {
+        return err_set(reterr, PYR_ERR_FAILED, "interrupted while filling the table");
+    }
+    return PYR_OK;
+}
+
 /* Write the keys that belong to @partition. A write cannot span partitions. */
 static enum pyr_err fill_partition(const struct kv_workload *workload,
                                    uint32_t partition,
@@ -82,11 +94,8 @@ static enum pyr_err fill_partition(const struct kv_workload *workload,
             bytes += LOAD_KEY_BYTES + batch->writes[count++].value_bytes;
         }
         if (count == FILL_BATCH || bytes >= bytes_max || (count > 0 && number + 1 == wanted)) {
-            TRY(pyr_kv_write(workload->kv, batch->writes, count, NULL, reterr));
+            TRY(write_fill_batch(workload, count, signal_fd, reterr));
             count = bytes = 0;
-            if (watch_signal_read(signal_fd)) {
-                return err_set(reterr, PYR_ERR_FAILED, "interrupted while filling the table");
-            }
         }
     }
     return PYR_OK;

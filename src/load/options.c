@@ -495,6 +495,19 @@ static enum pyr_err check_result_options(struct load_options *options,
     return parse_fail_over(options, reterr);
 }
 
+/* Decide whether the run is a soak test, which needs a retention limit. */
+static void apply_retention_defaults(struct load_options *options)
+{
+    options->is_soak = options->must_verify && !options->is_demo && !options->verify_against &&
+                       options->duration_ns >= options->soak_after_ns;
+    if (options->is_soak && options->retention_bytes == 0) {
+        options->retention_bytes = SOAK_RETENTION_BYTES;
+    }
+    if (options->segment_bytes == 0) { /* Retention deletes whole segments. */
+        options->segment_bytes = options->retention_bytes / RETENTION_SEGMENTS;
+    }
+}
+
 /* Fill in the defaults that depend on the mode. */
 static void apply_defaults(struct load_options *options)
 {
@@ -515,14 +528,7 @@ static void apply_defaults(struct load_options *options)
     if (options->duration_ns == 0 && options->count == 0 && !is_one_pass) {
         options->duration_ns = options->tune ? TUNE_RUN_NS : DURATION_NS;
     }
-    options->is_soak = options->must_verify && !options->is_demo && !options->verify_against &&
-                       options->duration_ns >= options->soak_after_ns;
-    if (options->is_soak && options->retention_bytes == 0) {
-        options->retention_bytes = SOAK_RETENTION_BYTES;
-    }
-    if (options->segment_bytes == 0) { /* Retention deletes whole segments. */
-        options->segment_bytes = options->retention_bytes / RETENTION_SEGMENTS;
-    }
+    apply_retention_defaults(options);
     /* For a cluster, the partition count comes from the topic's metadata later. */
     if (options->partitions == 0 && !options->cluster) {
         options->partitions = 1;

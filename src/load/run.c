@@ -217,6 +217,7 @@ enum pyr_err load_measure(const struct load_options *options,
     if (err == PYR_OK && run.result && run.result->was_interrupted) {
         err = err_set(reterr, PYR_ERR_FAILED, "interrupted");
     } else if (err == PYR_OK && run.result) {
+        ASSERT(run.stats);
         enum lane_role role = options->mode == LOAD_MODE_READ ? LANE_ROLE_READER : LANE_ROLE_WRITER;
         const struct load_totals *tally = &run.result->tallies[role];
         const struct load_report report = report_of(&run);
