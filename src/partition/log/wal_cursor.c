@@ -32,6 +32,18 @@ static enum pyr_err open_wal(struct wal_cursor *cursor)
     return wal_inspect_open(dir->io, path, checkpoint_path, NULL, &cursor->inspect, &cursor->error);
 }
 
+/* Move @cursor to the first batch of @entry. */
+static void start_entry(struct wal_cursor *cursor, const struct wal_entry *entry)
+{
+    struct batch_iter first = {.rest = entry->parts[0]};
+
+    cursor->append = *entry;
+    if (batch_iter_try_next(&first)) {
+        cursor->append.parts[0] = first.data;
+        cursor->rest = first.rest;
+    }
+}
+
 /* Advance @cursor to the next batch of its entry, if there is one (PAR-14). */
 static bool next_in_entry(struct wal_cursor *cursor)
 {
@@ -63,12 +75,7 @@ bool wal_cursor_next(struct wal_cursor *cursor)
             cursor->is_at_end = true;
         } else if (next.entry.kind == WAL_ENTRY_APPEND &&
                    log_id_equal(&next.entry.log, &cursor->log)) {
-            cursor->append = next.entry;
-            struct batch_iter first = {.rest = next.entry.parts[0]};
-            if (batch_iter_try_next(&first)) {
-                cursor->append.parts[0] = first.data;
-                cursor->rest = first.rest;
-            }
+            start_entry(cursor, &next.entry);
             return true;
         }
     }
