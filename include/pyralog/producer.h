@@ -82,7 +82,7 @@ struct pyr_producer_options {
     enum pyr_partitioner partitioner;
     pyr_partition_of *partition_of; /* Overrides `partitioner`; may be NULL. */
     void *partition_ctx;            /* Passed to the custom partitioner. */
-    uint32_t linger_ms;        /* How long an asynchronous append waits for its batch to fill. */
+    uint32_t linger_ms;        /* How long an asynchronous append may wait for its batch to fill. */
     uint32_t batch_bytes;      /* Send a batch when it reaches this size. */
     uint32_t batch_records;    /* Send a batch when it has this many records. */
     uint32_t batches_max;      /* Maximum in-flight batches per partition. */

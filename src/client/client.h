@@ -262,6 +262,8 @@ struct client_call {
     bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */
     uint64_t deadline_ns; /* When the call times out, on the monotonic clock. */
+    /* How long the node is expected to hold the request. It is not pinged meanwhile. */
+    uint64_t hold_ns;
 
     /** Completion callback. Never called from within client_call_start. */
     void (*done)(struct client_call *call);
@@ -326,6 +328,13 @@ MUST_CHECK enum pyr_err client_call_start(struct client *client,
                                           struct wire_message *message,
                                           struct transport_buffer *frame,
                                           struct pyr_error *reterr);
+
+/** Hold back the requests that any thread starts until client_uncork, so that those for one node
+ * share a system call. The caller must not wait in between. Several threads may do this at once. */
+void client_cork(struct client *client);
+
+/** Undo client_cork, and send the requests that were held back. */
+void client_uncork(struct client *client);
 
 /** Expire the deadline of the started @call, so that it completes as soon as possible. */
 void client_call_cancel(struct client *client, struct client_call *call);

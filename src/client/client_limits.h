@@ -30,10 +30,10 @@
 #define CLIENT_RESEND_NS       UINT64_C(10000000000)
 #define CLIENT_RESPONSE_MS_MAX 8000
 
-/* If a client has waited CLIENT_PING_NS on a connection without any response, it sends a ping. If
- * the ping gets no response within CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the
- * leader. While those nodes still name the same leader, the client resends a request only every
- * CLIENT_PATIENCE_NS. */
+/* If a client has waited CLIENT_PING_NS on a connection without any response, it sends a ping. That
+ * time starts only after a call's `hold_ns`. If the ping gets no response within
+ * CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the leader. While those nodes still name
+ * the same leader, the client resends a request only every CLIENT_PATIENCE_NS. */
 #define CLIENT_PING_NS         UINT64_C(250000000)
 #define CLIENT_UNRESPONSIVE_NS UINT64_C(100000000)
 #define CLIENT_PATIENCE_NS     UINT64_C(2000000000)
@@ -107,6 +107,9 @@
 #define PRODUCER_BATCH_RECORDS_DEFAULT 10000
 #define PRODUCER_BATCHES_MAX_DEFAULT   5
 #define PRODUCER_MEMORY_BYTES_DEFAULT  ((uint64_t)(32 * MIB))
+
+/* A batch may be sent 1/PRODUCER_LINGER_PARTS of its linger time early, if that saves a wakeup. */
+#define PRODUCER_LINGER_PARTS 4
 
 /* Retry interval for a producer that waits for other users of the client to free memory. */
 #define PRODUCER_SPACE_NS UINT64_C(2000000)

@@ -122,6 +122,8 @@ struct client {
     uint32_t timeout_ms;
     char name[WIRE_NAME_BYTES_MAX + 1];
 
+    _Atomic uint32_t cork_count; /* Threads that are between client_cork and client_uncork. */
+
     pthread_mutex_t lock;
     pthread_cond_t wakeup;   /* Wakes the client's background (housekeeper) thread. */
     pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */

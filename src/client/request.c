@@ -120,12 +120,14 @@ static void call_mark_sent(struct client *client,
     call->connection = link->connection;
     call->link = link;
     call->sent_ns = now_ns;
-    client->is_used = true;
+    if (call->hold_ns == 0) {
+        client->is_used = true;
+    }
     client->counters.requests_sent++;
     if (call->stream) {
         call->stream->sent_count++;
     }
-    if (MIN(call->deadline_ns, now_ns + CLIENT_PING_NS) < client->wake_ns) {
+    if (MIN(call->deadline_ns, now_ns + call->hold_ns + CLIENT_PING_NS) < client->wake_ns) {
         client_wake(client);
     }
 }
@@ -463,7 +465,12 @@ static void call_send_unlocked(struct client *client,
                                struct transport_buffer *frame,
                                bool is_one_way)
 {
-    enum pyr_err err = transport_send_on(client->transport, connection, TRANSPORT_BULK, frame);
+    enum pyr_err err = transport_queue_on(client->transport, connection, TRANSPORT_BULK, frame);
+    /* Check after queuing, or the last client_uncork could miss the frame. A one-way call completes
+     * now, so it cannot be held back. */
+    if (client->cork_count == 0 || is_one_way) {
+        transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
+    }
     transport_buffer_release(frame);
     if (err == PYR_OK && !is_one_way) {
         return;
@@ -524,6 +531,19 @@ enum pyr_err client_call_start(struct client *client,
         call_send_unlocked(client, correlation, connection, sent, is_one_way);
     }
     return err;
+}
+
+void client_cork(struct client *client)
+{
+    client->cork_count++;
+}
+
+void client_uncork(struct client *client)
+{
+    uint32_t before = client->cork_count--;
+    ASSERT(before > 0);
+
+    transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
 }
 
 void client_call_cancel(struct client *client, struct client_call *call)

@@ -165,8 +165,9 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
 static uint64_t ping_poll(struct client *client, const struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call->link;
+    uint64_t expected_ns = call->sent_ns + call->hold_ns;
     uint64_t due_ns =
-        MAX(MAX(link->last_response_ns, link->resume_ns), call->sent_ns) + CLIENT_PING_NS;
+        MAX(MAX(link->last_response_ns, link->resume_ns), expected_ns) + CLIENT_PING_NS;
 
     if (link->ping_ns == 0 && due_ns > now_ns) {
         return due_ns;

@@ -545,15 +545,32 @@ bool transport_poll(struct transport *transport, uint32_t lane)
 
 /* -- Single connections -- */
 
+static enum pyr_err send_by_id(struct transport *transport,
+                               struct connection_id connection,
+                               enum transport_priority priority,
+                               struct transport_buffer *frame,
+                               bool may_defer)
+{
+    struct connection *found = transport_find(transport, connection.value);
+    return found && connection.value != 0
+               ? connection_send(found, connection.value, priority, frame, may_defer)
+               : PYR_ERR_CLOSED;
+}
+
 enum pyr_err transport_send_on(struct transport *transport,
                                struct connection_id connection,
                                enum transport_priority priority,
                                struct transport_buffer *frame)
 {
-    struct connection *found = transport_find(transport, connection.value);
-    return found && connection.value != 0
-               ? connection_send(found, connection.value, priority, frame, false)
-               : PYR_ERR_CLOSED;
+    return send_by_id(transport, connection, priority, frame, false);
+}
+
+enum pyr_err transport_queue_on(struct transport *transport,
+                                struct connection_id connection,
+                                enum transport_priority priority,
+                                struct transport_buffer *frame)
+{
+    return send_by_id(transport, connection, priority, frame, true);
 }
 
 void transport_close(struct transport *transport,

@@ -330,6 +330,12 @@ MUST_CHECK enum pyr_err transport_send_on(struct transport *transport,
                                           enum transport_priority priority,
                                           struct transport_buffer *frame);
 
+/** Like transport_send_on, but the write may be deferred until transport_flush. */
+MUST_CHECK enum pyr_err transport_queue_on(struct transport *transport,
+                                           struct connection_id connection,
+                                           enum transport_priority priority,
+                                           struct transport_buffer *frame);
+
 /** Close @connection once its queued frames are sent, or after a fifth of the idle timeout. @reason
  * is copied and passed to on_closed. Does nothing if it is already closed. */
 void transport_close(struct transport *transport,

@@ -29,6 +29,7 @@ struct client_reader {
     /* True if the next fetch is the first at this position. That fetch does not long-poll, so the
      * reader learns the log's bounds at once. */
     bool is_fresh;
+    bool is_idle; /* The last fetch has found no new records. */
     /* The fetch offset was past the log end of a replica that may lag, so ask the leader next. */
     bool needs_leader_check;
     bool is_resolving; /* A seek to `position` is pending: its offset has not been looked up yet. */
@@ -90,6 +91,8 @@ static enum pyr_err reader_send(struct client_reader *reader,
                                 struct wire_message *message,
                                 struct pyr_error *reterr)
 {
+    /* An idle reader saves the pings, and so notices a frozen leader up to a second later. */
+    bool is_idle_fetch = reader->is_idle && message->kind == WIRE_FETCH;
     ASSERT(!reader->is_fetching);
 
     reader->fetch = (struct client_call){
@@ -98,6 +101,7 @@ static enum pyr_err reader_send(struct client_reader *reader,
         .lane = lane_of(reader->options.lane, true),
         .is_idempotent = true,
         .deadline_ns = client_deadline_ns(reader->client, 0),
+        .hold_ns = is_idle_fetch ? message->as.fetch.wait_ms * (uint64_t)NS_PER_MS : 0,
         .done = fetch_done,
         .ctx = reader,
     };
@@ -328,7 +332,8 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     int64_t offset_before = reader->offset_next;
     TRY(batches_validate(fetch->response.payload, &reader->history, &reader->offset_next,
                          response->offset_next, reterr));
-    if (reader->offset_next == offset_before) {
+    reader->is_idle = reader->offset_next == offset_before;
+    if (reader->is_idle) {
         return PYR_OK;
     }
     reader->cleaned_to = response->cleaned_to;
@@ -389,6 +394,19 @@ static enum pyr_err batches_fill(struct client_reader *reader,
         }
     }
     return PYR_OK;
+}
+
+void client_reader_prefetch(struct client_reader *reader)
+{
+    if (!reader->is_fetching || reader->is_resolving || reader->frame) {
+        return;
+    }
+    (void)pthread_mutex_lock(&reader->lock);
+    bool has_response = reader->has_ended && reader->fetch.error.code == PYR_OK;
+    (void)pthread_mutex_unlock(&reader->lock);
+    if (has_response && batches_fill(reader, 0, NULL) != PYR_OK) {
+        /* There are no records yet, or the response is invalid, which the next read finds again. */
+    }
 }
 
 /* -- Records -- */

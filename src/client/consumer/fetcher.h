@@ -127,6 +127,10 @@ MUST_CHECK enum pyr_err client_reader_next(struct client_reader *reader,
  * stay valid. */
 bool client_reader_more(struct client_reader *reader, struct record_view *ret_record);
 
+/** If @reader has nothing left to read and its fetch has succeeded, accept the response and start
+ * the next fetch, as the next read would. Does not wait. */
+void client_reader_prefetch(struct client_reader *reader);
+
 /** Return the next batches, undecoded. Otherwise like client_reader_next, except that *@ret_batches
  * is empty once the reader has reached its `offset_end`. Unread records of the current batch are
  * skipped. */

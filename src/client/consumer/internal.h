@@ -68,6 +68,7 @@ struct pyr_consumer {
     uint32_t source_count;
     uint32_t source_capacity;
     uint32_t next_source; /* Index of the assigned partition that the next poll tries first. */
+    uint64_t events_prefetched;    /* The value of `event_count` at the last prefetch. */
     struct membership *membership; /* The consumer's state in its group; NULL if it is in none. */
     /* The last poll result told the application that it had read all partitions to their ends
      * (pyr_batch.is_end). */

@@ -287,6 +287,25 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
+/* Start the next fetches of all partitions whose responses have arrived, with one write per
+ * node. */
+static void sources_prefetch(struct pyr_consumer *consumer)
+{
+    client_cork(consumer->client->client);
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        if (!source->reader || source->is_paused) {
+            continue;
+        }
+        int64_t offset = client_reader_offset(source->reader);
+        client_reader_prefetch(source->reader);
+        if (client_reader_offset(source->reader) != offset) {
+            source->is_end_reported = false; /* As in source_poll. */
+        }
+    }
+    client_uncork(consumer->client->client);
+}
+
 /* Poll the assigned partitions round-robin and return the first result. */
 static enum pyr_err sources_poll(struct pyr_consumer *consumer,
                                  struct pyr_batch *ret_batch,
@@ -364,6 +383,10 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         enum pyr_err err = PYR_OK;
         if (consumer->membership) {
             err = consumer_group_step(consumer, reterr);
+        }
+        if (err == PYR_OK && events != consumer->events_prefetched) {
+            consumer->events_prefetched = events;
+            sources_prefetch(consumer);
         }
         if (err == PYR_OK) {
             err = sources_poll(consumer, ret_batch, reterr);

@@ -13,6 +13,12 @@ static uint64_t now_ns_of(const struct pyr_producer *producer)
     return io_now_mono_ns(producer->client->io);
 }
 
+/* Return whether @pending, which may be NULL, waits for more records. Only the timer ends that. */
+static bool is_lingering(const struct producer_batch *pending)
+{
+    return pending && !pending->is_closed && pending->due_ns > 0;
+}
+
 /* -- Completion -- */
 
 /* Prefix the error of @pending, if any, with the partition's name, and run the batch's callbacks.
@@ -211,8 +217,7 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     if (!pending || queue->in_flight >= producer->options.batches_max) {
         return NULL;
     }
-    bool is_lingering = !pending->is_closed && pending->due_ns > now_ns_of(producer);
-    if (is_lingering) {
+    if (is_lingering(pending)) {
         return NULL;
     }
     pending->is_closed = true;
@@ -288,15 +293,29 @@ static void batch_on_done(struct client_append *append)
     (void)pthread_mutex_unlock(&producer->lock);
 }
 
-void accumulator_flush(struct pyr_producer *producer)
+/* End the linger of all open batches, and send those that can be sent. The others keep filling
+ * unless @closes is true. Return the number of records in all of them. */
+static uint64_t batches_release(struct pyr_producer *producer, bool closes)
 {
+    uint64_t record_count = 0;
+
+    client_cork(producer->client->client);
     for (uint32_t index = 0; index < producer->queue_count; index++) {
         struct partition_queue *queue = producer->queues[index];
         if (queue && queue->last) {
-            queue->last->is_closed = true;
+            record_count += (uint64_t)queue->last->batch.builder.record_count;
+            queue->last->due_ns = 0;
+            queue->last->is_closed |= closes;
             queue_send_ready(queue);
         }
     }
+    client_uncork(producer->client->client);
+    return record_count;
+}
+
+void accumulator_flush(struct pyr_producer *producer)
+{
+    (void)batches_release(producer, true);
 }
 
 void accumulator_cancel(struct pyr_producer *producer)
@@ -345,32 +364,39 @@ static void failures_complete(struct pyr_producer *producer)
     }
 }
 
+/* Once one batch has lingered long enough, send those of all partitions together. Return when to
+ * call again. */
+static uint64_t linger_poll(struct pyr_producer *producer)
+{
+    uint64_t linger_ns = producer->options.linger_ms * (uint64_t)NS_PER_MS;
+    uint64_t now_ns = now_ns_of(producer);
+    uint64_t due_ns = IO_TIME_NEVER;
+
+    for (uint32_t index = 0; index < producer->queue_count; index++) {
+        const struct partition_queue *queue = producer->queues[index];
+        if (queue && is_lingering(queue->last)) {
+            due_ns = MIN(due_ns, queue->last->due_ns);
+        }
+    }
+    if (due_ns > now_ns + (linger_ns / PRODUCER_LINGER_PARTS)) {
+        return due_ns;
+    }
+    /* While records keep coming, leave the timer running. Otherwise the next batch would have to
+     * wake the housekeeper only to start it. */
+    bool is_steady = batches_release(producer, false) > 1;
+    return is_steady ? now_ns + linger_ns : IO_TIME_NEVER;
+}
+
 void accumulator_on_timer(struct client_timer *timer)
 {
     struct pyr_producer *producer = timer->ctx;
-    uint64_t next_ns = IO_TIME_NEVER;
-    uint64_t now_ns = now_ns_of(producer);
 
     (void)pthread_mutex_lock(&producer->lock);
     failures_complete(producer);
     if (!producer->is_full) {
         announce_space(producer);
     }
-    for (uint32_t index = 0; index < producer->queue_count; index++) {
-        struct partition_queue *queue = producer->queues[index];
-        if (!queue || !queue->first) {
-            continue;
-        }
-        queue_send_ready(queue);
-        /* Restart the linger timer for a batch that is still lingering, since nothing else may
-         * trigger its send. The other batches were sent above, or will be when an in-flight batch
-         * completes. */
-        const struct producer_batch *last = queue->last;
-        bool is_lingering = last && !last->is_closed && last->due_ns > now_ns;
-        if (is_lingering && last->due_ns < next_ns) {
-            next_ns = last->due_ns;
-        }
-    }
+    uint64_t next_ns = linger_poll(producer);
     if (next_ns != IO_TIME_NEVER) {
         client_timer_start(producer->client->client, timer, next_ns);
     }
@@ -494,7 +520,9 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     /* Linger for at most half of the remaining time, to leave time for delivery. */
     uint64_t now_ns = now_ns_of(producer);
     uint64_t half_ns = args->deadline_ns > now_ns ? (args->deadline_ns - now_ns) / 2 : 0;
-    pending->due_ns = now_ns + MIN(options->linger_ms * (uint64_t)NS_PER_MS, half_ns);
+    if (options->linger_ms > 0) {
+        pending->due_ns = now_ns + MIN(options->linger_ms * (uint64_t)NS_PER_MS, half_ns);
+    }
     pending->previous = producer->last;
     *(producer->last ? &producer->last->next : &producer->first) = pending;
     producer->last = pending;
@@ -559,8 +587,8 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
     pending = queue->last;
     ASSERT(pending);
     TRY(batch_add_records(pending, args, reterr));
-    if (!pending->is_closed && pending->due_ns > 0) {
-        struct pyr_producer *producer = queue->producer;
+    struct pyr_producer *producer = queue->producer;
+    if (is_lingering(pending)) {
         client_timer_start(producer->client->client, &producer->timer, pending->due_ns);
     }
     return PYR_OK;
@@ -581,11 +609,6 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
     }
     struct partition_queue *queue = producer->queues[number];
     enum pyr_err err = queue_add_records(queue, append_args, reterr);
-    /* If the batch is still open and may linger, let the linger timer send it. Checking here
-     * whether its linger time has expired would read the clock for every record. */
-    bool has_closed_batch = queue->first && queue->first->is_closed;
-    if (append_args->is_blocking || producer->options.linger_ms == 0 || has_closed_batch) {
-        queue_send_ready(queue);
-    }
+    queue_send_ready(queue);
     return err;
 }

@@ -4,7 +4,8 @@
  *
  *      record --> partition queue --> open batch --> closed --> compressed, sent --> callbacks
  *
- * A batch is closed when it is full, is flushed, or its linger time expires. At most batches_max
+ * A batch is closed when it is full, is flushed, or its linger time expires. The lingering
+ * batches of other partitions are then sent too, with one write for each node. At most batches_max
  * batches per partition are in flight. Meanwhile the next batch keeps filling, so batches grow with
  * the load, while a lone blocking append is sent at once. Batches are sent by whichever thread
  * closes a batch or completes one. Only one thread at a time sends from a queue, which preserves
@@ -49,7 +50,7 @@ struct producer_batch {
     struct client_batch batch;
     struct partition_queue *partition_queue;
     uint64_t number; /* Creation order within the producer. */
-    uint64_t due_ns; /* When its linger time expires. */
+    uint64_t due_ns; /* When its linger time expires; 0: it does not linger. */
     uint64_t bytes;  /* Buffer capacity. */
     /* The number of the batch's first record. A producer numbers the records that it accepts,
      * starting at 1. */

@@ -47,17 +47,20 @@ static void service_on_log(void *ctx, enum pyr_severity severity, const char *li
     (void)pthread_mutex_unlock(&service->lock);
 }
 
+static bool service_has_logged(struct service *service, const char *text)
+{
+    (void)pthread_mutex_lock(&service->lock);
+    bool is_found = strstr(service->log, text) != NULL;
+    (void)pthread_mutex_unlock(&service->lock);
+    return is_found;
+}
+
 static void service_await_log(struct service *service, const char *text)
 {
-    bool is_found = false;
-
-    for (int attempt = 0; attempt < WAIT_MS && !is_found; attempt++) {
+    for (int attempt = 0; attempt < WAIT_MS && !service_has_logged(service, text); attempt++) {
         (void)usleep(1000);
-        (void)pthread_mutex_lock(&service->lock);
-        is_found = strstr(service->log, text) != NULL;
-        (void)pthread_mutex_unlock(&service->lock);
     }
-    CHECK(is_found);
+    CHECK(service_has_logged(service, text));
 }
 
 static struct service *service_create(void)
@@ -302,6 +305,30 @@ TEST(event_loop, client_reports_an_expired_request)
     } while (stat.requests_expired == 0);
 
     service_await_log(service, "2 gave up a PRODUCE request after ");
+    service_close(service);
+}
+
+/* The fetch of an idle consumer is pinged later than other requests, but it is pinged. */
+SLOW_TEST(event_loop, idle_consumer_leaves_a_frozen_leader)
+{
+    struct service *service = service_open();
+    struct pyr_consumer *consumer = NULL;
+    struct pyr_batch batch = {0};
+    CHECK_INT(pyr_consumer_open(service->client, NULL, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK(batch.is_end);
+
+    (void)pthread_mutex_lock(&service->cluster->lock);
+    service->cluster->nodes[0].is_frozen = true;
+    service->cluster->leader = 2;
+    (void)pthread_mutex_unlock(&service->cluster->lock);
+    for (int polls = 0; !service_has_logged(service, "changed from node 1 to node 2"); polls++) {
+        CHECK(polls < 800); /* After 10 s, the client would resend the fetch even without a ping. */
+        CHECK_INT(pyr_consumer_poll(consumer, 10, &batch, NULL), PYR_ERR_TIMEOUT);
+    }
+
+    pyr_consumer_close(consumer);
     service_close(service);
 }
 
