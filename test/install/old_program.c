@@ -131,12 +131,16 @@ static void use_producer(struct pyr_client *client)
     struct pyr_producer *producer = NULL;
     GUARDED(pyr_producer_options, producer_options);
     GUARDED(pyr_delivery, delivery);
+    GUARDED(pyr_producer_stat, producer_stat);
 
     pyr_producer_options_init(&producer_options.value);
     REPORT(producer_options);
     CHECK(pyr_producer_open(client, "orders", &producer_options.value, &producer, NULL) == PYR_OK);
     pyr_producer_observe(producer, observe, &delivery.value);
     CHECK(pyr_producer_append(producer, 0, &record, NULL, NULL) == PYR_OK);
+    pyr_producer_stat(producer, &producer_stat.value);
+    CHECK(producer_stat.value.records_started == 1);
+    REPORT(producer_stat);
     pyr_producer_close(producer);
     CHECK(delivery.value.record_count == 1);
     REPORT(delivery);
@@ -149,6 +153,8 @@ static void use_consumer(struct pyr_client *client)
     GUARDED(pyr_consumer_options, consumer_options);
     GUARDED(pyr_group_options, group_options);
     GUARDED(pyr_batch, batch);
+    GUARDED(pyr_progress, progress);
+    GUARDED(pyr_consumer_stat, consumer_stat);
 
     pyr_consumer_options_init(&consumer_options.value);
     REPORT(consumer_options);
@@ -164,6 +170,11 @@ static void use_consumer(struct pyr_client *client)
     } while (batch.value.record_count == 0);
     CHECK(memcmp(batch.value.records[0].value, "hello", 5) == 0);
     REPORT(batch);
+    CHECK(pyr_consumer_progress(consumer, &progress.value, 1) == 1 && progress.value.position > 0);
+    REPORT(progress);
+    pyr_consumer_stat(consumer, &consumer_stat.value);
+    CHECK(consumer_stat.value.records > 0);
+    REPORT(consumer_stat);
     pyr_consumer_close(consumer);
 }
 
@@ -171,6 +182,7 @@ int main(int argc, char **argv)
 {
     struct pyr_client *client = NULL;
     GUARDED(pyr_client_options, client_options);
+    GUARDED(pyr_client_stat, client_stat);
 
     CHECK(setvbuf(stdout, NULL, _IOLBF, 0) == 0);
     CHECK(argc == 3);
@@ -180,6 +192,9 @@ int main(int argc, char **argv)
     CHECK(pyr_client_open(argv[2], &client_options.value, &client, NULL) == PYR_OK);
     use_producer(client);
     use_consumer(client);
+    pyr_client_stat(client, &client_stat.value);
+    CHECK(client_stat.value.requests_sent > 0);
+    REPORT(client_stat);
     pyr_client_close(client);
     return 0;
 }

@@ -14,12 +14,15 @@ import harness
 
 SONAME = "libpyralog.so.1"
 GROWABLE = re.findall(r"^struct pyr_(\w+) \{\n(?:    .*\n)*?    uint64_t reserved\[", HEADER, re.M)
-# Only the program fills these structs.
-INPUTS = {"repair_options", "kv_range", "kv_read_options"}
+# The library never writes to these structs in the program's memory: the program fills the first three, and the library allocates the last.
+NOT_FILLED = {"repair_options", "kv_range", "kv_read_options", "kv_list"}
 # The modules that implement the stable API.
 MODULES = ("embed", "client")
 # The start of an initializer or a compound literal of a struct that the library fills.
-INITIALIZER = re.compile(rf"struct pyr_(?:{'|'.join(set(GROWABLE) - INPUTS)})(?: \w+ = |\))\{{(?=\s*\.)")
+INITIALIZER = re.compile(rf"struct pyr_(?:{'|'.join(set(GROWABLE) - NOT_FILLED)})(?: \w+ = |\))\{{(?=\s*\.)")
+
+# A function that returns counters, up to its closing brace.
+STAT_FUNCTION = re.compile(r"^void pyr_(?:client|producer|consumer)_stat\(.*?\n(?=\})", re.M | re.S)
 
 
 def add_field(header):
@@ -30,6 +33,7 @@ def add_field(header):
 def set_field(source):
     """Make the library set the new field in all defaults and results."""
     source = source.replace("struct repair repair = {", "struct repair repair = {.result.added = 1, ")
+    source = STAT_FUNCTION.sub(r"\g<0>ret_stat->added = 1;\n", source)
     return INITIALIZER.sub(r"\g<0>.added = 1, ", source)
 
 
@@ -84,4 +88,4 @@ class Growth(Case):
             output = self.run_program(
                 [program, self.directory / state, cluster.nodes[1].client], env=os.environ | {"LD_LIBRARY_PATH": str(directory)}
             )
-            self.assertEqual(sorted(output.splitlines()), sorted(f"{name}: {state}" for name in set(GROWABLE) - INPUTS))
+            self.assertEqual(sorted(output.splitlines()), sorted(f"{name}: {state}" for name in set(GROWABLE) - NOT_FILLED))
