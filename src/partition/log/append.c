@@ -212,7 +212,7 @@ enum pyr_err partition_append(struct partition *partition,
     while (batch_iter_next(&iter)) {
         batch_set_offset_and_epoch((struct bytes_mut){data + iter.position, iter.data.count},
                                    offset_end, partition->epoch);
-        offset_end += iter.header.last_offset_delta + 1;
+        offset_end += (int64_t)iter.header.last_offset_delta + 1;
     }
     const struct batch_header first = batch_header_of(stored);
     ASSERT(first.bytes == bytes || !partition->is_replicated);
