@@ -69,6 +69,10 @@ struct pyr_sql_result {
  * expected to read. Return false to cancel the statement. Must not use the session. */
 typedef bool pyr_sql_progress_fn(void *ctx, uint64_t rows, uint64_t rows_estimated);
 
+/** Called with the next rows of a result that is too large to hold in memory. @part is valid until
+ * the call returns. Return false to cancel the statement. Must not use the session. */
+typedef bool pyr_sql_rows_fn(void *ctx, const struct pyr_sql_result *part);
+
 /* Session options. Initialize them with pyr_sql_options_init, then change what you need. */
 struct pyr_sql_options {
     enum pyr_level level;
@@ -77,7 +81,10 @@ struct pyr_sql_options {
      * topic that it was read from has a new version. PYR_LEVEL_LOCAL disables the cache. */
     uint64_t cache_bytes_max;
     pyr_sql_progress_fn *on_progress; /* May be NULL. */
-    void *ctx;                        /* Passed to on_progress. */
+    void *ctx;                        /* Passed to the callbacks. */
+    /* If set, a result may have any size. Whenever its rows take 8 MiB, or result_bytes_max if that
+     * is less, they go to this function. pyr_sql_execute returns the remaining rows. */
+    pyr_sql_rows_fn *on_rows;
 };
 
 struct pyr_sql;
@@ -126,9 +133,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
  * result is valid until the session executes another statement or is closed.
  *
  * Errors: those of reading a table or topic; PYR_ERR_INVALID if @count is wrong, or if a field of
- * a value that is not JSON is read; PYR_ERR_TOO_LARGE if the result exceeds result_bytes_max;
- * PYR_ERR_CLOSED if on_progress canceled the statement, or if a table was recreated or its indexes
- * changed (execute the statement again).
+ * a value that is not JSON is read; PYR_ERR_TOO_LARGE if the result exceeds result_bytes_max, and
+ * there is no on_rows; PYR_ERR_CLOSED if a callback canceled the statement, or if a table was
+ * recreated or its indexes changed (execute the statement again).
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
                                                     const struct pyr_sql_value *parameters,

@@ -21,6 +21,7 @@ enum {
     RESULTS_MAX = 256, /* In the cache. */
     RESULT_BYTES_DEFAULT = 256 << 20,
     RESULT_BYTES_MAX = 512 << 20,
+    PART_BYTES_MAX = 8 << 20, /* Of the rows for one call of on_rows. */
     PROGRESS_INSTRUCTIONS = 1000,
     PLAN_DEPTH_MAX = 32,
     SLOW_NS_DEFAULT = 100 * 1000 * 1000,
@@ -33,6 +34,7 @@ struct result {
     sqlite3_str *values; /* An array of struct pyr_sql_value, starting with the column names. */
     sqlite3_str *data;   /* The texts and blobs, in the order of `values`. */
     size_t column_count;
+    bool is_streamed; /* The earlier rows have gone to on_rows. */
     uint64_t generation;
     struct sql_versions versions;
     char note[256];
@@ -131,6 +133,22 @@ static void result_add_column(struct result *result, sqlite3_stmt *query, int co
         value.bytes = (size_t)sqlite3_column_bytes(query, column);
     }
     result_add(result, value);
+}
+
+/* Remove the rows of @result, and give it the columns of @query. */
+static void result_restart(struct result *result, sqlite3_stmt *query)
+{
+    sqlite3_str_reset(result->values);
+    sqlite3_str_reset(result->data);
+    result->column_count = (size_t)sqlite3_column_count(query);
+    for (size_t column = 0; column < result->column_count; column++) {
+        result_add_name(result, query, (int)column);
+    }
+}
+
+static bool result_has_failed(const struct result *result)
+{
+    return sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data);
 }
 
 /* Return the public form of @result. Its buffers no longer move, so values can point into them. */
@@ -314,6 +332,39 @@ static int bind_parameters(sqlite3_stmt *query,
     return status;
 }
 
+/* Pass the rows of @result to the application if they fill a part. Without on_rows, fail if they
+ * exceed the limit. */
+static enum pyr_err limit_result(struct pyr_sql *sql,
+                                 sqlite3_stmt *query,
+                                 struct result *result,
+                                 uint64_t rows,
+                                 struct pyr_error *reterr)
+{
+    const struct pyr_sql_options *options = &sql->options;
+    bool is_too_large = result_bytes(result) > options->result_bytes_max ||
+                        sqlite3_str_errcode(result->data) == SQLITE_TOOBIG;
+
+    if (is_too_large && !options->on_rows) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "the result exceeds the limit of %llu bytes after %llu rows; "
+                       "select fewer rows or columns, raise the limit, or set on_rows",
+                       (unsigned long long)options->result_bytes_max, (unsigned long long)rows);
+    }
+    if (result_has_failed(result)) {
+        return sql_no_memory(reterr);
+    }
+    if (!options->on_rows || (!is_too_large && result_bytes(result) < PART_BYTES_MAX)) {
+        return PYR_OK;
+    }
+    const struct pyr_sql_result part = result_finish(result, false);
+    result->is_streamed = true;
+    if (!options->on_rows(options->ctx, &part)) {
+        return err_set(reterr, PYR_ERR_CLOSED, "interrupted");
+    }
+    result_restart(result, query);
+    return PYR_OK;
+}
+
 /* Step through @query, counting its rows in @rows, and adding them to @result unless it is NULL. */
 static enum pyr_err read_rows(struct pyr_sql *sql,
                               sqlite3_stmt *query,
@@ -325,21 +376,15 @@ static enum pyr_err read_rows(struct pyr_sql *sql,
     int status = sqlite3_step(query);
     int count = sqlite3_column_count(query);
 
-    for (int column = 0; result && column < count; column++) {
-        result_add_name(result, query, column);
-        result->column_count++;
+    if (result) {
+        result_restart(result, query);
     }
     for (; status == SQLITE_ROW; status = sqlite3_step(query), ++*rows) {
         for (int column = 0; result && column < count; column++) {
             result_add_column(result, query, column);
         }
-        if (result && (result_bytes(result) > sql->options.result_bytes_max ||
-                       sqlite3_str_errcode(result->data) == SQLITE_TOOBIG)) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE,
-                           "the result exceeds the limit of %llu bytes after %llu rows; "
-                           "select fewer rows or columns, or raise the limit",
-                           (unsigned long long)sql->options.result_bytes_max,
-                           (unsigned long long)*rows);
+        if (result) {
+            TRY(limit_result(sql, query, result, *rows, reterr));
         }
     }
     return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
@@ -471,8 +516,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     } else {
         err = read_rows(sql, statement->query, result, &sql->profile.rows_returned, reterr);
     }
-    if (err == PYR_OK &&
-        (sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data))) {
+    if (err == PYR_OK && result_has_failed(result)) {
         err = sql_no_memory(reterr);
     }
     sql->profile.execution_ns = elapsed_ns(sql, start_ns);
@@ -485,7 +529,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     statement->is_volatile |= sql->saw_volatile;
     result->versions = catalog->versions;
     result->versions.is_complete &= err == PYR_OK && !statement->is_volatile &&
-                                    catalog->versions.count > 0 &&
+                                    !result->is_streamed && catalog->versions.count > 0 &&
                                     sqlite3_stmt_readonly(statement->query);
     return err;
 }

@@ -497,7 +497,7 @@ class Sql(unittest.TestCase):
             self.assertEqual(self.ok("sql", f"SELECT count(n) c FROM spelled WHERE {condition}"), "c\n1\n")
 
     def test_errors(self):
-        """sql: malformed SQL, malformed JSON and large results get clear errors"""
+        """sql: malformed SQL and malformed JSON get clear errors"""
         self.ok("topic", "create", "mixed")
         self.ok("produce", "mixed", lines='{"a":1}\nplain\n')
         self.assertEqual(self.ok("sql", "-fcsv", "SELECT value FROM (SELECT * FROM mixed) WHERE offset = 1"), "value\nplain\n")
@@ -507,7 +507,6 @@ class Sql(unittest.TestCase):
             (["SELECT a FROM mixed"], "partition 0, offset 1 is malformed JSON"),
             (["DELETE FROM users"], "may not be modified"),
             ([], "longer than 1 MiB"),
-            (["--max-result=1KiB", "SELECT * FROM users"], "exceeds the limit of 1024 bytes"),
         ):
             done = self.cluster.type("sql", *words, lines="" if words else "x" * (1 << 20))
             self.assertNotEqual(done.returncode, 0)

@@ -38,11 +38,25 @@ struct sql_options {
     struct args_list parameters;
 };
 
+struct table_layout {
+    size_t width;
+    char *json_name; /* NULL unless an earlier column has the same name. */
+};
+
+/* The output of one statement, whose rows may come in several parts. */
+struct output {
+    struct table_layout *layouts; /* One for each column; NULL before the first part. */
+    size_t column_count;
+    uint64_t row_count;
+    struct pyr_error error; /* Why a part could not be printed. */
+};
+
 struct shell {
     struct sql_options options;
     struct pyr_client *client; /* NULL with --store. */
     struct sql_store store;
     struct pyr_sql *sql;
+    struct output output;
     bool is_interactive;
     sigset_t interrupt;   /* SIGINT, which an interactive shell blocks while a statement runs. */
     sigset_t deferred;    /* The signals that end the command once the statement has been logged. */
@@ -84,8 +98,10 @@ static size_t put_text(struct bytes text, bool is_printed)
                          ? is_control
                          : strbuf_is_control((struct bytes){text.data + index, text.count - index});
         width += is_control ? strlen("\\x00") : (byte & 0xc0) != 0x80;
-        if (is_printed) {
-            (void)printf(is_control ? "\\x%02x" : "%c", byte);
+        if (is_printed && is_control) {
+            (void)printf("\\x%02x", byte);
+        } else if (is_printed) {
+            (void)putchar_unlocked(byte);
         }
     }
     return width;
@@ -98,7 +114,10 @@ static void put_csv_text(struct bytes text)
 
     (void)fputs(quote, stdout);
     for (size_t index = 0; index < text.count; index++) {
-        (void)printf(string[index] == '"' ? "\"%c" : "%c", string[index]);
+        if (string[index] == '"') {
+            (void)putchar_unlocked('"');
+        }
+        (void)putchar_unlocked(string[index]);
     }
     (void)fputs(quote, stdout);
 }
@@ -143,11 +162,6 @@ void sql_put_array(struct json *json,
     }
     json_end(json);
 }
-
-struct table_layout {
-    size_t width;
-    char *json_name; /* NULL unless an earlier column has the same name. */
-};
 
 static bool has_column(const struct pyr_sql_result *result, const char *name)
 {
@@ -211,36 +225,78 @@ static void put_row(const struct pyr_sql_result *result,
     }
 }
 
-static enum pyr_err put_query_result(const struct pyr_sql_result *result,
-                                     enum format format,
-                                     struct pyr_error *reterr)
+/* Widen the columns of a table to fit @part. The rows of earlier parts stay as they were
+ * printed. */
+static void widen_columns(const struct pyr_sql_result *part, struct table_layout *layouts)
 {
-    size_t count = result->column_count;
-    struct table_layout *layouts = calloc(count + 1, sizeof *layouts);
+    size_t count = part->column_count;
 
-    if (!layouts) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu columns", count);
-    }
-    for (size_t index = 0; format == FORMAT_TABLE && index < (result->row_count + 1) * count;
-         index++) {
-        size_t width =
-            put_value(index < count ? &result->columns[index] : &result->values[index - count],
-                      format, false);
+    for (size_t index = 0; index < (part->row_count + 1) * count; index++) {
+        const struct pyr_sql_value *value =
+            index < count ? &part->columns[index] : &part->values[index - count];
+        size_t width = put_value(value, FORMAT_TABLE, false);
         width = MIN(width, PADDING_MAX);
         layouts[index % count].width = MAX(width, layouts[index % count].width);
     }
-    if (format != FORMAT_JSON) {
-        put_row(result, result->columns, format, layouts);
+}
+
+static enum pyr_err put_part(struct output *output,
+                             const struct pyr_sql_result *part,
+                             enum format format,
+                             struct pyr_error *reterr)
+{
+    size_t count = part->column_count;
+    bool is_first = !output->layouts;
+
+    if (is_first) {
+        output->layouts = calloc(count + 1, sizeof *output->layouts);
+        output->column_count = output->layouts ? count : 0;
+        if (!output->layouts || (format == FORMAT_JSON && !rename_repeats(part, output->layouts))) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu columns", count);
+        }
     }
-    bool is_named = format != FORMAT_JSON || rename_repeats(result, layouts);
-    for (size_t row = 0; is_named && row < result->row_count; row++) {
-        put_row(result, &result->values[row * count], format, layouts);
+    if (format == FORMAT_TABLE) {
+        widen_columns(part, output->layouts);
     }
-    for (size_t column = 0; column < count; column++) {
-        free(layouts[column].json_name);
+    if (is_first && format != FORMAT_JSON) {
+        put_row(part, part->columns, format, output->layouts);
     }
-    free(layouts);
-    return is_named ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for column names");
+    for (size_t row = 0; row < part->row_count; row++) {
+        put_row(part, &part->values[row * count], format, output->layouts);
+    }
+    output->row_count += part->row_count;
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
+    }
+    return PYR_OK;
+}
+
+static void output_free(struct output *output)
+{
+    for (size_t column = 0; column < output->column_count; column++) {
+        free(output->layouts[column].json_name);
+    }
+    free(output->layouts);
+    *output = (struct output){.layouts = NULL};
+}
+
+static void erase_progress(void)
+{
+    if (terminal_can_redraw(stderr)) {
+        (void)fputs("\r\x1b[K", stderr);
+    }
+}
+
+static bool on_rows(void *ctx, const struct pyr_sql_result *part)
+{
+    struct shell *shell = ctx;
+    struct output *output = &shell->output;
+
+    if (isatty(STDOUT_FILENO)) {
+        erase_progress();
+    }
+    output->error.code = put_part(output, part, (enum format)shell->options.format, &output->error);
+    return output->error.code == PYR_OK;
 }
 
 /* -- Statements -- */
@@ -331,6 +387,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     const struct args_list *given = &shell->options.parameters;
     struct pyr_sql_value parameters[ARGS_LIST_MAX];
     struct pyr_sql_statement *statement = NULL;
+    struct output *output = &shell->output;
     struct pyr_sql_result result;
     TRY(shell->client ? PYR_OK : sql_store_load(&shell->store, shell->sql, text, reterr));
     uint64_t start_ns = kernel_now_mono_ns(NULL);
@@ -349,19 +406,24 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
     uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
-    (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "",
-                stderr); /* Erase the progress bar. */
-    if (err == PYR_OK) {
-        err = put_query_result(&result, (enum format)shell->options.format, reterr);
+    erase_progress();
+    if (output->error.code != PYR_OK) {
+        *reterr = output->error;
+        err = reterr->code;
+    } else if (err == PYR_OK) {
+        err = put_part(output, &result, (enum format)shell->options.format, reterr);
+    } else if (output->row_count > 0) {
+        err_wrap(reterr, "stopped after %s", plural(output->row_count, "row").text);
     }
     if (err == PYR_OK && shell->is_interactive && result.column_count > 0) {
-        (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
+        (void)printf("(%s in %s%s)\n", plural(output->row_count, "row").text,
                      format_duration(duration_ns).text, result.is_cached ? ", cached" : "");
     }
     if (err == PYR_OK && result.note) {
         (void)fflush(stdout);
         (void)fprintf(stderr, "note: %s\n", result.note);
     }
+    output_free(output);
     pyr_sql_finalize(statement);
     return err;
 }
@@ -481,6 +543,7 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
                                                 (uint64_t)shell.options.result_bytes,
                                             .cache_bytes_max = (uint64_t)shell.options.cache_bytes,
                                             .on_progress = on_progress,
+                                            .on_rows = on_rows,
                                             .ctx = &shell};
     struct cli_schemas schemas;
     FILE *in = operand ? fmemopen(bytes_unconst(operand), strlen(operand), "r") : stdin;
@@ -537,7 +600,8 @@ static const struct args_option sql_table[] = {
      .name_count = 3},
     {"cache", "BYTES", "64MiB", "memory for the result cache; 0 disables it", ARGS_BYTES,
      FIELD(cache_bytes), .range = {0, INT64_MAX}},
-    {"max-result", "BYTES", "256MiB", "memory limit for one result", ARGS_BYTES,
+    {"max-result", "BYTES", "256MiB",
+     "memory limit for the hash joins of a statement, and for its unprinted rows", ARGS_BYTES,
      FIELD(result_bytes), .range = {1, 512 << 20}},
     {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow",
      ARGS_DURATION, FIELD(slow_ns), .range = {0, INT64_MAX}},
@@ -559,6 +623,7 @@ const struct args_command sql_command = {
     .is_operand_optional = true,
     .examples = LINES("pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
                       "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'",
+                      "pyralog sql -f csv 'SELECT * FROM orders' > orders.csv",
                       "pyralog sql --store ./data 'SELECT count(*) FROM users'"),
     .run = sql_run,
 };
