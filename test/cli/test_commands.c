@@ -358,6 +358,7 @@ TEST(records, are_deleted_by_trim)
               "{\"log\":\"orders-0\",\"start\":0}\n{\"log\":\"orders-1\",\"start\":2}\n");
 
     struct program *consume = PROGRAM("pyralog", "consume", "--from=0", "-p1", "orders", server);
+    CHECK_INT(consume->status, 1);
     CHECK_TEXT(consume->out, "c\n");
     CHECK_TEXT(
         consume->err,

@@ -3,7 +3,8 @@
  * `pyralog consume`: prints records as lines.
  *
  * Without --follow, partitions are read one after another, each up to its end at the time it is
- * opened. With --follow, all are fetched concurrently. Order is preserved only within a partition.
+ * opened, or to --until. With --follow, all are fetched concurrently. Order is preserved only
+ * within a partition.
  *
  * With --group, offsets are committed about once a second and when partitions are revoked, always
  * after the output has been flushed. Delivery is therefore at least once. On a signal the member
@@ -49,6 +50,8 @@ struct consume {
     uint32_t unfinished; /* Assigned partitions that have not been read to their end. */
     bool is_selected[WIRE_PARTITIONS_MAX];
     int64_t ends[WIRE_PARTITIONS_MAX]; /* The offset to stop at in each partition. */
+    /* The partition is read from its oldest record, and no record has arrived yet. */
+    bool wants_oldest[WIRE_PARTITIONS_MAX];
 
     /* With --follow. */
     struct open_transaction transactions[WIRE_PARTITIONS_MAX];
@@ -62,7 +65,7 @@ struct consume {
     struct pyr_error error; /* The first error in a rebalance callback. */
 };
 
-/* -- Start position -- */
+/* -- Positions -- */
 
 bool consume_parse_time(const char *text, int64_t *ret_time_ms)
 {
@@ -79,6 +82,11 @@ bool consume_parse_time(const char *text, int64_t *ret_time_ms)
     return false;
 }
 
+static bool is_log_start(const char *position)
+{
+    return strcmp(position, "start") == 0 || strcmp(position, "beginning") == 0;
+}
+
 /* Resolve @position, the value of @option, to an offset in @partition. */
 static enum pyr_err resolve_offset(struct cli_session *session,
                                    struct client_partition *partition,
@@ -90,7 +98,7 @@ static enum pyr_err resolve_offset(struct cli_session *session,
     static const struct parse_range offsets = {0, INT64_MAX};
     int64_t ago_ns = 0;
     int64_t time_ms = 0;
-    if (strcmp(position, "start") == 0 || strcmp(position, "beginning") == 0) {
+    if (is_log_start(position)) {
         return client_find_offset(session->client, partition, CLIENT_POSITION_START, 0, ret_offset,
                                   reterr);
     }
@@ -157,16 +165,34 @@ void positions_print(const struct cli_session *session,
     }
 }
 
-/* Resolve @position in partition @number. */
+/* Resolve @position, the value of @option, in partition @number. */
 static enum pyr_err find_offset(const struct consume *consume,
                                 uint32_t number,
+                                const char *option,
                                 const char *position,
                                 int64_t *ret_offset,
                                 struct pyr_error *reterr)
 {
     struct client_partition *partition =
         client_topic_partition(consume->session->client, consume->session->topic, number);
-    return resolve_offset(consume->session, partition, "--from", position, ret_offset, reterr);
+    return resolve_offset(consume->session, partition, option, position, ret_offset, reterr);
+}
+
+/* Get the offset before which to stop in partition @number. */
+static enum pyr_err find_end(const struct consume *consume,
+                             uint32_t number,
+                             int64_t *ret_end,
+                             struct pyr_error *reterr)
+{
+    int64_t end = 0;
+    int64_t until = -1; /* A time after the last record has no offset either. */
+
+    TRY(find_offset(consume, number, "--until", "end", &end, reterr));
+    if (consume->options->until) {
+        TRY(find_offset(consume, number, "--until", consume->options->until, &until, reterr));
+    }
+    *ret_end = until < 0 ? end : MIN(until, end);
+    return PYR_OK;
 }
 
 /* Ignore PYR_ERR_CONDITION from a commit. It means a rebalance, which the next poll handles. */
@@ -183,13 +209,14 @@ static enum pyr_err start_partition(struct consume *consume,
                                     struct pyr_error *reterr)
 {
     const struct consume_options *options = consume->options;
+    const char *from = options->from ? options->from : "start";
     bool needs_seek = offset < 0;
     int64_t end = INT64_MAX;
     if (needs_seek) {
-        TRY(find_offset(consume, number, options->from ? options->from : "start", &offset, reterr));
+        TRY(find_offset(consume, number, "--from", from, &offset, reterr));
     }
     if (!options->is_following || options->last > 0) {
-        TRY(find_offset(consume, number, "end", &end, reterr));
+        TRY(find_end(consume, number, &end, reterr));
     }
     if (options->last > 0) {
         offset = MAX(offset, end - options->last);
@@ -223,6 +250,7 @@ static enum pyr_err start_partition(struct consume *consume,
         consume->watched_count += !consume->transactions[number].is_watched;
         consume->transactions[number] = (struct open_transaction){.is_watched = true, .offset = -1};
     }
+    consume->wants_oldest[number] = needs_seek && is_log_start(from) && options->last == 0;
     consume->ends[number] = options->is_following ? INT64_MAX : end;
     if (offset < consume->ends[number]) {
         consume->unfinished++;
@@ -259,11 +287,12 @@ static enum pyr_err finish_partition(struct consume *consume,
     return ignore_rebalance(err);
 }
 
-static enum pyr_err print_batch(struct consume *consume,
-                                const struct pyr_batch *batch,
-                                struct pyr_error *reterr)
+static enum pyr_err handle_gap(struct consume *consume,
+                               const struct pyr_batch *batch,
+                               struct pyr_error *reterr)
 {
-    int64_t end = consume->ends[batch->partition];
+    int64_t *end = &consume->ends[batch->partition];
+
     if (batch->gap == PYR_GAP_LOST) {
         /* The consumer has rewound. Keep the group from committing that position. */
         pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
@@ -274,9 +303,26 @@ static enum pyr_err print_batch(struct consume *consume,
                        consume->options->group ? "; choose an offset with 'pyralog group reset'"
                                                : "");
     }
-    if (batch->gap == PYR_GAP_DELETED) {
-        gap_print(consume->session, batch);
+    if (!consume->wants_oldest[batch->partition]) {
+        gap_print(consume->session, batch, *end);
+        return PYR_OK;
     }
+    /* The log start moved before the first fetch, which leaves no hole in the output. Compaction
+     * may have copied the deleted records to the end of the log, so look that up again. */
+    return consume->options->is_following ? PYR_OK
+                                          : find_end(consume, batch->partition, end, reterr);
+}
+
+static enum pyr_err print_batch(struct consume *consume,
+                                const struct pyr_batch *batch,
+                                struct pyr_error *reterr)
+{
+    if (batch->gap == PYR_GAP_NONE) {
+        consume->wants_oldest[batch->partition] = false;
+    } else {
+        TRY(handle_gap(consume, batch, reterr));
+    }
+    int64_t end = consume->ends[batch->partition];
     for (size_t index = 0; index < batch->record_count; index++) {
         const struct pyr_record *record = &batch->records[index];
         if (consume->left == 0 || record->offset >= end) {
@@ -471,6 +517,9 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
         options->last = -relative;
         options->from = NULL;
     }
+    if (options->until && options->is_following) {
+        return err_set(reterr, PYR_ERR_INVALID, "--until cannot be combined with --follow");
+    }
     if (options->group && (options->partitions.count > 0 || options->last > 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--group cannot be combined with --partition or --last");
@@ -535,6 +584,10 @@ static const struct args_option consume_table[] = {
      ARGS_TEXT, FIELD(from), .aliases = {"offset"}, .short_name = 'o'},
     {"from-beginning", NULL, NULL, "start at the oldest record, which is the default", ARGS_FLAG,
      FIELD(is_from_beginning)},
+    {"until", "POSITION", NULL,
+     "stop before this offset in each partition, or before its first record at or after this age "
+     "or time (default: end)",
+     ARGS_TEXT, FIELD(until)},
     {"last", "N", NULL, "start N offsets before the end of each partition", ARGS_NUMBER,
      FIELD(last), .range = {1, INT64_MAX}},
     {"count", "N", NULL, "stop after N records", ARGS_NUMBER, FIELD(count), .short_name = 'c',
@@ -572,12 +625,14 @@ const struct args_command consume_command = {
     .about = LINES(
         "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
         "Avro and Protobuf whose schema is in the registry are printed as JSON.",
-        "Verifies checksums, and warns if records were deleted before they could be read."),
+        "Verifies checksums. If records were deleted before they could be read, it warns,",
+        "continues after them, and exits with status 1."),
     OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",
     .examples = LINES("pyralog consume orders",
                       "pyralog consume --last=10 orders",
                       "pyralog consume -p 0,2 --from=4000 --count=10 --json orders",
+                      "pyralog consume --from=2026-11-01 --until=2026-12-01 orders",
                       "pyralog consume --from=end --follow -f '%p:%o %k=%s\\n' orders",
                       "pyralog consume --group=billing --follow orders"),
     .run = consume_run,

@@ -12,6 +12,7 @@ struct consume_options {
     /* Where to start reading. If NULL, start at the log start or, in a group, at the committed
      * offset. */
     const char *from;
+    const char *until; /* The position to stop before. If NULL, stop at the end. */
     struct args_delimiter key_delimiter;
     struct args_delimiter delimiter;
     const char *format;
@@ -61,5 +62,5 @@ void record_print(const struct cli_session *session,
 /** Validate the --format string. Returns PYR_ERR_INVALID for an unknown directive. */
 MUST_CHECK enum pyr_err format_check(const char *format, struct pyr_error *reterr);
 
-/** Report the deleted offsets that @batch describes. */
-void gap_print(const struct cli_session *session, const struct pyr_batch *batch);
+/** Report the deleted offsets of @batch that are below @end, and set the exit status. */
+void gap_print(struct cli_session *session, const struct pyr_batch *batch, int64_t end);

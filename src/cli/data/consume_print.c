@@ -172,20 +172,22 @@ void record_print(const struct cli_session *session,
     put_bytes(options->delimiter.data, options->delimiter.count);
 }
 
-void gap_print(const struct cli_session *session, const struct pyr_batch *batch)
+void gap_print(struct cli_session *session, const struct pyr_batch *batch, int64_t end)
 {
+    int64_t gap_end = MIN(batch->offset_next, end);
+
+    session->status = 1;
     if (session->is_json) {
         struct json json = json_start(stdout);
         json_put_text(&json, "topic", batch->topic);
         json_put_uint(&json, "partition", batch->partition);
         json_put_int(&json, "deleted_offset", batch->gap_first);
-        json_put_int(&json, "deleted_offset_end", batch->offset_next);
+        json_put_int(&json, "deleted_offset_end", gap_end);
         json_finish(&json);
-        return;
     }
     (void)fflush(stdout);
     (void)fprintf(stderr,
                   "pyralog: consume: %s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
                   " were deleted before they could be read\n",
-                  batch->topic, batch->partition, batch->gap_first, batch->offset_next - 1);
+                  batch->topic, batch->partition, batch->gap_first, gap_end - 1);
 }
