@@ -318,6 +318,9 @@ static enum pyr_err send_dead_letters(struct redrive *redrive,
 
     TRY(poll_reader(redrive, redrive->dead_letters, &batch, reterr));
     *position = MIN(batch.offset_next, end);
+    if (batch.gap == PYR_GAP_DELETED) {
+        redrive->result.missing += (uint64_t)(*position - batch.gap_first);
+    }
     for (size_t index = 0; index < batch.record_count && batch.records[index].offset < end;
          index++) {
         TRY(send_dead_letter(redrive, &batch.records[index], reterr));

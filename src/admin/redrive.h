@@ -30,7 +30,7 @@ struct redrive_options {
 struct redrive_result {
     uint64_t sent;
     /* Dead letters that could not be sent back, because the original record is gone and
-     * the dead letter holds no copy of it. */
+     * the dead letter holds no copy of it, or because it was deleted itself during the call. */
     uint64_t missing;
     /* The deadline was reached first, so some dead letters may not have been sent back. */
     bool has_more;

@@ -72,17 +72,31 @@ function transactionNote(partitions, ms) {
   return ` · an open transaction holds back later records of ${plural(count, "partition")}`;
 }
 
-/** Start the search that the form's `values` describe. Return its records, and a caveat. */
+/** Return a note if a search or a tail has skipped the `gaps` that the node reported. */
+function gapNote(gaps) {
+  const count = gaps.reduce((sum, gap) => sum + gap.offset_next - gap.offset, 0);
+  const deleted = ` · skipped ${plural(count, "offset")} whose records were deleted`;
+  const isLost = gaps.some((gap) => gap.reason === "lost");
+  return (count > 0 ? deleted : "") + (isLost ? " · a partition has lost its last records" : "");
+}
+
+/** Start the search that the form's `values` describe. Return its records, a caveat, and a list
+ * that collects its gaps. */
 async function search(name, values, signal) {
   const topic = await get(path("topics", name), {}, signal);
   const chosen = choose(topic, values.partition);
   if (chosen.length === 0) throw new Error(`Topic ${name} has no partition ${values.partition}.`);
   const filled = chosen.filter((row) => row.committed > Math.max(row.start, values.offset ?? 0));
+  const gaps = [];
   const readers = filled.slice(0, PARTITIONS_MAX).map((row) => {
-    const read = (query) =>
-      get(path("topics", name, "partitions", row.partition, "records"), query, signal);
+    async function read(query) {
+      const route = path("topics", name, "partitions", row.partition, "records");
+      const found = await get(route, query, signal);
+      gaps.push(...found.gaps);
+      return found;
+    }
     const from = values.time
-      ? { time: +new Date(values.time) } : { offset: Math.max(row.start, values.offset ?? 0) };
+      ? { time: +new Date(values.time) } : { offset: values.offset ?? row.start };
     return values.mode === "newest"
       ? readBackward(read, row) : readForward(read, from, filterOf(values));
   });
@@ -91,7 +105,7 @@ async function search(name, values, signal) {
   const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
     (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "") +
     transactionNote(chosen, 0);
-  return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
+  return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat, gaps };
 }
 
 /** Fill `content` with the browser for topic `name`. */
@@ -155,7 +169,7 @@ export function records(page, content, name) {
       }
       signal.throwIfAborted();
       table.update(rows, Infinity);
-      fill(status, plural(rows.length, "record"), found.caveat);
+      fill(status, plural(rows.length, "record"), found.caveat, h("span.warn", gapNote(found.gaps)));
       Object.assign(more, { hidden: rows.length < wanted, onclick: load });
     });
     load();
@@ -169,6 +183,8 @@ export function records(page, content, name) {
     const filter = filterOf(values);
     const title = Object.values(filter).some(Boolean) ? "Live, matches only" : "Live";
     const note = h("span");
+    const gaps = [];
+    const skipped = h("span.warn");
     async function checkTopic() { // A failure is left to the tail itself to report.
       const topic = await get(path("topics", name), {}, signal).catch(() => null);
       if (!topic) return;
@@ -184,11 +200,12 @@ export function records(page, content, name) {
     attempt(signal, async () => {
       const route = path("topics", name, "tail");
       for await (const list of events(route, { partition, ...filter }, signal)) {
-        if (!note.isConnected) fill(status, badge(title, "good"), note);
+        if (!note.isConnected) fill(status, badge(title, "good"), note, skipped);
         for (const data of list) {
           if (data.error) throw new Error(data.error.message);
-          if ("value" in data) rows.push(data); // The other events report deleted records.
+          ("value" in data ? rows : gaps).push(data);
         }
+        patch(skipped, gapNote(gaps));
         rows.splice(0, rows.length - KEPT_RECORDS_MAX);
       }
       throw new Error("The live tail was disconnected. Start it again.");

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A topic as a virtual table. A scan reads one partition after another, each up to the end offset
- * that it had when the scan reached it.
+ * that it had when the scan reached it. It fails if records are deleted after it has returned
+ * earlier ones of their partition, because the result would have a hole.
  *
  * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
  * the first record that satisfies it. At the first record beyond an upper bound, the scan asks the
@@ -30,6 +31,7 @@ struct topic_scan {
     struct interval bounds[RECORD_KEY];
     struct pyr_consumer *consumer;
     int64_t offset_last; /* The last offset to read in the current partition. */
+    bool has_rows;       /* The scan has returned a record of the current partition. */
     bool has_more;       /* The current partition has records beyond `batch`. */
     bool is_unbounded;   /* offset_last is the last stable record of the current partition. */
     bool has_time_end;   /* find_time_end has run for the current partition. */
@@ -182,12 +184,40 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     scan->has_time_end = false;
+    scan->has_rows = false;
     scan->has_more = offsets.first <= offsets.last;
     if (!scan->has_more) {
         return PYR_OK;
     }
     return pyr_consumer_assign(scan->consumer, cursor->vtab->name, (int32_t)number, offsets.first,
                                reterr);
+}
+
+static enum pyr_err handle_gap(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    const struct pyr_batch *batch = &scan->batch;
+    struct interval offsets;
+
+    if (batch->gap == PYR_GAP_LOST) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "partition %u lost records during the scan; run the query again",
+                       batch->partition);
+    }
+    if (scan->has_rows && !cursor->is_discovering) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "offsets %lld to %lld of partition %u were deleted during the scan, so the "
+                       "result is incomplete; run the query again, and leave out the records that "
+                       "are about to expire with a condition on timestamp or offset",
+                       (long long)batch->gap_first,
+                       (long long)MIN(batch->offset_next - 1, scan->offset_last), batch->partition);
+    }
+    /* Go on as if the scan had begun now. Compaction may have copied the deleted records to the end
+     * of the log. */
+    TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, &offsets, reterr));
+    scan->offset_last = offsets.last;
+    scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
+    return PYR_OK;
 }
 
 static enum pyr_err fetch_batch(struct sql_cursor *cursor, struct pyr_error *reterr)
@@ -197,15 +227,14 @@ static enum pyr_err fetch_batch(struct sql_cursor *cursor, struct pyr_error *ret
     uint64_t wait_ns = client_deadline_ns(client->client, 0) - io_now_mono_ns(client->io);
 
     scan->next = 0;
-    enum pyr_err err =
-        pyr_consumer_poll(scan->consumer, (int64_t)(wait_ns / NS_PER_MS), &scan->batch, reterr);
-    if (err == PYR_OK && scan->batch.gap == PYR_GAP_LOST) {
-        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "partition %u lost records during the scan; run the query again",
-                       scan->batch.partition);
+    TRY(pyr_consumer_poll(scan->consumer, (int64_t)(wait_ns / NS_PER_MS), &scan->batch, reterr));
+    bool has_gap = scan->batch.gap != PYR_GAP_NONE;
+    if (has_gap) {
+        TRY(handle_gap(cursor, reterr));
     }
-    scan->has_more = scan->batch.offset_next <= scan->offset_last && !scan->batch.is_partition_end;
-    return err;
+    bool is_at_end = scan->batch.is_partition_end && !has_gap; /* A gap moves the end. */
+    scan->has_more = scan->batch.offset_next <= scan->offset_last && !is_at_end;
+    return PYR_OK;
 }
 
 /* Lower the last offset to read by the upper bound on the time. The leader does limited work per
@@ -280,6 +309,7 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
         TRY(start_partition(cursor, reterr));
     }
     const struct pyr_record *record = &scan->batch.records[scan->next++];
+    scan->has_rows = true;
     cursor->integers[OFFSET] = record->offset;
     cursor->integers[TIMESTAMP] = record->timestamp_ms;
     cursor->record = record;

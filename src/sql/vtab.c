@@ -420,6 +420,7 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *ret
         return sql_no_memory(reterr);
     }
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    cursor->is_discovering = true;
     /* Queries of recent records must work while the object store is down. */
     cursor->skips_remote = vtab->catalog->level != PYR_LEVEL_LOCAL;
     enum pyr_err err = scan_fields(cursor, reterr);

@@ -221,6 +221,7 @@ struct sql_cursor {
     struct sql_scan *scan; /* May be NULL. */
     struct sql_join *joins;
     struct sql_join *join; /* The element of `joins` for the current plan. */
+    bool is_discovering;   /* The rows are read only to learn their fields. */
     bool skips_remote;     /* Leave out the records that are only in the object store. */
     bool has_skipped;
     bool skips_decoding; /* The plan needs neither keys nor values. */

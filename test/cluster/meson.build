@@ -76,6 +76,7 @@ if dep_sqlite.found()
     'schemas': ['Access.test_acls', 'Records.test_avro', 'Records.test_validation', 'Registry.test_deletion', 'Registry.test_versions'],
     'sql': ['Sql.test_errors', 'Sql.test_formats', 'Sql.test_pushdown', 'Sql.test_times'],
     'sql_http': [],
+    'whole_results': [],
   }
 endif
 
@@ -93,6 +94,7 @@ helpers = {
   'sql': [sql_extension],
   'table_watch': [executable('table_view', 'table_view.c', dependencies: embed_dep)],
   'users_cli': [sql_extension],
+  'whole_results': [sql_extension],
 }
 foreach name, cases : modules
   test(name, python, args: [python_runner, name], depends: programs + helpers.get(name, []),

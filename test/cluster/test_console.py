@@ -207,6 +207,21 @@ class Console(unittest.TestCase):
         search(mode="offset", offset="117", partition="1")
         expect([235, 237, 239])
 
+    def test_skipped_records(self):
+        """a search says how many records were deleted between two of its pages"""
+        self.cluster.type("topic", "create", "--partitions=1", "expiring").check_returncode()
+        self.addCleanup(self.cluster.type, "topic", "delete", "expiring")
+        api(self.node, "topics/expiring/records", {"records": [{"value": str(n)} for n in range(100)]})
+        browser = self.open("topics/expiring")
+        browser.fill("main form", mode="oldest")
+        browser.click("button", "Search")
+        self.wait_column(3, [str(n) for n in range(50)])
+        self.cluster.type("topic", "trim", "--before=95", "expiring-0").check_returncode()
+        browser.click("button", "Load more")
+        browser.wait_text("[role=status]", "skipped 45 offsets")
+        self.capture("skipped-records")
+        self.open("topics")
+
     def test_sql(self):
         """the SQL page shows columns, results, plans and errors, and exports CSV; the slow log has the slow queries"""
 

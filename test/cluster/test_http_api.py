@@ -219,6 +219,7 @@ class HttpApi(unittest.TestCase):
         self.assertEqual(
             page,
             {
+                "gaps": [],
                 "offset_next": 6,
                 "committed": 6,
                 "is_end": True,

@@ -228,8 +228,8 @@ static enum pyr_err run_group_redrive(struct cli_session *session, struct pyr_er
     (void)printf("sent %s back to topic '%s'\n", plural(result.sent, "record").text, options.topic);
     if (result.missing > 0) {
         (void)fprintf(stderr,
-                      "pyralog: warning: skipped %s without a copy, whose record has been deleted "
-                      "or belonged to an earlier topic of this name\n",
+                      "pyralog: warning: skipped %s whose record has been deleted, or belonged to "
+                      "an earlier topic of this name\n",
                       plural(result.missing, "dead letter").text);
     }
     return PYR_OK;

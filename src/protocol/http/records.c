@@ -16,6 +16,7 @@ enum {
     RECORDS_MAX = 1000, /* In one request or response. */
     HEADERS_MAX = 4000, /* In one request. */
     PAGE_BYTES = MIB,   /* A page ends after the record that exceeds this. */
+    PAGE_GAPS_MAX = 8,  /* A page ends after this many gaps. */
     SEARCH_MS = 2000,   /* A page ends after this time. */
     POLL_MS = 50,       /* How often a waiting fetch checks its connection, and asks for memory. */
     TAIL_POLL_MS = 500,
@@ -334,12 +335,25 @@ static enum pyr_err consumer_start(struct http_request *request,
     return err;
 }
 
+/* Write the gap that @batch reports as a JSON object. */
+static void put_gap(struct json *json, const struct pyr_batch *batch)
+{
+    json_begin_object(json, NULL);
+    json_put_uint(json, "partition", batch->partition);
+    json_put_int(json, "offset", batch->gap_first);
+    json_put_int(json, "offset_next", batch->offset_next);
+    json_put_text(json, "reason", batch->gap == PYR_GAP_LOST ? "lost" : "deleted");
+    json_end(json);
+}
+
 /* The progress of a fetch. */
 struct page {
     const struct http_request *request;
     int64_t left; /* How many more records may be listed. */
     size_t bytes;
     uint64_t deadline_ns;
+    size_t gap_count;
+    struct pyr_batch gaps[PAGE_GAPS_MAX];
 };
 
 /* Write the records of @batch that belong on @page. If it gets full, cut @batch short. */
@@ -350,6 +364,12 @@ static enum pyr_err page_add(struct page *page,
 {
     const struct http_request *request = page->request;
 
+    if (batch->gap != PYR_GAP_NONE) {
+        page->gaps[page->gap_count++] = *batch;
+        if (page->gap_count == PAGE_GAPS_MAX) {
+            page->left = 0;
+        }
+    }
     for (size_t index = 0; index < batch->record_count; index++) {
         const struct pyr_record *record = &batch->records[index];
         bool matches = false;
@@ -391,6 +411,11 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
         }
     }
     json_end(&json);
+    json_begin_array(&json, "gaps");
+    for (size_t index = 0; index < page.gap_count; index++) {
+        put_gap(&json, &page.gaps[index]);
+    }
+    json_end(&json);
     json_put_int(&json, "offset_next", batch.offset_next);
     json_put_int(&json, "committed", batch.offset_committed);
     json_put_bool(&json, "is_end", batch.is_end);
@@ -425,12 +450,8 @@ static bool tail_next(struct http_request *request)
     }
     if (batch.gap != PYR_GAP_NONE) {
         (void)fputs("event: gap\ndata: ", request->out);
-        struct json json = json_start(request->out);
-        json_put_uint(&json, "partition", batch.partition);
-        json_put_int(&json, "offset", batch.gap_first);
-        json_put_int(&json, "offset_next", batch.offset_next);
-        json_finish(&json);
-        (void)fputs("\n", request->out);
+        put_gap(&(struct json){.file = request->out}, &batch);
+        (void)fputs("\n\n", request->out);
     }
     for (size_t index = 0; index < batch.record_count && !ferror(request->out); index++) {
         bool matches = false;

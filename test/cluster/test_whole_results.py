@@ -1,0 +1,128 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests that SQL, `consume` and the HTTP API return whole results of any size, or say what they have left out."""
+
+import json
+import random
+import re
+import subprocess
+from pathlib import Path
+
+import harness
+from test_schemas import WithRegistry
+
+RECORDS = 1000
+START_MS = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
+
+
+class WholeResults(WithRegistry):
+    def fill(self, topic, lines, *options):
+        self.run_ok("topic", "create", "--partitions=1", topic)
+        self.addCleanup(self.run_ok, "topic", "delete", topic)
+        self.run_ok("produce", *options, topic, lines="".join(f"{line}\n" for line in lines))
+
+    def fill_large(self, topic):
+        """Create @topic with 10 MB, which is much more than a reader prefetches."""
+        rng = random.Random(0)
+        self.fill(topic, (json.dumps({"n": number, "text": rng.randbytes(5000).hex()}) for number in range(RECORDS)))
+
+    def sqlite3(self, *statements):
+        """Return the command that runs @statements with the SQLite extension."""
+        extension = harness.program().parent.parent / "lib" / "libpyralog_sql.so"
+        if re.search(rb"lib[at]san|__[atm]san_|__ubsan_", extension.read_bytes()):
+            self.skipTest("a program without sanitizers cannot load this build of the extension")
+        connect = f"SELECT pyralog_connect('{self.cluster.nodes[1].client}')"
+        return ["sqlite3", "-csv", "-header", ":memory:", f".load {extension}", ".output /dev/null", connect, ".output", *statements]
+
+    def overtake(self, topic, command):
+        """Delete most of @topic while @command waits for its first rows to be read. Return its lines and its errors."""
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as reader:
+            lines = [reader.stdout.readline()]
+            self.run_ok("topic", "trim", "--before=900", f"{topic}-0")
+            lines += reader.stdout.readlines()
+            errors = reader.stderr.read()
+        self.assertNotEqual(reader.returncode, 0, errors)
+        return lines, errors
+
+    def test_sql_overtaken(self):
+        """sql: a query fails if records are deleted ahead of its scan, and the next one starts after them"""
+        self.fill_large("queried")
+        lines, errors = self.overtake("queried", self.cluster.command("sql", "--json", "--max-result=1KiB", "SELECT n, text FROM queried"))
+        self.assertRegex(errors, f"stopped after {len(lines)} rows: .*offsets {len(lines)} to 899 of partition 0 were deleted")
+        for level in "leader", "local":
+            self.assertEqual(self.run_ok("sql", "-fcsv", f"--level={level}", "SELECT count(*) n FROM queried"), "n\n100\n")
+
+    def test_extension_overtaken(self):
+        """sql: a query of the SQLite extension fails if records are deleted ahead of its scan"""
+        self.fill_large("loaded")
+        lines, errors = self.overtake("loaded", self.sqlite3("SELECT n, text FROM loaded"))
+        self.assertIn(f"offsets {len(lines) - 1} to 899 of partition 0 were deleted", errors)
+
+    def test_consume_overtaken(self):
+        """consume: it names the records that were deleted ahead of it, also with --json, and its status is not 0"""
+        self.fill_large("consumed")
+        lines, errors = self.overtake("consumed", self.cluster.command("consume", "--json", "--until=950", "consumed"))
+        first = len(lines) - 51
+        self.assertEqual([json.loads(line).get("offset") for line in lines], [*range(first), None, *range(900, 950)])
+        self.assertIn(f"offsets {first} to 899 were deleted", errors)
+        self.assertIn("offsets 5 to 9 were deleted", self.run_failing("consume", "--from=5", "--until=10", "consumed"))
+
+    def test_page_gaps(self):
+        """http: a page lists the offsets that it has skipped"""
+        self.fill("paged", range(10))
+        self.run_ok("topic", "trim", "--before=7", "paged-0")
+        for query, offsets, gaps in (
+            ("", [7, 8, 9], []),
+            ("?offset=7", [7, 8, 9], []),
+            ("?offset=3", [7, 8, 9], [{"partition": 0, "offset": 3, "offset_next": 7, "reason": "deleted"}]),
+            ("?offset=99", [], [{"partition": 0, "offset": 10, "offset_next": 10, "reason": "lost"}]),
+        ):
+            page = self.ok("GET", f"/api/v1/topics/paged/partitions/0/records{query}")
+            self.assertEqual(([one["offset"] for one in page["records"]], page["gaps"]), (offsets, gaps), query)
+
+    def test_until(self):
+        """consume: --until stops before an offset or a time in each partition, and a group resumes there"""
+        self.run_ok("topic", "create", "--partitions=2", "ranged")
+        for partition, names in enumerate(("abcd", "xy")):
+            records = [{"value": name, "timestamp_ms": START_MS + 1000 * index} for index, name in enumerate(names)]
+            self.ok("POST", "/api/v1/topics/ranged/records", {"partition": partition, "records": records})
+        for options, expected in (
+            ("--until=3", "abcxy"),
+            ("--until=0", ""),
+            ("--from=1 --until=2", "by"),
+            ("--from=2 --until=1", ""),
+            ("--last=1 --until=3", "cy"),
+            ("--until=2023-11-14T22:13:21Z", "ax"),
+            ("--from=2023-11-14T22:13:21Z --until=2023-11-14T22:13:23Z", "bcy"),
+            ("--until=1h", "abcdxy"),
+            ("--group=g --until=1", "ax"),
+            ("--group=g", "bcdy"),
+        ):
+            self.assertEqual("".join(sorted(self.run_ok("consume", "-f%s", *options.split(), "ranged"))), expected, options)
+        self.assertIn("--until: invalid position", self.run_failing("consume", "--until=soon", "ranged"))
+        self.assertIn("cannot be combined", self.run_failing("consume", "--until=1", "--follow", "ranged"))
+
+    def test_parts(self):
+        """sql: a result in parts is printed like a whole one, is not cached, and stops when its output fails"""
+        self.fill("parts", (json.dumps({"n": number, "text": 'a,"b"'}) for number in range(100, 200)))
+        script = "SELECT text, n, n FROM parts; SELECT text, n, n FROM parts; SELECT n FROM parts ORDER BY n DESC"
+        for option in "-ftable", "-fcsv", "-fjson":
+            self.assertEqual(self.run_ok("sql", option, "--max-result=1KiB", script), self.run_ok("sql", option, script))
+        endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n"
+        with open("/dev/full", "w") as full:
+            done = subprocess.run(self.cluster.command("sql", endless), stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("cannot write to standard output", done.stderr)
+
+    @harness.margin
+    def test_export_memory(self):
+        """sql: exporting 1 GB takes less than 100 MB of memory"""
+        self.fill_large("exported")
+        query = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100) SELECT n, text FROM c CROSS JOIN exported"
+        command = self.cluster.command("sql", "-fcsv", "--max-result=8MiB", query)
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as export:
+            peak_kib = 0
+            for count, _ in enumerate(export.stdout):
+                if count == 90 * RECORDS:
+                    peak_kib = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{export.pid}/status").read_text())[1])
+        self.assertEqual((export.returncode, count), (0, 100 * RECORDS))
+        self.assertLess(peak_kib, 100_000)
