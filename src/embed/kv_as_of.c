@@ -111,7 +111,7 @@ static enum pyr_err replay_batches(struct pyr_kv *view,
     int64_t at = replay->offset_end;
     while (at < replay->version && batch_iter_next(&iter)) {
         replay->is_gapless = replay->is_gapless && iter.header.base_offset == at &&
-                             iter.header.record_count == iter.header.last_offset_delta + 1;
+                             iter.header.record_count - 1 == iter.header.last_offset_delta;
         at = batch_offset_end(&iter.header);
     }
     return kv_engine_replay(&view->engine, batches, replay->version, &replay->offset_end, reterr);
