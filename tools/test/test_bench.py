@@ -27,8 +27,8 @@ def figure(value, unit="records/s", **more):
 def source_of(program):
     """Return the source of @program, including the cases that it shares with other programs."""
     source = next((ROOT / "bench").rglob(f"{program}.c")).read_text(encoding="utf-8")
-    shared = ROOT / "bench" / "tables" / "contender.c"
-    return source + (shared.read_text(encoding="utf-8") if "contender_main" in source else "")
+    shared = (ROOT / "bench" / "tables").glob("contender*.c") if "contender_main" in source else ()
+    return source + "".join(path.read_text(encoding="utf-8") for path in shared)
 
 
 class TestBench(unittest.TestCase):
@@ -99,10 +99,9 @@ class TestBench(unittest.TestCase):
         for entry in bench.ROWS:
             bench.read_aim(entry["aim"])
             if "on_disk" in entry:
-                model, load, *_ = entry["on_disk"]
-                self.assertTrue(
-                    model in bench.disks.MODELS and hasattr(bench.disks.Node, load) and entry["side"] in bench.disks.SIDES, entry
-                )
+                cell, load, *_ = entry["on_disk"]
+                self.assertIn(cell.model, bench.disks.MODELS, entry)
+                self.assertTrue(hasattr(bench.disks.Nodes, load) and entry["side"] in bench.disks.SIDES, entry)
                 continue
             if "experiment" in entry:
                 name, *arguments = entry["experiment"]
@@ -126,6 +125,9 @@ class TestBench(unittest.TestCase):
             return
         if program == bench.programs.SQL:
             self.assertIn(figure_name, bench.programs.sql.QUERIES)
+            return
+        if program == bench.programs.PYTHON:
+            self.assertIn(figure_name, bench.programs.from_python.FIGURES)
             return
         if program == bench.programs.TAIL:
             self.assertIn(figure_name, bench.programs.tail.PERCENTILES)

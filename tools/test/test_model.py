@@ -18,13 +18,14 @@ Warning: Search not completed
 State-vector 100 byte, depth reached 101, errors: 1
      6477 states, stored
 """
+SAFE, MISTAKE, REACH = (model.Case(kind, kind, 3, 2) for kind in ("safe", "mistake", "reach"))
 
 
 class Results(unittest.TestCase):
     def test_safe(self):
         """a safe case passes only if the search completes without an error"""
-        self.assertEqual(model.parse_result("safe", DONE), ("", 886748, 36, "no error"))
-        self.assertIn("counterexample", model.parse_result("safe", FOUND)[0])
+        self.assertEqual(model.parse_result(SAFE, DONE), ("", 886748, 36, "no error"))
+        self.assertIn("counterexample", model.parse_result(SAFE, FOUND)[0])
 
     def test_cut_short(self):
         """a search cut short by depth, memory or a signal fails even if it found no error"""
@@ -35,14 +36,14 @@ class Results(unittest.TestCase):
             "Warning: Search not completed\n",
             "pan ended with status -9\n",
         ):
-            self.assertIn("cut short", model.parse_result("safe", line + DONE)[0], line)
-        self.assertIn("did not end", model.parse_result("safe", "the search took over 1 s")[0])
+            self.assertIn("cut short", model.parse_result(SAFE, line + DONE)[0], line)
+        self.assertIn("did not end", model.parse_result(SAFE, "the search took over 1 s")[0])
 
     def test_mistake(self):
         """a broken rule without a counterexample is a failure"""
-        self.assertEqual(model.parse_result("mistake", FOUND), ("", 6477, 33, "found in 20 steps"))
-        self.assertIn("no counterexample", model.parse_result("mistake", DONE)[0])
-        self.assertIn("no counterexample", model.parse_result("reach", DONE)[0])
+        self.assertEqual(model.parse_result(MISTAKE, FOUND), ("", 6477, 33, "found in 20 steps"))
+        self.assertIn("no counterexample", model.parse_result(MISTAKE, DONE)[0])
+        self.assertIn("no counterexample", model.parse_result(REACH, DONE)[0])
 
 
 class Cases(unittest.TestCase):
