@@ -43,7 +43,7 @@ MODES = {
     "nightly": {
         "full": Part("release", "full", "unit fault fuzz sim scale model", "all unit and simulator tests with all iterations"),
         "nodes": Part(
-            "release", "full", "random clocks clients", "randomized tests and shifted clocks on real nodes, and some Kafka clients"
+            "release", "full", "random nightly clocks clients", "randomized and slow tests on real nodes, shifted clocks, and Kafka clients"
         ),
         "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
         "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and rolling upgrades"),

@@ -5,7 +5,8 @@ test('client_api', executable('test_client_api', 'test_client_api.c', 'test_cons
 test('table_api', executable('test_table_api', 'test_table_api.c', dependencies: [server_dep, embed_dep, case_dep]),
   env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
 
-# Each Python module, with the cases that the default suite runs: a few cheap ones for the main features. CI runs all cases.
+# Each Python module, with the cases that the default suite runs: a few cheap ones for the main features. CI runs the others too,
+# except those that harness.nightly or harness.margin marks.
 modules = {
   'attach': [],
   'auth': ['WithTls.test_certificate', 'WithTls.test_kcat'],
@@ -87,6 +88,7 @@ sleep_wrappers = []
 foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', 'sem_wait', 'poll', 'clock_nanosleep', 'getaddrinfo']
   sleep_wrappers += '-Wl,--wrap=' + name
 endforeach
+has_nightly_cases = ['disk_replace', 'slow_disks'] # These use harness.nightly.
 helpers = {
   'event_loop': [example_programs.get('service', []),
     executable('event_loop', 'event_loop.c', dependencies: [embed_dep, fixture_dep, slow_resolver_dep], link_args: sleep_wrappers)],
@@ -99,7 +101,8 @@ helpers = {
 foreach name, cases : modules
   test(name, python, args: [python_runner, name], depends: programs + helpers.get(name, []),
     env: (name in needs_real_disk ? {} : in_memory) + {'PYRALOG_SHORT_CASES': ' '.join(cases)},
-    suite: ['cluster'] + (cases.length() == 0 ? ['slow'] : []) + (name in is_randomized ? ['random'] : []), kwargs: cluster_test)
+    suite: ['cluster'] + (cases.length() == 0 ? ['slow'] : []) + (name in is_randomized ? ['random'] : []) +
+      (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test)
 endforeach
 
 # It checks that no timer expires, so no other cluster runs beside it.

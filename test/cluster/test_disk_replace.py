@@ -70,6 +70,7 @@ class Disk(unittest.TestCase):
 
         self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.log_tail())
 
+    @harness.nightly
     def test_full_write_quorum(self):
         """disk: topics whose write quorum needs the lost disk heal without a forced election"""
         self.assertEqual(self.run_one("topic", "create", "--write-quorum=3", "orders").returncode, 0)
@@ -161,6 +162,7 @@ class Disk(unittest.TestCase):
     def transfer_to(self, number):
         harness.wait_for(f"node {number} leads", lambda: self.run_one("cluster", "transfer", f"--to={number}", "orders-0").returncode == 0)
 
+    @harness.nightly
     def test_whole_cluster_returns(self):
         """disk: a stopped cluster returns to its snapshots, although its nodes start far apart"""
         self.roll_back(1, 2, 3)
@@ -208,6 +210,7 @@ class Disk(unittest.TestCase):
         """disk: `why` names the records of an intact replica that returns to two rolled-back ones, and has them saved"""
         self.check_intact_replica_returns(leader=1)
 
+    @harness.nightly
     def test_intact_replica_returns_to_the_same_leader(self):
         """disk: the same, if a rolled-back node had led before, and so may use its epoch again"""
         self.check_intact_replica_returns(leader=2)
@@ -390,6 +393,7 @@ def damage(files, value):
     raise ValueError(f"{value} is in no file")
 
 
+@harness.nightly
 class Memory(unittest.TestCase):
     """Reverts a node to a snapshot with its memory.
 

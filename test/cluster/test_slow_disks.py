@@ -86,6 +86,7 @@ class SlowDisks(unittest.TestCase):
             reports.extend(producer.poll())
         return {(report.partition, report.offset): report.tag for report in reports if not report.error}
 
+    @harness.nightly
     def test_compression(self):
         """on an overloaded card, the WAL compresses its batches, and a crash neither loses one nor reports a loss"""
         self.start(1, modeled_disk.CARD, 16)
@@ -95,6 +96,7 @@ class SlowDisks(unittest.TestCase):
             self.cluster.start()
         self.check_records(acknowledged)
 
+    @harness.nightly
     def test_crashed_release(self):
         """a node of 0.4.0 that crashed while small batches bypassed its WAL recovers, and reports no loss"""
         if not (old_program := build_commit(RELEASES["0.4.0"])):

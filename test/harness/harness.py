@@ -81,6 +81,12 @@ def seed(fixed):
     return fixed + offset
 
 
+def nightly(target):
+    """Mark a case or class that is too slow for CI. meson.build must list its module in has_nightly_cases."""
+    target.is_nightly = True
+    return target
+
+
 def margin(target):
     """Mark a case or class that checks a margin of time or memory. It then runs only in test_margins.py."""
     target.is_margin = True

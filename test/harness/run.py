@@ -6,7 +6,8 @@
 
 PYRALOG_BUILD names the build directory to test. With PYRALOG_TEST_LENGTH=short, PYRALOG_SHORT_CASES can limit the run to
 some cases. The first line of a case's docstring is its description in the output. A case that is marked with
-harness.margin runs only in the module `margins`, or if CASE selects it.
+harness.margin runs only in the module `margins`, or if CASE selects it. One that is marked with harness.nightly
+is left out if PYRALOG_TEST_PERCENT is below 100, unless CASE selects it.
 
 A module whose cases mostly wait for timeouts can set PARALLEL_COUNT, to run that many of them at once in separate
 processes. The cases of a class that has a setUpClass stay together and in order.
@@ -34,10 +35,10 @@ def name_of(case):
     return case.id().partition(".")[2]
 
 
-def is_margin(case):
-    """Return whether harness.margin marks @case or its class."""
+def has_mark(case, mark):
+    """Return whether @case or its class has the attribute @mark, which harness.margin or harness.nightly sets."""
     method = getattr(case, name_of(case).partition(".")[2], None)
-    return hasattr(case, "is_margin") or hasattr(method, "is_margin")
+    return hasattr(case, mark) or hasattr(method, mark)
 
 
 class TapResult(unittest.TestResult):
@@ -91,9 +92,11 @@ def select_cases(module, text):
     """Return the cases of @module with @text in their name. If @text is None, the length of the run decides."""
     cases = [case for cases in unittest.defaultTestLoader.loadTestsFromModule(module) for case in cases]
     if module.__name__ == "test_margins":
-        cases = [case for case in cases if is_margin(case)]
+        cases = [case for case in cases if has_mark(case, "is_margin")]
     elif text is None:
-        cases = [case for case in cases if not is_margin(case)]
+        cases = [case for case in cases if not has_mark(case, "is_margin")]
+        if os.environ.get("PYRALOG_TEST_PERCENT", "100") != "100":
+            cases = [case for case in cases if not has_mark(case, "is_nightly")]
     if text is not None:
         return [case for case in cases if text in name_of(case)]
     wanted = set(os.environ.get("PYRALOG_SHORT_CASES", "").split())

@@ -53,6 +53,6 @@ test('embed_kv_values', executable('test_embed_kv_values', 'test_kv_values.c',
 test('embed_kv_read_only', executable('test_embed_kv_read_only', 'test_kv_read_only.c',
   dependencies: [embed_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
 test('embed_kv_random', executable('test_embed_kv_random', 'test_kv_random.c',
-  dependencies: [embed_case_dep, dep_threads]), env: in_memory, protocol: 'tap', suite: 'unit')
+  dependencies: [embed_case_dep, dep_threads]), env: in_memory, protocol: 'tap', suite: ['unit', 'slow'])
 test('embed_profile', executable('test_embed_profile', 'test_profile.c',
   dependencies: [embed_case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'])

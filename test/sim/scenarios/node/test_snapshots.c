@@ -482,7 +482,7 @@ TEST(snapshots, an_intact_node_that_starts_last_stops_and_the_others_go_on)
 }
 
 /* RPL-4, OFC-3 */
-TEST(snapshots, an_intact_node_keeps_its_log_although_the_others_have_deleted_those_offsets)
+SLOW_TEST(snapshots, an_intact_node_keeps_its_log_although_the_others_have_deleted_those_offsets)
 {
     int reused_count = 0;
 
