@@ -4,6 +4,8 @@
 #include <fnmatch.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
+#include "io/io.h"
 #include "io/system.h"
 
 bool name_list_matches(const struct name_list *patterns, const char *name)
@@ -51,4 +53,16 @@ void engine_sleep(struct client *client, uint32_t pause_ms)
     ASSERT(pause_ms > 0);
 
     kernel_sleep_until(client_deadline_ns(client, pause_ms));
+}
+
+enum pyr_err engine_pause(struct client *client, uint32_t pause_ms, struct pyr_error *reterr)
+{
+    uint64_t limit_ns = client_limit_ns(client);
+    uint64_t end_ns = io_now_mono_ns(client_io(client)) + ((uint64_t)pause_ms * NS_PER_MS);
+    if (limit_ns > 0 && end_ns >= limit_ns) {
+        kernel_sleep_until(limit_ns);
+        return err_set(reterr, PYR_ERR_TIMEOUT, "--timeout has passed");
+    }
+    kernel_sleep_until(end_ns);
+    return PYR_OK;
 }

@@ -59,3 +59,9 @@ bool reporter_is_interrupted(const struct reporter *reporter);
 
 /** Block the calling thread for @pause_ms, which must not be 0. */
 void engine_sleep(struct client *client, uint32_t pause_ms);
+
+/** Pause for @pause_ms between two polls of the cluster. Returns PYR_ERR_TIMEOUT if that reaches
+ * the limit of @client. */
+MUST_CHECK enum pyr_err engine_pause(struct client *client,
+                                     uint32_t pause_ms,
+                                     struct pyr_error *reterr);

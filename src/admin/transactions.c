@@ -111,7 +111,7 @@ static enum pyr_err read_coordinators(struct client *client,
                                       struct pyr_error *reterr)
 {
     /* Once one coordinator has timed out, any leader election has had time to finish. So requests
-     * to the remaining coordinators use this shorter timeout. */
+     * to the remaining coordinators use this shorter timeout, or their share of the time left. */
     enum { LATER_TIMEOUT_MS = 1000 };
 
     uint32_t count = client_topic_partitions(client, topic);
@@ -127,7 +127,8 @@ static enum pyr_err read_coordinators(struct client *client,
         if (is_fatal || !query.allows_partial || list->unavailable_count == count) {
             return err;
         }
-        query.timeout_ms = LATER_TIMEOUT_MS;
+        uint32_t share_ms = (client_wait_ms(client, 0) / (count - number)) + 1;
+        query.timeout_ms = MIN(share_ms, LATER_TIMEOUT_MS);
     }
     return PYR_OK;
 }

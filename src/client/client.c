@@ -8,6 +8,7 @@
 #include "client/client.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -398,10 +399,58 @@ struct transport_buffer *client_frame_acquire(struct client *client,
     return frame;
 }
 
+void client_set_limit(struct client *client, uint64_t limit_ns)
+{
+    atomic_store(&client->limit_ns, limit_ns);
+}
+
+void client_extend_limit(struct client *client, uint64_t ns)
+{
+    if (client_limit_ns(client) > 0) {
+        (void)atomic_fetch_add(&client->limit_ns, ns);
+    }
+}
+
+uint64_t client_limit_ns(const struct client *client)
+{
+    return atomic_load(&client->limit_ns);
+}
+
+/* Return @timeout_ms, but at most one of @parts equal parts of the time until @limit_ns. */
+static uint32_t shorten_wait(uint64_t limit_ns,
+                             uint64_t now_ns,
+                             uint32_t timeout_ms,
+                             uint32_t parts)
+{
+    if (limit_ns == 0) {
+        return timeout_ms;
+    }
+    uint64_t left_ms = (limit_ns - MIN(now_ns, limit_ns)) / NS_PER_MS;
+    return (uint32_t)MIN(timeout_ms, (left_ms / parts) + 1);
+}
+
+uint32_t client_step_ms(uint64_t limit_ns, uint64_t now_ns, uint32_t timeout_ms)
+{
+    return shorten_wait(limit_ns, now_ns, timeout_ms, 2);
+}
+
+static uint32_t wait_ms_at(const struct client *client, uint64_t now_ns, uint32_t timeout_ms)
+{
+    if (timeout_ms > 0) {
+        return client_step_ms(client_limit_ns(client), now_ns, timeout_ms);
+    }
+    return shorten_wait(client_limit_ns(client), now_ns, client->timeout_ms, 1);
+}
+
+uint32_t client_wait_ms(struct client *client, uint32_t timeout_ms)
+{
+    return wait_ms_at(client, io_now_mono_ns(client->io), timeout_ms);
+}
+
 uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
 {
-    return io_now_mono_ns(client->io) +
-           (uint64_t)(timeout_ms > 0 ? timeout_ms : client->timeout_ms) * NS_PER_MS;
+    uint64_t now_ns = io_now_mono_ns(client->io);
+    return now_ns + ((uint64_t)wait_ms_at(client, now_ns, timeout_ms) * NS_PER_MS);
 }
 
 uint32_t client_request_timeout_ms(const struct client *client)

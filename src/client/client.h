@@ -414,7 +414,26 @@ struct transport_buffer *client_frame_acquire(struct client *client,
                                               size_t payload_bytes,
                                               struct bytes_mut *ret_payload);
 
-/** Return the monotonic time @timeout_ms from now; 0 selects the client's timeout. */
+/** Make all later waits of @client end by the monotonic time @limit_ns; 0 removes the limit. This
+ * is for a client that runs a single command. */
+void client_set_limit(struct client *client, uint64_t limit_ns);
+
+/** Postpone the limit of @client, if it has one, by @ns. */
+void client_extend_limit(struct client *client, uint64_t ns);
+
+/** Return the limit of @client, or 0 if it has none. */
+uint64_t client_limit_ns(const struct client *client);
+
+/** Return how long a step with @timeout_ms may wait at @now_ns, if all work must end by @limit_ns
+ * (0: no limit). It gets at most half of the remaining time, so that the work can go on without a
+ * node that does not respond. The result is at least 1. */
+uint32_t client_step_ms(uint64_t limit_ns, uint64_t now_ns, uint32_t timeout_ms);
+
+/** Return how long a step with @timeout_ms may wait, as client_step_ms does. A @timeout_ms of 0
+ * selects the client's timeout, and may use all the time until the client's limit. */
+uint32_t client_wait_ms(struct client *client, uint32_t timeout_ms);
+
+/** Return the monotonic time at which a wait of client_wait_ms(@timeout_ms) ends. */
 uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms);
 
 /** Return the server-side timeout to put in a request, in milliseconds. It is capped, so that a

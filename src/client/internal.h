@@ -120,6 +120,7 @@ struct client {
     struct transport *transport;
     uint32_t lanes; /* Number of connections to each node; see lane_of. */
     uint32_t timeout_ms;
+    _Atomic uint64_t limit_ns; /* See client_set_limit; 0: none. */
     char name[WIRE_NAME_BYTES_MAX + 1];
 
     _Atomic uint32_t cork_count; /* Threads that are between client_cork and client_uncork. */

@@ -604,7 +604,9 @@ static enum pyr_err leaders_await(struct client *client,
         for (uint32_t index = 0; index < count; index++) {
             partitions[index] = client_topic_partition(client, topic, first + index);
         }
-        TRY(client_find_ends(client, partitions, count, (uint32_t)left_ms + 1, ends, reterr));
+        /* Nothing can go on without the leaders, so they get all the time until a limit. */
+        uint32_t timeout_ms = client_limit_ns(client) > 0 ? 0 : (uint32_t)left_ms + 1;
+        TRY(client_find_ends(client, partitions, count, timeout_ms, ends, reterr));
         uint32_t index = 0;
         while (index < count && ends[index] >= 0) {
             index++;

@@ -100,6 +100,37 @@ class Connect(unittest.TestCase):
         harness.wait_for("a quick command", lambda: cluster.type("user", "list", "--timeout=2s").returncode == 0)
         self.assertRegex(cluster.type("why").stdout, r"Node 1 \S+ is not responding")
 
+    @harness.margin
+    def test_frozen_node(self):
+        """connect: commands that ask every node keep their --timeout, and still report on the other nodes"""
+        cluster = self.enterContext(harness.Cluster(4, with_proxy=False))
+        cluster.start()
+        cluster.type("topic", "create", "--partitions=4", "orders").check_returncode()
+        cluster.pause(4)
+        self.addCleanup(cluster.resume, 4)
+        harness.wait_for("a controller among the other nodes", lambda: cluster.type("user", "list").returncode == 0)
+        harness.wait_for("the others miss node 4", lambda: "no other node has heard" in cluster.type("why", "--timeout=2s").stdout)
+
+        def check(words, expected, address=cluster.nodes[1].client):
+            start = time.monotonic()
+            done = run(address, *words.split(), timeout="1s")
+            self.assertLess(time.monotonic() - start, 1.9 + ("--seconds=1" in words), words)  # One round alone may take 2 s.
+            self.assertRegex(done.stdout + done.stderr, expected, words)
+
+        check("why", r"Node 4 \S+ is not responding")
+        check("why --seconds=1", r"Node 4 \S+ is not responding")
+        check(f"why --seconds=1 --http={cluster.nodes[4].http}", "could not be examined")
+        check("cluster status", r"(?m)^ *4 .*down")
+        check("cluster check 1", "not safe")
+        check("top --interval=100ms", "orders-0")
+        check("topic list", "orders")
+        check("topic describe orders", "orders")
+        check("slow", "cannot read the slow log of node 4")
+        check("cluster rebalance --dry-run", "nothing to do|orders")
+        check("cluster transfer --to=4 orders", "orders-")
+        check("cluster add 5 127.0.0.1:5", "node 5 was added, but has not joined yet")
+        check("cluster remove 1", "node 1 is still being decommissioned")  # Its replicas must move to node 4.
+
     def test_slow_login(self):
         """connect: a command outlasts logins that time out at a busy or frozen node"""
         cluster = self.enterContext(harness.Cluster(1, with_proxy=False, is_secure=True))

@@ -27,6 +27,20 @@ static enum pyr_err poll_again(struct client *client,
     return PYR_OK;
 }
 
+/* Postpone the limits by the @pause_ms for which the user has asked to watch the nodes. */
+static void extend_limits(struct client *client, struct readings *readings, uint32_t pause_ms)
+{
+    uint64_t pause_ns = (uint64_t)pause_ms * NS_PER_MS;
+    if (client) {
+        client_extend_limit(client, pause_ns);
+    }
+    for (uint32_t index = 0; index < readings->count; index++) {
+        if (readings->nodes[index].limit_ns > 0) {
+            readings->nodes[index].limit_ns += pause_ns;
+        }
+    }
+}
+
 enum pyr_err diagnosis_open(struct client *client,
                             struct diagnosis_options options,
                             struct diagnosis *diagnosis,
@@ -50,6 +64,9 @@ enum pyr_err diagnosis_open(struct client *client,
     if (diagnosis->readings) {
         diagnosis->readings->seconds = options.pause_ms / 1000;
         readings_take(diagnosis->readings);
+        extend_limits(client, diagnosis->readings, options.pause_ms);
+    } else if (options.pause_ms > 0) {
+        options.pause_ms = client_wait_ms(client, options.pause_ms);
     }
     if (!options.wait) {
         sleep_ms(options.pause_ms);
@@ -114,7 +131,9 @@ static enum pyr_err confirm_findings(struct client *client,
         /* Confirm a missing replica with another snapshot, because a replica also seems to be
          * missing if its topic is deleted during a snapshot. */
         bool is_missing = findings_contain(findings, RULE_REPLICA_MISSING);
-        if (is_final && (!is_missing || was_missing)) {
+        /* In a hurried snapshot, a healthy node could seem to be down. */
+        bool has_time = client_wait_ms(client, VIEW_NODE_MS) == VIEW_NODE_MS;
+        if (!has_time || (is_final && (!is_missing || was_missing))) {
             return PYR_OK;
         }
         was_missing = is_missing;

@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "io/system.h"
 #include "security/credential.h"
 #include "security/tls_context.h"
 
@@ -49,17 +50,29 @@ void readings_add_cluster(struct readings *readings, struct client *client, cons
         node->id = seen->row->node;
         node->port = http_port_of(client, seen->status.http_address);
         node->port.tls = tls_context_retain(node->port.tls);
+        node->limit_ns = client_limit_ns(client);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
         }
     }
 }
 
+enum pyr_err readings_get_page(const struct node_readings *node,
+                               const char *path,
+                               struct http_page *ret_page,
+                               struct pyr_error *reterr)
+{
+    enum { PAGE_TIMEOUT_MS = 10000 };
+
+    uint32_t timeout_ms = client_step_ms(node->limit_ns, kernel_now_mono_ns(NULL), PAGE_TIMEOUT_MS);
+    return http_port_get(&node->port, path, timeout_ms, ret_page, reterr);
+}
+
 /* Append the numbers and flags of the JSON page @path to @reading. */
 static enum pyr_err read_json(struct node_readings *node, const char *path, FILE *reading)
 {
     struct http_page page;
-    TRY(http_port_get(&node->port, path, READINGS_TIMEOUT_MS, &page, &node->error));
+    TRY(readings_get_page(node, path, &page, &node->error));
     cJSON *root = cJSON_Parse(page.text);
     free(page.text);
     if (!root || !cJSON_IsObject(root)) {
@@ -93,8 +106,7 @@ static enum pyr_err read_pages(struct node_readings *node, FILE *reading)
     TRY(read_json(node, "/debug/host", reading));
     /* Version 0.4.0 lacks this fact. The values of all lines with the same name are added up. */
     (void)fputs("wal_devices{source=\"default\"} 0\n", reading);
-    TRY(http_port_get(&node->port, "/metrics?partitions=0", READINGS_TIMEOUT_MS, &page,
-                      &node->error));
+    TRY(readings_get_page(node, "/metrics?partitions=0", &page, &node->error));
     (void)fputs(page.text, reading);
     free(page.text);
     /* Test the object store only after the second set of metrics has been read, because the test

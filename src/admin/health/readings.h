@@ -20,12 +20,13 @@
 #include "admin/snapshot.h"
 #include "config/config_limits.h"
 
-enum { READINGS_SECONDS = 5, READINGS_SECONDS_MAX = 60, READINGS_TIMEOUT_MS = 10000 };
+enum { READINGS_SECONDS = 5, READINGS_SECONDS_MAX = 60 };
 
 struct node_readings {
     struct node_id id; /* The node's id; 0 if unknown. */
     /* The node's HTTP port. This struct holds a reference to its TLS context. */
     struct http_port port;
+    uint64_t limit_ns;      /* The monotonic time by which all requests must end; 0: none. */
     struct pyr_error error; /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
     char *after;
@@ -60,6 +61,12 @@ MUST_CHECK enum pyr_err readings_add_files(struct readings *readings,
                                            const char *older,
                                            const char *newer,
                                            struct pyr_error *reterr);
+
+/** Fetch the page @path from the HTTP port of @node, like http_port_get. */
+MUST_CHECK enum pyr_err readings_get_page(const struct node_readings *node,
+                                          const char *path,
+                                          struct http_page *ret_page,
+                                          struct pyr_error *reterr);
 
 /** Fetch the current metrics and settings of every node in @readings, and keep the previous ones
  * for comparison. If a node cannot be read, its `error` is set. */

@@ -217,7 +217,8 @@ enum pyr_err rebalance_execute(struct client *client,
         progress.finished_count = counts.finished;
         reporter_progress(&reporter, &progress);
         if (counts.finished < plan->count) {
-            engine_sleep(client, REBALANCE_POLL_MS);
+            TRY_WRAP(engine_pause(client, REBALANCE_POLL_MS, reterr), reterr,
+                     "the moves that have started go on; run the command again for the others");
         }
     }
     return PYR_OK;

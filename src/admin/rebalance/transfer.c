@@ -12,8 +12,6 @@
 
 enum { TRANSFER_POLL_MS = 200 };
 
-#define WAIT_NS UINT64_C(30000000000)
-
 /* -- Choosing -- */
 
 /* Return the best next leader of @partition, or node 0 if no replica qualifies. */
@@ -130,7 +128,7 @@ static bool poll_transfers(struct client *client,
 
 static void moves_run(struct client *client, const struct view *view, struct leader_moves *moves)
 {
-    uint64_t deadline_ns = io_now_mono_ns(client_io(client)) + WAIT_NS;
+    uint64_t deadline_ns = client_deadline_ns(client, 0);
     bool are_done = poll_transfers(client, view, moves);
     while (!are_done && io_now_mono_ns(client_io(client)) < deadline_ns) {
         struct view *next = NULL;

@@ -89,7 +89,9 @@ static enum pyr_err password_run(struct cli_session *session, struct pyr_error *
     if (options->new_password_file) {
         err = secret_read_file(options->new_password_file, password, reterr);
     } else {
+        uint64_t start_ns = io_now_mono_ns(session->io);
         err = prompt_twice(user, password, reterr);
+        client_extend_limit(session->client, io_now_mono_ns(session->io) - start_ns);
     }
     if (err == PYR_OK) {
         err = users_set_password(session->client, user, password, reterr);
@@ -396,7 +398,7 @@ static const struct args_option purge_table[] = {
      FIELD(is_account)},
     {"schemas", NULL, NULL, "also delete the schemas that the user registered, permanently",
      ARGS_FLAG, FIELD(deletes_schemas)},
-    CONNECT_ROWS("print JSON"),
+    CONNECT_ROWS_LONG("print JSON"),
 };
 
 static const struct args_option password_table[] = {

@@ -272,7 +272,7 @@ static const struct args_option create_table[] = {
      "deleted before the oldest of those runs",
      ARGS_NUMBER, FIELD(options.keep_count), .range = {1, INT32_MAX}},
     STORE_ROWS,
-    CONNECT_ROWS(JSON_HELP),
+    CONNECT_ROWS_STREAM(JSON_HELP),
 };
 
 const struct args_command backup_create_command = {
@@ -357,7 +357,7 @@ static const struct args_option restore_table[] = {
      FIELD(options.new_name)},
     RUN_ROW("use this run instead of the last one"),
     STORE_ROWS,
-    CONNECT_ROWS(JSON_HELP),
+    CONNECT_ROWS_STREAM(JSON_HELP),
 };
 
 const struct args_command backup_restore_command = {
@@ -384,7 +384,7 @@ static const struct args_option fill_table[] = {
      FIELD(options.accepts_loss)},
     RUN_ROW("use this run instead of the last one"),
     STORE_ROWS,
-    CONNECT_ROWS(JSON_HELP),
+    CONNECT_ROWS_STREAM(JSON_HELP),
 };
 
 const struct args_command backup_fill_command = {

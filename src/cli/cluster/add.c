@@ -6,15 +6,15 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <unistd.h>
 
+#include "admin/engine.h"
 #include "admin/snapshot.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "config/validate.h"
 #include "transport/address.h"
 
-#define ADD_POLL_US 300000
+#define ADD_POLL_MS 300
 
 struct add_options {
     bool is_async;
@@ -128,7 +128,7 @@ static enum pyr_err await_join(struct cli_session *session,
                                struct pyr_error *reterr)
 {
     for (bool has_joined = false; !has_joined;) {
-        (void)usleep(ADD_POLL_US);
+        TRY(engine_pause(session->client, ADD_POLL_MS, reterr));
         TRY(cli_get_metadata(session, NULL, reterr));
         for (uint32_t index = 0; index < session->metadata->node_count; index++) {
             has_joined |= node_id_equal(session->metadata->nodes[index].node, node);
@@ -185,7 +185,8 @@ static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reter
     if (options->is_async) {
         return PYR_OK;
     }
-    TRY(await_join(session, options->node, reterr));
+    TRY_WRAP(await_join(session, options->node, reterr), reterr,
+             "node %" PRId32 " was added, but has not joined yet", options->node.value);
     if (!session->is_json) {
         (void)fprintf(stderr,
                       "node %" PRId32
@@ -214,7 +215,7 @@ static enum pyr_err set_address_run(struct cli_session *session, struct pyr_erro
 
 static const struct args_option add_table[] = {
     {"no-wait", NULL, NULL, "do not wait until the node has joined", ARGS_FLAG, FIELD(is_async)},
-    CONNECT_ROWS("print only the configuration, no progress"),
+    CONNECT_ROWS_LONG("print only the configuration, no progress"),
 };
 
 const struct args_command cluster_add_command = {

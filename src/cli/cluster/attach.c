@@ -143,7 +143,7 @@ static const struct args_option attach_table[] = {
     {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)},
     {"yes", NULL, NULL, "attach the topics, instead of only reporting what was saved", ARGS_FLAG,
      FIELD(options.is_confirmed)},
-    CONNECT_ROWS("print one JSON object per partition"),
+    CONNECT_ROWS_LONG("print one JSON object per partition"),
 };
 
 const struct args_command cluster_attach_command = {

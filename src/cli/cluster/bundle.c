@@ -62,8 +62,7 @@ static void put_node(gzFile archive, const struct node_readings *node)
         char name[TAR_NAME_BYTES / 2];
         struct pyr_error error;
         struct http_page page = {0};
-        enum pyr_err err = http_port_get(&node->port, bundled_pages[index].path,
-                                         READINGS_TIMEOUT_MS, &page, &error);
+        enum pyr_err err = readings_get_page(node, bundled_pages[index].path, &page, &error);
         (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id.value,
                        bundled_pages[index].name, err == PYR_OK ? "" : ".error");
         if (err == PYR_OK) {

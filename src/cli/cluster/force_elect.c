@@ -272,7 +272,7 @@ static const struct args_option elect_table[] = {
     {"accept-loss", NULL, NULL,
      "accept that records may be lost; required only if a loss is possible", ARGS_FLAG,
      FIELD(accepts_loss)},
-    CONNECT_ROWS("print one JSON object per replica contacted"),
+    CONNECT_ROWS_LONG("print one JSON object per replica contacted"),
 };
 
 const struct args_command cluster_elect_command = {

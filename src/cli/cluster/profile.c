@@ -114,7 +114,8 @@ static enum pyr_err fetch(const char *address,
         (void)fprintf(stderr, "profiling node %d for %d s\n", (int)options->node, seconds);
     }
     struct http_page profile;
-    TRY(http_port_get(&port, query, (uint32_t)(seconds * MS_PER_S + session->timeout_ms), &profile,
+    TRY(http_port_get(&port, query,
+                      (uint32_t)(seconds * MS_PER_S + client_wait_ms(session->client, 0)), &profile,
                       reterr));
     const char *fallback = page->suffix ? path : NULL;
     enum pyr_err err = save(options->output ? options->output : fallback,

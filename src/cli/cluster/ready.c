@@ -59,7 +59,7 @@ static enum pyr_err ready_run(struct cli_session *session, struct pyr_error *ret
     if (!address || port.tls) { /* A certificate need not name the local address. */
         TRY(find_advertised(session, &port, reterr));
     }
-    TRY(http_port_get(&port, "/ready", session->timeout_ms, &page, reterr));
+    TRY(http_port_get(&port, "/ready", client_wait_ms(session->client, 0), &page, reterr));
     free(page.text);
     if (session->is_json) {
         json_put_bool(cli_json(session), "is_ready", true);

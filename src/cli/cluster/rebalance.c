@@ -182,7 +182,7 @@ static const struct args_option rebalance_table[] = {
     {"bandwidth", "SIZE", NULL,
      "maximum bytes per second for all copies together; no limit by default", ARGS_BYTES,
      FIELD(limits.bytes_per_s), .range = {(int64_t)MIB, INT64_MAX}},
-    CONNECT_ROWS("print one JSON object"),
+    CONNECT_ROWS_LONG("print one JSON object"),
 };
 
 const struct args_command cluster_rebalance_command = {

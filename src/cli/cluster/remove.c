@@ -6,8 +6,8 @@
  * for completion; interrupting it does not cancel the decommission.
  */
 #include <inttypes.h>
-#include <unistd.h>
 
+#include "admin/engine.h"
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "base/assert.h"
@@ -15,7 +15,7 @@
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 
-#define REMOVE_POLL_US 300000
+#define REMOVE_POLL_MS 300
 
 struct remove_options {
     bool is_cancel;
@@ -84,8 +84,10 @@ static enum pyr_err await_decommission(struct cli_session *session,
                           format_bar(most - left, most, 20).text, left,
                           plural(most, "partition").text);
         }
-        (void)usleep(REMOVE_POLL_US);
-        err = count_remaining(session, node, ret_remaining, reterr);
+        err = engine_pause(session->client, REMOVE_POLL_MS, reterr);
+        if (err == PYR_OK) {
+            err = count_remaining(session, node, ret_remaining, reterr);
+        }
     }
     if (is_live && most > 0) {
         (void)fprintf(stderr, "\n");
@@ -102,7 +104,7 @@ static enum pyr_err await_loss_of_vote(struct client *client,
     for (bool may_vote = true; may_vote;) {
         struct view *view = NULL;
         view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
-        (void)usleep(REMOVE_POLL_US);
+        TRY(engine_pause(client, REMOVE_POLL_MS, reterr));
         TRY(view_open(client, NULL, &view, reterr));
         may_vote = view_may_vote(view, node);
         view_close(client, view);
@@ -115,7 +117,7 @@ static enum pyr_err check_replicas_can_move(struct cli_session *session,
                                             struct node_id node,
                                             struct pyr_error *reterr)
 {
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(view_open(session->client, NULL, &session->view, reterr));
     for (uint32_t index = 0; index < session->view->partition_count; index++) {
         const struct snapshot_partition *partition = &session->view->partitions[index];
         if (view_replica(partition, node) && partition_is_lost(partition)) {
@@ -177,8 +179,14 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
     if (options->is_cancel || options->is_async) {
         TRY(count_remaining(session, node, &remaining, reterr));
     } else {
-        TRY(await_decommission(session, node, &remaining, reterr));
-        TRY(await_loss_of_vote(session->client, node, reterr));
+        enum pyr_err err = await_decommission(session, node, &remaining, reterr);
+        if (err == PYR_OK) {
+            err = await_loss_of_vote(session->client, node, reterr);
+        }
+        TRY_WRAP(err, reterr,
+                 "node %" PRId32
+                 " is still being decommissioned; run the command again to wait for it",
+                 node.value);
     }
     print_removal_outcome(node, &remaining, session);
     return PYR_OK;
@@ -190,7 +198,7 @@ static const struct args_option remove_table[] = {
     {"cancel", NULL, NULL, "cancel the decommission; moved replicas return only with a rebalance",
      ARGS_FLAG, FIELD(is_cancel)},
     {"no-wait", NULL, NULL, "do not wait for completion", ARGS_FLAG, FIELD(is_async)},
-    CONNECT_ROWS("print one JSON object"),
+    CONNECT_ROWS_LONG("print one JSON object"),
 };
 
 const struct args_command cluster_remove_command = {
@@ -198,12 +206,12 @@ const struct args_command cluster_remove_command = {
     .summary = "decommission a node",
     .usage =
         LINES("pyralog cluster remove [--no-wait] NODE", "pyralog cluster remove --cancel NODE"),
-    .about =
-        LINES("Decommissions a node: moves its leaderships and replicas to other nodes, after",
-              "which it can be stopped. This also works for a dead node. The request is rejected",
-              "if fewer nodes would remain than a topic's replication factor. Interrupting the",
-              "command does not cancel the decommission. It waits until all replicas have moved;",
-              "--timeout limits only each request."),
+    .about = LINES(
+        "Decommissions a node: moves its leaderships and replicas to other nodes, after",
+        "which it can be stopped. This also works for a dead node. The request is rejected",
+        "if fewer nodes would remain than a topic's replication factor. The command waits",
+        "until all replicas have moved. The decommission goes on if you interrupt the command,",
+        "or if its --timeout passes."),
     OPTIONS(remove_table, struct remove_options),
     .operand = "NODE",
     .examples = LINES("pyralog cluster remove 3", "pyralog cluster remove --cancel 3"),

@@ -60,7 +60,8 @@ static cJSON *fetch_page(const struct view_node *node, const struct cli_session 
     cJSON *page = NULL;
 
     if (node->is_up &&
-        http_port_get(&port, "/debug/slow", session->timeout_ms, &body, &error) == PYR_OK) {
+        http_port_get(&port, "/debug/slow", client_wait_ms(session->client, session->timeout_ms),
+                      &body, &error) == PYR_OK) {
         page = cJSON_Parse(body.text);
         free(body.text);
     }

@@ -166,9 +166,11 @@ static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reter
     TRY(cli_connect(session, reterr));
     if (is_live) {
         TRY(signals_open(&signals, reterr));
+        client_set_limit(session->client, 0);
         live_run(session, options, &signals);
     }
     TRY(read_cluster(session, &session->diagnosis.before, reterr));
+    client_extend_limit(session->client, (uint64_t)options->interval_ns);
     sleep_ns(options->interval_ns);
     TRY(read_cluster(session, &session->diagnosis.now, reterr));
     if (session->is_json) {

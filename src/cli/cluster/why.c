@@ -165,6 +165,7 @@ static enum pyr_err add_named_nodes(struct cli_session *session, struct pyr_erro
     for (; readings->count < options->addresses.count; readings->count++) {
         struct http_port *port = &readings->nodes[readings->count].port;
         TRY(tls_context_open(&(struct tls_options){.files = profile.tls}, &port->tls, reterr));
+        readings->nodes[readings->count].limit_ns = cli_limit_from_now(session);
         http_auth_format(profile.login, port->authorization);
         (void)snprintf(port->address, sizeof port->address, "%s",
                        options->addresses.texts[readings->count]);
@@ -285,7 +286,7 @@ static const struct args_option why_table[] = {
      "examine only saved metrics, such as those of an embedded store; give it twice, the older "
      "file first",
      ARGS_LIST, FIELD(files)},
-    CONNECT_ROWS("print one JSON object"),
+    CONNECT_ROWS_LONG("print one JSON object"),
 };
 
 const struct args_command why_command = {

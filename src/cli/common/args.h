@@ -109,6 +109,8 @@ struct args_command {
 /* The options that most commands have. connect.h defines their table rows. */
 struct common_options {
     struct client_profile profile;
+    /* --timeout sets one of these, as connect.h describes. The other is 0. */
+    int64_t limit_ns;
     int64_t timeout_ns;
     bool is_json;
     bool lists_internal;

@@ -6,6 +6,13 @@
  * command fails after CONNECT_PROBE_MS. If the cluster is still forming or electing a leader, the
  * command waits until --timeout.
  *
+ * A command's option rows say what its --timeout limits:
+ *
+ *      CONNECT_ROWS          the whole command
+ *      CONNECT_ROWS_LONG     the whole command, but only if it is given, because the command waits
+ *                            for work whose duration depends on the cluster's size
+ *      CONNECT_ROWS_STREAM   each wait, because the command transfers any amount of records
+ *
  * Threads: blocks the calling thread. Memory: heap.
  */
 #pragma once
@@ -16,6 +23,10 @@
 
 /* How long to retry a refused address. */
 #define CONNECT_PROBE_MS 1000
+
+/* How long one request may take if --timeout is not given, and at most. */
+#define CONNECT_TIMEOUT_NS     INT64_C(30000000000)
+#define CONNECT_TIMEOUT_NS_MAX INT64_C(3600000000000)
 
 /* Environment variable with the default for --server. */
 #define CONNECT_VARIABLE "PYRALOG_SERVER"
@@ -48,13 +59,25 @@ extern const char connect_default_address[];
     {"token-file", "FILE", NULL, "log in with the token in this file", ARGS_TEXT,                  \
      COMMON(profile.token_file)}
 #define JSON_ROW(help) {"json", NULL, NULL, (help), ARGS_FLAG, COMMON(is_json)}
-#define CONNECT_ROWS(json_help)                                                                    \
+#define SERVER_ROWS                                                                                \
     {"server", "ADDRESS", connect_default_address,                                                 \
      "comma-separated host:port of one or more nodes", ARGS_TEXT, COMMON(profile.addresses),       \
      .variable = CONNECT_VARIABLE, .aliases = {"bootstrap-server", "brokers"}, .short_name = 'b'}, \
-    PROFILE_ROWS,                                                                                  \
-    {"timeout", "TIME", "30s", "how long to wait for the cluster", ARGS_DURATION,                  \
-     COMMON(timeout_ns), .range = {1000000, INT64_C(3600000000000)}},                              \
+    PROFILE_ROWS
+#define CONNECT_ROWS(json_help)                                                                    \
+    SERVER_ROWS,                                                                                   \
+    {"timeout", "TIME", "30s", "how long the command may take", ARGS_DURATION,                     \
+     COMMON(limit_ns), .range = {1000000, CONNECT_TIMEOUT_NS_MAX}},                                \
+    JSON_ROW(json_help)
+#define CONNECT_ROWS_LONG(json_help)                                                               \
+    SERVER_ROWS,                                                                                   \
+    {"timeout", "TIME", NULL, "how long the command may take (default: 30s for each request)",     \
+     ARGS_DURATION, COMMON(limit_ns), .range = {1000000, 168 * CONNECT_TIMEOUT_NS_MAX}},           \
+    JSON_ROW(json_help)
+#define CONNECT_ROWS_STREAM(json_help)                                                             \
+    SERVER_ROWS,                                                                                   \
+    {"timeout", "TIME", "30s", "how long to wait for each response", ARGS_DURATION,                \
+     COMMON(timeout_ns), .range = {1000000, CONNECT_TIMEOUT_NS_MAX}},                              \
     JSON_ROW(json_help)
 #define INTERNAL_ROW                                                                               \
     {"internal", NULL, NULL, "also list internal topics, such as __offsets", ARGS_FLAG,            \

@@ -174,8 +174,7 @@ static enum pyr_err parse_with_words(struct cli_session *session,
     enum pyr_err err = args_parse(command, (int)(count + given_count), words, session->options,
                                   &session->args, reterr);
     free(words);
-    session->is_json = session->args.common.is_json;
-    session->timeout_ms = (uint32_t)(session->args.common.timeout_ns / NS_PER_MS);
+    cli_apply_common(session);
     return err;
 }
 

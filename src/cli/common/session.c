@@ -6,6 +6,16 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/system.h"
+
+void cli_apply_common(struct cli_session *session)
+{
+    const struct common_options *common = &session->args.common;
+    int64_t timeout_ns = MIN(MAX(common->limit_ns, common->timeout_ns), CONNECT_TIMEOUT_NS_MAX);
+    session->is_json = common->is_json;
+    session->timeout_ms =
+        (uint32_t)((timeout_ns > 0 ? timeout_ns : CONNECT_TIMEOUT_NS) / NS_PER_MS);
+}
 
 int cli_run(const struct args_command *command, int argc, char **argv)
 {
@@ -21,8 +31,7 @@ int cli_run(const struct args_command *command, int argc, char **argv)
         goto done;
     }
     session.options = options;
-    session.is_json = session.args.common.is_json;
-    session.timeout_ms = (uint32_t)(session.args.common.timeout_ns / NS_PER_MS);
+    cli_apply_common(&session);
     if (command->run(&session, &error) != PYR_OK) {
         session.status = args_fail(command, &error);
     } else if (session.json.depth > 0) {
@@ -52,6 +61,12 @@ struct json *cli_json(struct cli_session *session)
     return session->is_json ? &session->json : NULL;
 }
 
+uint64_t cli_limit_from_now(const struct cli_session *session)
+{
+    int64_t limit_ns = session->args.common.limit_ns;
+    return limit_ns > 0 ? kernel_now_mono_ns(NULL) + (uint64_t)limit_ns : 0;
+}
+
 enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct pyr_client_options options = {.name = "pyralog",
@@ -59,6 +74,7 @@ enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
     struct client_profile profile = session->args.common.profile;
     struct profile_storage storage;
     TRY(connect_resolve(&profile, &storage, reterr));
+    uint64_t limit_ns = cli_limit_from_now(session); /* A password prompt does not count. */
     enum pyr_err err =
         connect_open(&profile, &options, !session->fails_if_not_formed, &session->api, reterr);
     secret_erase(storage.secret, sizeof storage.secret);
@@ -68,6 +84,7 @@ enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
     }
     session->client = session->api->client;
     session->io = session->api->io;
+    client_set_limit(session->client, limit_ns);
     return PYR_OK;
 }
 

@@ -22,8 +22,8 @@ struct cli_session {
     struct args_found args;
     void *options; /* The command's own options struct. */
     bool is_json;
-    struct json json; /* See cli_json. */
-    uint32_t timeout_ms;
+    struct json json;           /* See cli_json. */
+    uint32_t timeout_ms;        /* The timeout of one request. */
     int status;                 /* The exit status if `run` returns PYR_OK. */
     struct interrupt interrupt; /* Set by cli_catch_interrupt. */
 
@@ -52,7 +52,15 @@ int cli_run(const struct args_command *command, int argc, char **argv);
  * closes it, and everything in it, if the command succeeds. */
 struct json *cli_json(struct cli_session *session);
 
-/** Connect to the cluster that the command line names. The errors are those of connect_open. */
+/** Set the fields of @session that follow from session->args.common. */
+void cli_apply_common(struct cli_session *session);
+
+/** Return the monotonic time by which the command must end if it starts now, or 0 if --timeout does
+ * not limit the whole command. */
+uint64_t cli_limit_from_now(const struct cli_session *session);
+
+/** Connect to the cluster that the command line names, and give the client the command's limit
+ * (client_set_limit). The errors are those of connect_open. */
 MUST_CHECK enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);
 
 /** Connect, and take a snapshot of the topic @name (NULL for all) as session->view. */

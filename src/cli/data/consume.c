@@ -614,8 +614,8 @@ static const struct args_option consume_table[] = {
     {"uncommitted", NULL, NULL, "also print the records of open and aborted transactions",
      ARGS_FLAG, FIELD(reads_uncommitted)},
     DECODING_ROWS(offsetof(struct consume_options, schemas)),
-    CONNECT_ROWS("print a JSON object for each record; a binary key or value is printed "
-                 "as base64, with a key_encoding or value_encoding field"),
+    CONNECT_ROWS_STREAM("print a JSON object for each record; a binary key or value is printed "
+                        "as base64, with a key_encoding or value_encoding field"),
 };
 
 const struct args_command consume_command = {

@@ -317,6 +317,8 @@ const struct args_command group_reset_command = {
     .run = reset_run,
 };
 
+static const struct args_option redrive_table[] = {CONNECT_ROWS_STREAM("print JSON")};
+
 const struct args_command group_redrive_command = {
     .words = "pyralog group redrive",
     .summary = "send a share group's dead letters back to their topic",
@@ -326,7 +328,7 @@ const struct args_command group_redrive_command = {
               "again. Every group that reads TOPIC sees them. The group GROUP.redrive.TOPIC",
               "stores the position, so the next run sends only newer dead letters, unless that",
               "group has expired. See docs/guides/queues.md."),
-    COMMON_OPTIONS(group_table),
+    COMMON_OPTIONS(redrive_table),
     .operand = "GROUP TOPIC",
     .examples = LINES("pyralog group redrive workers jobs"),
     .run = run_group_redrive,

@@ -671,7 +671,7 @@ static const struct args_option scan_rows[] = {
     {"reverse", NULL, NULL, "scan in descending order", ARGS_FLAG, FIELD(is_backward)},
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
     {"keys-only", NULL, NULL, "do not read or print the values", ARGS_FLAG, FIELD(is_keys_only)},
-    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS("print one JSON object per key, with its version")};
+    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS_STREAM("print one JSON object per key, with its version")};
 KV_COMMAND(scan, scan_table, "TABLE", 1,
     .summary = "print keys and values in order",
     .usage = LINES("pyralog kv scan [options] TABLE"),
@@ -685,7 +685,7 @@ static const struct args_option watch_rows[] = {
      .help = "where to begin: start, end, or a comma-separated list with one version for each "
              "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
-    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS("print one JSON object per change")};
+    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS_STREAM("print one JSON object per change")};
 KV_COMMAND(watch, watch_table, "TABLE", 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),
@@ -699,7 +699,7 @@ static const struct args_option import_rows[] = {
     {"key-field", "NAME", NULL,
      "store each whole line as a value, under the key in this top-level field",
      ARGS_TEXT, FIELD(key_field)},
-    TTL_ROW, CONNECT_ROWS("print one JSON object")};
+    TTL_ROW, CONNECT_ROWS_STREAM("print one JSON object")};
 KV_COMMAND(import, import_files, "TABLE", ARGS_OPERANDS_MAX,
     .summary = "load keys and values from JSON lines",
     .usage = LINES("pyralog kv import [options] TABLE [FILE...]"),
@@ -710,7 +710,7 @@ KV_COMMAND(import, import_files, "TABLE", ARGS_OPERANDS_MAX,
                       "pyralog kv import --key-field=id orders orders.jsonl"));
 
 static const struct args_option export_rows[] = {
-    RANGE_ROWS, LEVEL_ROW, CONNECT_ROWS("has no effect, because the output is always JSON")};
+    RANGE_ROWS, LEVEL_ROW, CONNECT_ROWS_STREAM("has no effect, because the output is always JSON")};
 KV_COMMAND(export, export_table, "TABLE", 1,
     .summary = "write keys and values as JSON lines",
     .usage = LINES("pyralog kv export [options] TABLE"),

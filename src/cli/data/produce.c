@@ -453,7 +453,7 @@ static const struct args_option produce_table[] = {
     {"key-message", "NAME", NULL, "the Protobuf message of the keys", ARGS_TEXT,
      FIELD(messages[FIELD_KEY])},
     REGISTRY_ROWS(offsetof(struct produce_options, schemas)),
-    CONNECT_ROWS("print the results as JSON, one object per line"),
+    CONNECT_ROWS_STREAM("print the results as JSON, one object per line"),
 };
 
 const struct args_command produce_command = {

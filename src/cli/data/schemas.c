@@ -26,7 +26,8 @@ void cli_schemas_open(struct cli_schemas *ret_schemas,
     *ret_schemas = (struct cli_schemas){
         .session = session,
         .remote = {.region = {.io = session->io, .bytes_max = COMMAND_SCHEMA_BYTES_MAX},
-                   .timeout_ms = session->timeout_ms,
+                   .timeout_ms =
+                       session->client ? client_wait_ms(session->client, 0) : session->timeout_ms,
                    .ctx = session->io,
                    .compile = compile_here}};
     if (is_external) {

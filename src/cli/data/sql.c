@@ -606,7 +606,7 @@ static const struct args_option sql_table[] = {
     {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow",
      ARGS_DURATION, FIELD(slow_ns), .range = {0, INT64_MAX}},
     REGISTRY_ROWS(offsetof(struct sql_options, schemas)),
-    CONNECT_ROWS("print one JSON object per row"),
+    CONNECT_ROWS_STREAM("print one JSON object per row"),
 };
 
 const struct args_command sql_command = {

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/engine.h"
 #include "cli/commands.h"
 #include "cli/data/consume.h"
 
@@ -70,7 +71,8 @@ static enum pyr_err accept_partition(struct cli_session *session,
             *record_count += loss.record_count;
             print_loss(session, number, &loss);
         }
-        interrupt_wait(&session->interrupt, -1, ACCEPT_LOSS_POLL_MS);
+        TRY_WRAP(engine_pause(client, ACCEPT_LOSS_POLL_MS, reterr), reterr,
+                 "the node still drops the records that were listed");
     }
     return err_set(reterr, PYR_ERR_CLOSED,
                    "interrupted; the node still drops the records that were listed");
@@ -100,7 +102,7 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
 }
 
 static const struct args_option accept_loss_table[] = {
-    CONNECT_ROWS("print a JSON object for each loss"),
+    CONNECT_ROWS_LONG("print a JSON object for each loss"),
 };
 
 const struct args_command topic_accept_loss_command = {

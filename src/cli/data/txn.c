@@ -16,6 +16,7 @@ static enum pyr_err run_txn_list(struct cli_session *session, struct pyr_error *
     const struct txn_options *options = session->options;
     const struct transaction_query query = {.filter.only_open = !options->lists_all,
                                             .count_max = SIZE_MAX,
+                                            .timeout_ms = session->timeout_ms,
                                             .allows_partial = true};
     struct transaction_list list = {0};
 

@@ -109,7 +109,7 @@ static const struct args_option forward_table[] = {
      FIELD(keeps_positions)},
     {"config", "FILE", NULL, "read options from this JSON file; those on the command line win",
      ARGS_TEXT, FIELD(config)},
-    CONNECT_ROWS("print progress and lost records as JSON objects"),
+    CONNECT_ROWS_STREAM("print progress and lost records as JSON objects"),
 };
 
 const struct args_command forward_command = {

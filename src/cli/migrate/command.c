@@ -69,7 +69,7 @@ static const struct args_option migrate_table[] = {
      ARGS_FLAG, FIELD(pauses)},
     {"promote", NULL, NULL, "open the copies to producers as they are, if the source is lost",
      ARGS_FLAG, FIELD(promotes)},
-    CONNECT_ROWS("print progress and results as JSON objects"),
+    CONNECT_ROWS_STREAM("print progress and results as JSON objects"),
 };
 
 const struct args_command migrate_command = {

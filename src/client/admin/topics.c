@@ -322,7 +322,8 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
     struct pyr_error error;
 
     enum pyr_err err = probe_indexes(client, name, deadline_ns, &error);
-    while (err == PYR_ERR_NOT_FOUND && client_deadline_ns(client, INDEX_POLL_MS) < deadline_ns) {
+    while (err == PYR_ERR_NOT_FOUND &&
+           io_now_mono_ns(client_io(client)) + (INDEX_POLL_MS * NS_PER_MS) < deadline_ns) {
         kernel_sleep_until(kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
         err = probe_indexes(client, name, deadline_ns, &error);
     }
