@@ -133,7 +133,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         """Like Table.ttl. If the key expires before the commit, that is a conflict."""
         keep: list[object] = []
         c_key, ttl_ms = _key_to_c(key, keep), ffi.new("int64_t *")
-        if not self._run(lambda txn: lib.pyr_kv_txn_get_ttl(txn, *c_key, ffi.NULL, ttl_ms)):
+        if not self._run(lambda txn: bool(lib.pyr_kv_txn_get_ttl(txn, *c_key, ffi.NULL, ttl_ms))):
             raise KeyError(key)
         return _ttl_from_c(ttl_ms[0])
 
