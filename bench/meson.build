@@ -30,6 +30,7 @@ executable('bench_served', 'tables/bench_served.c', dependencies: [bench_dep, wi
 executable('peer_hash', 'tables/peer_hash.c', dependencies: bench_dep)
 if dep_peer_rdkafka.found()
   executable('peer_kafka', 'peers/kafka.c', dependencies: [bench_dep, dep_peer_rdkafka])
+  executable('peer_client_cpu', 'peers/client_cpu.c', dependencies: [bench_dep, client_dep, dep_peer_rdkafka])
 endif
 if dep_lmdb.found()
   executable('peer_lmdb', 'tables/peer_lmdb.c', dependencies: [bench_dep, dep_lmdb])

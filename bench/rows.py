@@ -427,6 +427,15 @@ for load in ("singly", "in batches", "in batches in key order"):
         ROWS += table("E6", f"four times the memory limit, loaded {load}", figure, ROCKSDB, peer_rocksdb_kv=times)
 ROWS += [entry("E7", f"from Python, {name}", PYTHON, "ratio<=0.333", program_case="tables", figure=name) for name in ("get", "scanned row")]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
+ROWS += [
+    entry("L20", f"client CPU, {action} {records}", "peer_client_cpu", "ratio<=0.5", program_case=f"{action} {records}", nodes=1)
+    for action in ("produce", "consume")
+    for records in ("100 B, 16 partitions", "1 KB", "1 KB at 5,000 records/s", "1 KB at 5,000 records/s, 16 partitions")
+]
+ROWS += [
+    entry("L20", "client CPU, one record at a time", "peer_client_cpu", "ratio<=0.5", program_case="produce 100 B, one at a time", nodes=1),
+    entry("L20", "client CPU, idle on three nodes", "peer_client_cpu", "value<0.1", program_case="idle, 16 partitions", nodes=3),
+]
 
 
 def kafka(row, count, case, experiment, figure, aim, against="Kafka", apart_ms=0, **more):

@@ -144,6 +144,7 @@ def environment_of(cluster, row, sync="always", acks="all"):
     """Return the environment that points bench_node at the partition @row."""
     return {
         "PYRALOG_NODE": str(cluster.nodes[row["leader"]].client),
+        "PYRALOG_BOOTSTRAP": cluster.kafka_bootstrap,
         "PYRALOG_LOG": row["log"].hex(),
         "PYRALOG_SYNC": sync,
         "PYRALOG_ACKS": acks,
