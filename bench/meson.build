@@ -35,6 +35,9 @@ endif
 if dep_lmdb.found()
   executable('peer_lmdb', 'tables/peer_lmdb.c', dependencies: [bench_dep, dep_lmdb])
 endif
+if dep_sqlite.found()
+  executable('peer_sqlite', 'tables/peer_sqlite.c', dependencies: [bench_dep, dep_sqlite])
+endif
 if dep_rocksdb.found()
   executable('peer_rocksdb_kv', 'tables/peer_rocksdb_kv.c', dependencies: [bench_dep, dep_rocksdb])
   executable('peer_rocksdb', 'log/peer_rocksdb.c', dependencies: [bench_dep, dep_rocksdb])

@@ -352,7 +352,7 @@ ROWS += [
 HASH = {"peer_hash": "a bare hash table"}
 LMDB = {"peer_lmdb": "LMDB"}
 STORES = LMDB | {"peer_rocksdb_kv": "RocksDB"}
-ROCKSDB = {"peer_rocksdb_kv": "RocksDB"}
+SQLITE = {"peer_sqlite": "SQLite"}
 MIX = "80 % get, 20 % put"
 
 
@@ -376,10 +376,10 @@ def table(row, case, figure, rivals, aim="", theirs=None, **times):
 
 
 for keys in ("1 M keys", "10 M keys"):
-    ROWS += table("E1", keys, "get", HASH | STORES, peer_hash=0.8, peer_lmdb=5)
+    ROWS += table("E1", keys, "get", HASH | STORES | SQLITE, peer_hash=0.8, peer_lmdb=5)
     ROWS += table("E1", keys, "get, zipf", HASH | STORES)
     ROWS += table("E1", keys, "get by 64", HASH | STORES, theirs="get", peer_hash=0.8, peer_lmdb=5)
-    ROWS += table("E2", keys, "put", HASH | STORES, peer_rocksdb_kv=5)
+    ROWS += table("E2", keys, "put", HASH | STORES | SQLITE, peer_rocksdb_kv=5)
     ROWS += table("L3", keys, MIX, STORES, "value>885000")
     ROWS += table("L3", keys, f"{MIX}, zipf", STORES)
     ROWS += table("L4", keys, "get, 2 threads", HASH | STORES, "ratio>=1.9")
@@ -390,8 +390,8 @@ for keys in ("1 M keys", "10 M keys"):
 for key_bytes in (16, 21, 32):
     for figure in (f"get, {key_bytes} B", f"get beside a writer, {key_bytes} B"):
         ROWS += table("E1", "key sizes", figure, LMDB, "ratio>=0.77" if key_bytes > 16 else "", peer_lmdb=5)
-ROWS += table("E1", "1 M keys in order", "scan", LMDB, peer_lmdb=1)
-ROWS += table("E4", "memory after the load", "memory after the load", STORES, "ratio<=1.7")
+ROWS += table("E1", "1 M keys in order", "scan", STORES | SQLITE, peer_lmdb=1)
+ROWS += table("E4", "memory after the load", "memory after the load", STORES | SQLITE, "ratio<=1.7")
 ROWS += table("L12", "10 M keys", "open again", {}, "value<5")
 for policy in ("always", "always, 2 threads", "always, 64 threads", "batch", "batch, 2 threads", "os", "os, 2 threads"):
     ROWS += table("E2", "each put by itself", f"put, {policy}", STORES)
@@ -417,14 +417,15 @@ for clients in ("1 client", "64 clients"):
                 against=system,
             )
         ]
-ROWS += table("E3", "survive kill -9", "put", ROCKSDB, peer_rocksdb_kv=1.5)
-ROWS += table("E4", "disk space", "disk after the load", {}, "ratio<=2")
-ROWS += table("E4", "disk space", "disk after overwrites", {}, "ratio<=2")
-ROWS += table("E4", "disk space", "disk after deleting every key", {}, "value<=16000000")
-ROWS += table("E5", "disk space", "open after kill -9", {}, "ratio<=1.5")
+ROWS += table("E3", "survive kill -9", "put", STORES | SQLITE, peer_rocksdb_kv=1.5)
+ROWS += table("E4", "disk space", "disk after the load", STORES | SQLITE, "ratio<=2")
+ROWS += table("E4", "disk space", "disk after overwrites", STORES | SQLITE, "ratio<=2")
+ROWS += table("E4", "disk space", "disk after deleting every key", STORES | SQLITE, "value<=16000000")
+for figure in ("open after kill -9", "open after kill -9 amid overwrites"):
+    ROWS += table("E5", "disk space", figure, STORES | SQLITE, "ratio<=1.5")
 for load in ("singly", "in batches", "in batches in key order"):
     for figure, times in (("get, warm", 1), ("get, cold", 1), (MIX, 1), ("scan", 0.7)):
-        ROWS += table("E6", f"four times the memory limit, loaded {load}", figure, ROCKSDB, peer_rocksdb_kv=times)
+        ROWS += table("E6", f"four times the memory limit, loaded {load}", figure, STORES | SQLITE, peer_rocksdb_kv=times)
 ROWS += [entry("E7", f"from Python, {name}", PYTHON, "ratio<=0.333", program_case="tables", figure=name) for name in ("get", "scanned row")]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 ROWS += [

@@ -64,8 +64,12 @@ static void *ours_open(const struct bench_options *options, struct contender_pla
     if (!pyralog_table) {
         bench_fail("no memory");
     }
-    bench_remove(options, DIR_NAME);
     pyralog_table->plan = plan;
+    if (plan.keeps_files) {
+        open_table(pyralog_table, options, 0);
+        return pyralog_table;
+    }
+    bench_remove(options, DIR_NAME);
     open_table(pyralog_table, options, plan.is_cold ? 0 : plan.keys * WARM_BYTES_A_KEY);
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
     bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
@@ -253,7 +257,6 @@ static uint64_t ours_scan(void *reader, bool is_back)
 int main(int argument_count, char **arguments)
 {
     static const struct contender pyralog_table = {
-        .has_memory_limit = true,
         .dir_name = DIR_NAME,
         .open = ours_open,
         .close = ours_close,

@@ -427,19 +427,25 @@ static double resident_bytes(void)
 }
 
 /* Report the resident memory of the whole process, two seconds after a load has settled. */
-static void memory_after_load(const char *name, const struct bench_options *options)
+static void report_memory(const struct contender *chosen, const struct bench_options *options)
 {
-    void *store = contender->open(
+    void *store = chosen->open(
         options, (struct contender_plan){.keys = MILLION, .sync = PYR_SYNC_OS, .is_cold = true});
     (void)fill(store, MILLION);
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_sec = 2}, NULL);
     bench_print(&(struct bench_result){
-        .name = name,
+        .name = "memory after the load",
         .value = resident_bytes(),
         .unit = "bytes",
         .against = "the live data",
         .against_value = (double)(MILLION * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES))});
-    contender->close(store, options);
+    chosen->close(store, options);
+}
+
+static void memory_after_load(const char *name, const struct bench_options *options)
+{
+    (void)name;
+    contender_run_in_child(report_memory, contender, options);
 }
 
 /* -- Keys of other sizes -- */
@@ -675,7 +681,7 @@ static void write_through(const char *name, const struct bench_options *options)
 static void disk_space(const char *name, const struct bench_options *options)
 {
     (void)name;
-    if (contender->shut) {
+    if (contender->dir_name) {
         contender_space(contender, options);
     }
 }
@@ -714,7 +720,9 @@ static void ten_million_in_order(const char *name, const struct bench_options *o
 int contender_main(int argument_count, char **arguments, const struct contender *chosen)
 {
     static const struct bench_case cases[] = {
-        {"memory after the load", memory_after_load}, /* First, while the process is new. */
+        /* These two come first, while the process is new. */
+        {"memory after the load", memory_after_load},
+        {"disk space", disk_space},
         {"1 M keys", one_million},
         {"10 M keys", ten_million},
         {"1 M keys in order", one_million_in_order},
@@ -728,7 +736,6 @@ int contender_main(int argument_count, char **arguments, const struct contender 
     };
     static const struct bench_case on_disk[] = {
         {"survive kill -9", write_through},
-        {"disk space", disk_space},
         {"four times the memory limit, loaded singly", larger_than_memory},
         {"four times the memory limit, loaded in batches", larger_than_memory},
         {"four times the memory limit, loaded in batches in key order", larger_than_memory},
@@ -743,7 +750,7 @@ int contender_main(int argument_count, char **arguments, const struct contender 
     if (chosen->get_sized) {
         all[count++] = (struct bench_case){"key sizes", key_sizes};
     }
-    if (chosen->has_memory_limit) {
+    if (chosen->dir_name) {
         memcpy(all + count, on_disk, sizeof on_disk);
         count += COUNT_OF(on_disk);
     }

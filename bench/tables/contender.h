@@ -30,13 +30,13 @@ struct contender_plan {
     bool write_through; /* A put must survive a kill of the process. */
     /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
     uint64_t memory_bytes;
-    bool is_cold; /* The store must not allocate memory in advance. */
+    bool is_cold;     /* The store must not allocate memory in advance. */
+    bool keeps_files; /* Open the files that an earlier process has left. */
 };
 
 /* The operations of a key-value store. Unsupported ones are NULL. */
 struct contender {
-    bool has_memory_limit; /* The store obeys memory_bytes of the plan. */
-    const char *dir_name;  /* Its directory, if it has a memory limit. */
+    const char *dir_name; /* The store's directory or file, or NULL if it has none. */
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     /* Return a second table in @store, which can be passed to `put`, and closes with @store. */

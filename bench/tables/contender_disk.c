@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <fts.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -81,15 +82,12 @@ void contender_write_through(const struct contender *contender, const struct ben
 
 /* -- Disk space, and the time to open -- */
 
-/* Return the seconds that it takes to open @store again. */
-static double time_reopen(const struct contender *contender,
-                          void *store,
-                          const struct bench_options *options)
-{
-    uint64_t begin_ns = bench_begin();
-    contender->reopen(store, options);
-    return (double)bench_end(begin_ns) / 1e9;
-}
+enum { LIVE_BYTES = KEYS * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES) };
+
+static const struct contender_plan space_plan = {.keys = KEYS,
+                                                 .is_ordered = true,
+                                                 .sync = PYR_SYNC_OS,
+                                                 .is_cold = true};
 
 /* Close @store, and print its disk space in comparison with @live_bytes. */
 static void report_space(const struct contender *contender,
@@ -106,35 +104,62 @@ static void report_space(const struct contender *contender,
                                        .against_value = (double)live_bytes});
 }
 
-void contender_space(const struct contender *contender, const struct bench_options *options)
+static void overwrite(const struct contender *contender, void *store, uint64_t state)
 {
-    const uint64_t live_bytes = KEYS * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES);
-    void *store = contender->open(
-        options, (struct contender_plan){.keys = KEYS, .is_ordered = true, .sync = PYR_SYNC_OS});
-    contender->shut(store);
-    pid_t child = fork();
-    if (child == 0) {
-        contender->reopen(store, options);
-        put_all(contender, store);
-        (void)raise(SIGKILL);
-    }
-    if (child < 0 || waitpid(child, NULL, 0) != child) {
-        bench_fail("cannot run a child process");
-    }
-    double crashed_s = time_reopen(contender, store, options);
-    report_space(contender, store, options, "disk after the load", live_bytes);
-    double closed_s = time_reopen(contender, store, options);
-    bench_print(&(struct bench_result){.name = "open after kill -9",
-                                       .value = crashed_s,
-                                       .unit = "s",
-                                       .against = "open after a close",
-                                       .against_value = closed_s});
-    uint64_t state = 1;
     for (int count = 0; count < 3 * KEYS; count++) {
         put_key(contender, store, contender_draw(&state, KEYS), CONTENDER_VALUE_BYTES);
     }
-    report_space(contender, store, options, "disk after overwrites", live_bytes);
+}
+
+/* Open the store that a killed process has left, and print as @name how long that takes compared
+ * with an open after a close. If @space_name is not NULL, print the disk space too. */
+static void *open_killed(const struct contender *contender,
+                         const struct bench_options *options,
+                         const char *name,
+                         const char *space_name)
+{
+    struct contender_plan plan = space_plan;
+    plan.keeps_files = true;
+    uint64_t begin_ns = bench_begin();
+    void *store = contender->open(options, plan);
+    double killed_s = (double)bench_end(begin_ns) / 1e9;
+    if (space_name) {
+        report_space(contender, store, options, space_name, LIVE_BYTES);
+    } else {
+        contender->shut(store);
+    }
+    begin_ns = bench_begin();
     contender->reopen(store, options);
+    double closed_s = (double)bench_end(begin_ns) / 1e9;
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = killed_s,
+                                       .unit = "s",
+                                       .against = "open after a close",
+                                       .against_value = closed_s});
+    return store;
+}
+
+static void load_and_die(const struct contender *contender, const struct bench_options *options)
+{
+    put_all(contender, contender->open(options, space_plan));
+    (void)raise(SIGKILL);
+}
+
+static void overwrite_and_die(const struct contender *contender,
+                              const struct bench_options *options)
+{
+    void *store = open_killed(contender, options, "open after kill -9", "disk after the load");
+    overwrite(contender, store, 1);
+    report_space(contender, store, options, "disk after overwrites", LIVE_BYTES);
+    contender->reopen(store, options);
+    overwrite(contender, store, 2);
+    (void)fflush(stdout);
+    (void)raise(SIGKILL);
+}
+
+static void delete_all(const struct contender *contender, const struct bench_options *options)
+{
+    void *store = open_killed(contender, options, "open after kill -9 amid overwrites", NULL);
     for (uint64_t number = 0; number < KEYS; number++) {
         uint8_t key[CONTENDER_KEY_BYTES];
         contender_key(number, key);
@@ -143,6 +168,32 @@ void contender_space(const struct contender *contender, const struct bench_optio
     report_space(contender, store, options, "disk after deleting every key", 0);
     contender->reopen(store, options);
     contender->close(store, options);
+}
+
+void contender_run_in_child(contender_step_fn step,
+                            const struct contender *contender,
+                            const struct bench_options *options)
+{
+    (void)fflush(stdout);
+    pid_t child = fork();
+    if (child == 0) {
+        step(contender, options);
+        (void)fflush(stdout);
+        _exit(0);
+    }
+    int status = 0;
+    bool has_ended = child > 0 && waitpid(child, &status, 0) == child;
+    bool is_killed = WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL;
+    if (!has_ended || (status != 0 && !is_killed)) {
+        bench_fail("a child process has failed");
+    }
+}
+
+void contender_space(const struct contender *contender, const struct bench_options *options)
+{
+    contender_run_in_child(load_and_die, contender, options);
+    contender_run_in_child(overwrite_and_die, contender, options);
+    contender_run_in_child(delete_all, contender, options);
 }
 
 /* -- A table that is larger than memory -- */
@@ -161,6 +212,9 @@ static double mix_rate(const struct contender *contender,
         uint8_t key[CONTENDER_KEY_BYTES];
         contender_key(contender_draw(state, LARGE_KEYS), key);
         if (done % ROUND_OPERATIONS < put_percent) {
+            if (contender->refresh) {
+                contender->refresh(reader);
+            }
             contender->put_alone(store, key, filler, sizeof filler);
         } else if (!contender->get(reader, key)) {
             bench_fail("a stored key was not found");

@@ -12,11 +12,21 @@ struct contender_load {
     bool is_in_order;  /* The keys ascend. Otherwise their order is random. */
 };
 
+typedef void (*contender_step_fn)(const struct contender *contender,
+                                  const struct bench_options *options);
+
+/** Run @step in a new process, which may kill itself. This process must never have opened the
+ * store, because the child would lack the threads that RocksDB keeps. */
+void contender_run_in_child(contender_step_fn step,
+                            const struct contender *contender,
+                            const struct bench_options *options);
+
 /** Measure puts that survive a kill of the process, without fsync. */
 void contender_write_through(const struct contender *contender,
                              const struct bench_options *options);
 
-/** Measure the disk space of a closed store, and the time to open it after a kill and a close. */
+/** Measure the disk space of a closed store, and the time to open it after a kill and a close. Uses
+ * contender_run_in_child. */
 void contender_space(const struct contender *contender, const struct bench_options *options);
 
 /** Measure reads of a table with values of 1 KiB that is four times as large as its memory. */

@@ -4,7 +4,7 @@
  *
  * Bulk puts use unsynced transactions of 1000 (MDB_NOSYNC and a writable map), LMDB's fastest mode,
  * and a reader keeps one transaction open. In the multithreaded and sync policy cases, each put is
- * its own transaction.
+ * its own transaction. LMDB has no memory limit, and its mapped pages stay cached for a cold get.
  */
 #include <lmdb.h>
 #include <stdlib.h>
@@ -22,6 +22,7 @@ enum { PUTS_A_TRANSACTION = 1000 };
 #define MAP_BYTES_MIN   ((size_t)64 << 20)
 
 struct lmdb {
+    struct contender_plan plan;
     MDB_env *env;
     MDB_dbi table;
     MDB_txn *writing; /* The open write transaction, or NULL. */
@@ -49,24 +50,40 @@ static void commit(struct lmdb *lmdb)
     lmdb->puts = 0;
 }
 
+static void lmdb_reopen(void *store, const struct bench_options *options)
+{
+    struct lmdb *lmdb = store;
+    char path[PATH_BYTES_MAX];
+    bench_path(options, DIR_NAME, path, sizeof path);
+    must(mdb_env_create(&lmdb->env));
+    must(mdb_env_set_mapsize(lmdb->env, lmdb->plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
+    unsigned unsynced = lmdb->plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
+    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | unsynced | MDB_NOTLS, 0600));
+    MDB_txn *txn = NULL;
+    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
+    must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));
+    must(mdb_txn_commit(txn));
+}
+
 static void *lmdb_open(const struct bench_options *options, struct contender_plan plan)
 {
     struct lmdb *lmdb = calloc(1, sizeof *lmdb);
     if (!lmdb) {
         bench_fail("no memory");
     }
-    char path[PATH_BYTES_MAX];
-    bench_remove(options, DIR_NAME);
-    bench_path(options, DIR_NAME, path, sizeof path);
-    must(mdb_env_create(&lmdb->env));
-    must(mdb_env_set_mapsize(lmdb->env, plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
-    unsigned unsynced = plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
-    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | unsynced | MDB_NOTLS, 0600));
-    MDB_txn *txn = NULL;
-    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
-    must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));
-    must(mdb_txn_commit(txn));
+    if (!plan.keeps_files) {
+        bench_remove(options, DIR_NAME);
+    }
+    lmdb->plan = plan;
+    lmdb_reopen(lmdb, options);
     return lmdb;
+}
+
+static void lmdb_shut(void *store)
+{
+    struct lmdb *lmdb = store;
+    commit(lmdb);
+    mdb_env_close(lmdb->env);
 }
 
 static void lmdb_settle(void *store)
@@ -76,12 +93,10 @@ static void lmdb_settle(void *store)
 
 static void lmdb_close(void *store, const struct bench_options *options)
 {
-    struct lmdb *lmdb = store;
-    commit(lmdb);
-    mdb_env_close(lmdb->env);
+    lmdb_shut(store);
     bench_remove(options, DIR_NAME);
     bench_remove(options, DIR_NAME "-lock");
-    free(lmdb);
+    free(store);
 }
 
 static void lmdb_put_sized(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value)
@@ -136,17 +151,38 @@ static const uint8_t *lmdb_get(void *opened, const uint8_t *key)
     return lmdb_get_sized(opened, key, CONTENDER_KEY_BYTES);
 }
 
-static void lmdb_put_alone(void *store,
-                           const uint8_t *key,
+static void lmdb_put_batch(void *store,
+                           const uint8_t *keys,
+                           size_t count,
                            const uint8_t *value,
                            size_t value_bytes)
 {
     const struct lmdb *lmdb = store;
     MDB_txn *txn = NULL;
-    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
-    MDB_val data = {value_bytes, bytes_unconst(value)};
     must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
-    must(mdb_put(txn, lmdb->table, &name, &data, 0));
+    for (size_t index = 0; index < count; index++) {
+        MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(keys + index * CONTENDER_KEY_BYTES)};
+        MDB_val data = {value_bytes, bytes_unconst(value)};
+        must(mdb_put(txn, lmdb->table, &name, &data, 0));
+    }
+    must(mdb_txn_commit(txn));
+}
+
+static void lmdb_put_alone(void *store,
+                           const uint8_t *key,
+                           const uint8_t *value,
+                           size_t value_bytes)
+{
+    lmdb_put_batch(store, key, 1, value, value_bytes);
+}
+
+static void lmdb_remove(void *store, const uint8_t *key)
+{
+    const struct lmdb *lmdb = store;
+    MDB_txn *txn = NULL;
+    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
+    must(mdb_del(txn, lmdb->table, &name, NULL));
     must(mdb_txn_commit(txn));
 }
 
@@ -194,10 +230,13 @@ static uint64_t lmdb_scan(void *opened, bool is_back)
 int main(int argument_count, char **arguments)
 {
     static const struct contender lmdb = {
+        .dir_name = DIR_NAME,
         .open = lmdb_open,
         .close = lmdb_close,
         .put = lmdb_put,
         .settle = lmdb_settle,
+        .shut = lmdb_shut,
+        .reopen = lmdb_reopen,
         .reader_open = lmdb_reader_open,
         .reader_close = lmdb_reader_close,
         .get = lmdb_get,
@@ -205,6 +244,8 @@ int main(int argument_count, char **arguments)
         .get_sized = lmdb_get_sized,
         .scan = lmdb_scan,
         .put_alone = lmdb_put_alone,
+        .put_batch = lmdb_put_batch,
+        .remove = lmdb_remove,
         .refresh = lmdb_refresh,
         .scan_some = lmdb_scan_some,
     };

@@ -38,15 +38,31 @@ static void must(const char *message)
     }
 }
 
+static void rocks_reopen(void *store, const struct bench_options *options)
+{
+    struct rocks *rocks = store;
+    char path[PATH_BYTES_MAX];
+    char *message = NULL;
+    bench_path(options, DIR_NAME, path, sizeof path);
+    rocks->db = rocksdb_open(rocks->options, path, &message);
+    must(message);
+}
+
+static void rocks_shut(void *store)
+{
+    const struct rocks *rocks = store;
+    rocksdb_close(rocks->db);
+}
+
 static void *rocks_open(const struct bench_options *options, struct contender_plan plan)
 {
     struct rocks *rocks = calloc(1, sizeof *rocks);
     if (!rocks) {
         bench_fail("no memory");
     }
-    char path[PATH_BYTES_MAX];
-    bench_remove(options, DIR_NAME);
-    bench_path(options, DIR_NAME, path, sizeof path);
+    if (!plan.keeps_files) {
+        bench_remove(options, DIR_NAME);
+    }
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
     bool is_limited = plan.memory_bytes > 0;
     size_t memtable_bytes = is_limited ? plan.memory_bytes / 8 : MEMTABLE_BYTES;
@@ -61,9 +77,7 @@ static void *rocks_open(const struct bench_options *options, struct contender_pl
     rocksdb_options_set_compression(rocks->options, rocksdb_no_compression);
     rocksdb_options_set_write_buffer_size(rocks->options, memtable_bytes);
     rocksdb_options_set_block_based_table_factory(rocks->options, table);
-    char *message = NULL;
-    rocks->db = rocksdb_open(rocks->options, path, &message);
-    must(message);
+    rocks_reopen(rocks, options);
     rocks->writing = rocksdb_writeoptions_create();
     rocksdb_writeoptions_set_sync(rocks->writing, plan.sync == PYR_SYNC_ALWAYS);
     rocks->reading = rocksdb_readoptions_create();
@@ -114,6 +128,14 @@ static void rocks_put_batch(void *store,
     rocksdb_write(rocks->db, rocks->writing, batch, &message);
     must(message);
     rocksdb_writebatch_destroy(batch);
+}
+
+static void rocks_remove(void *store, const uint8_t *key)
+{
+    const struct rocks *rocks = store;
+    char *message = NULL;
+    rocksdb_delete(rocks->db, rocks->writing, (const char *)key, CONTENDER_KEY_BYTES, &message);
+    must(message);
 }
 
 static void rocks_settle(void *store)
@@ -201,18 +223,20 @@ static uint64_t rocks_scan(void *opened, bool is_back)
 int main(int argument_count, char **arguments)
 {
     static const struct contender rocks = {
-        .has_memory_limit = true,
         .dir_name = DIR_NAME,
         .open = rocks_open,
         .close = rocks_close,
         .put = rocks_put,
         .settle = rocks_settle,
+        .shut = rocks_shut,
+        .reopen = rocks_reopen,
         .reader_open = rocks_reader_open,
         .reader_close = rocks_reader_close,
         .get = rocks_get,
         .scan = rocks_scan,
         .put_alone = rocks_put_alone,
         .put_batch = rocks_put_batch,
+        .remove = rocks_remove,
         .scan_some = rocks_scan_some,
     };
     return contender_main(argument_count, arguments, &rocks);

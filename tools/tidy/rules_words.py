@@ -34,6 +34,7 @@ DEAD_LETTER = r"(?i)dead[-_ ]?letters?"  # Kafka's term, also in file names.
 EXCEPTIONS = [
     ("*", r"systemd(?:'s)? journal|file system(?:'s)? journal"),
     ("*", r"(?:ASCII|case|lowercase|uppercase) letters?|letters, (?:digits|\"$)|letter-spacing"),
+    ("bench/tables/peer_sqlite.c", r"journal_mode"),
     ("*", DEAD_LETTER),
 ]
 SKIPPED = ("tools/tidy/rules_words.py", "LICENSE", "test/fuzz/corpus/*", "*.gz", "*__pycache__*")
