@@ -379,8 +379,9 @@ static void run(const struct bench_options *options, uint64_t keys)
     struct worker even = {.store = store,
                           .draws = draws_make(keys, THREADS * keys, 0),
                           .seconds = options->seconds / 2};
-    struct worker zipf = even;
-    zipf.draws = draws_make(keys, THREADS * keys, ZIPF);
+    struct worker zipf = {.store = store,
+                          .draws = draws_make(keys, THREADS * keys, ZIPF),
+                          .seconds = even.seconds};
 
     (void)rate_of(even, get_singly, THREADS); /* Warm the store's cache, if it has one. */
     double single = rate_of(even, get_singly, 1);

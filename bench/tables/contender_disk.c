@@ -211,10 +211,11 @@ static double mix_rate(const struct contender *contender,
     for (uint64_t done = 0; done < count; done++) {
         uint8_t key[CONTENDER_KEY_BYTES];
         contender_key(contender_draw(state, LARGE_KEYS), key);
-        if (done % ROUND_OPERATIONS < put_percent) {
-            if (contender->refresh) {
-                contender->refresh(reader);
-            }
+        bool is_put = done % ROUND_OPERATIONS < put_percent;
+        if (is_put && contender->refresh) {
+            contender->refresh(reader);
+        }
+        if (is_put) {
             contender->put_alone(store, key, filler, sizeof filler);
         } else if (!contender->get(reader, key)) {
             bench_fail("a stored key was not found");

@@ -54,20 +54,21 @@ static bool copy_entries(const struct segment_view *view,
                          struct resident_index *index)
 {
     const struct segment_info *info = &view->info;
+    uint32_t first = info->history_count + 1;
 
-    for (uint32_t slot = info->history_count + 1; slot < info->entry_count;) {
+    for (uint32_t slot = first; slot < info->entry_count; slot++) {
+        size_t at = (size_t)((slot - first) % ENTRIES_PER_READ) * DIGEST_ENTRY_BYTES;
         size_t bytes = (size_t)MIN(ENTRIES_PER_READ, info->entry_count - slot) * DIGEST_ENTRY_BYTES;
-        if (io_read_exact(view->io, view->handle->digest, (struct bytes_mut){buffer, bytes},
-                          digest_entry_position(slot)) != 0) {
+        const struct bytes_mut span = {buffer, bytes};
+        if (at == 0 &&
+            io_read_exact(view->io, view->handle->digest, span, digest_entry_position(slot)) != 0) {
             return false;
         }
-        for (size_t at = 0; at < bytes; at += DIGEST_ENTRY_BYTES, slot++) {
-            struct digest_entry entry;
-            if (!digest_entry_get(buffer + at, &info->identity, slot, &entry)) {
-                return false;
-            }
-            index->rows[index->count++] = row_of_entry(info, &entry);
+        struct digest_entry entry;
+        if (!digest_entry_get(buffer + at, &info->identity, slot, &entry)) {
+            return false;
         }
+        index->rows[index->count++] = row_of_entry(info, &entry);
     }
     return true;
 }
@@ -94,6 +95,23 @@ static struct resident_index *load_index(const struct segment_view *view)
     }
     index->rows[index->count++] = row_of_entry(info, &info->end);
     return index;
+}
+
+/* Count a search of the index file of @view, and load the index if that is now worth it. A failed
+ * load is not repeated. */
+static void load_if_due(const struct segment_view *view)
+{
+    struct segment_handle *handle = view->handle;
+    uint64_t searches = atomic_fetch_add_explicit(&handle->search_count, 1, memory_order_relaxed);
+    if (searches != view->info.entry_count / ENTRIES_PER_SEARCH) {
+        return;
+    }
+    /* Sealing adds an entry, so two threads may get here. */
+    struct resident_index *none = NULL;
+    struct resident_index *loaded = load_index(view);
+    if (!atomic_compare_exchange_strong(&handle->resident, &none, loaded)) {
+        io_free(view->io, loaded);
+    }
 }
 
 /* Return the last row at or before the relative @offset, which must be below the end. Most steps of
@@ -128,15 +146,7 @@ void resident_index_seek(const struct segment_view *view,
     }
     struct resident_index *index = atomic_load_explicit(&handle->resident, memory_order_acquire);
     if (!index) {
-        /* A failed load is not repeated. Sealing adds an entry, so two threads may get here. */
-        uint64_t searches =
-            atomic_fetch_add_explicit(&handle->search_count, 1, memory_order_relaxed);
-        if (searches == info->entry_count / ENTRIES_PER_SEARCH) {
-            struct resident_index *loaded = load_index(view);
-            if (!atomic_compare_exchange_strong(&handle->resident, &index, loaded)) {
-                io_free(view->io, loaded);
-            }
-        }
+        load_if_due(view);
         return;
     }
     uint32_t low = find_row(index, (uint32_t)(offset - info->start.offset));
