@@ -12,6 +12,7 @@
  * crash could keep one without the other in any order, and recovery checks the entries.
  */
 #include "base/assert.h"
+#include "record/batch.h"
 #include "segment/internal.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/recreate.h"
