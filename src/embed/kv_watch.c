@@ -285,12 +285,13 @@ static enum pyr_err read_record(struct pyr_kv_watch *watch,
         if (err != PYR_ERR_TIMEOUT) {
             return err;
         }
-        if (!is_sweep_first) {
-            if (watch->notifier.is_open) {
-                descriptor_reset(watch, delay_ms);
-            }
-            return err;
+        if (is_sweep_first) {
+            continue;
         }
+        if (watch->notifier.is_open) {
+            descriptor_reset(watch, delay_ms);
+        }
+        return err;
     }
 }
 

@@ -412,12 +412,10 @@ void client_group_close(struct client_group *group)
     client_timer_stop(group->client, &group->timer);
     client_timer_stop(group->client, &group->lookup.timer);
 
-    struct group_request *requests[] = {&group->request, &group->heartbeat, &group->commit};
-    for (size_t index = 0; index < COUNT_OF(requests); index++) {
-        while (group_request_cancel(requests[index])) {
-            (void)group_wait(group, seen, IO_TIME_NEVER);
-            seen = group_event_count(group);
-        }
+    while (group_request_cancel(&group->request) || group_request_cancel(&group->heartbeat) ||
+           group_request_cancel(&group->commit)) {
+        (void)group_wait(group, seen, IO_TIME_NEVER);
+        seen = group_event_count(group);
     }
     group_free(group);
 }
