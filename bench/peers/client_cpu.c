@@ -332,13 +332,15 @@ static void produce(struct application *application, uint64_t count)
         start_record(application);
         if (load->is_serial) {
             await_acknowledgements(application);
-        } else if (number % step == 0) {
-            due_ns += NS_PER_MS;
-            if (load->is_paced) {
-                sleep_until(due_ns);
-            }
-            application->library->poll(application, 0);
         }
+        if (load->is_serial || number % step != 0) {
+            continue;
+        }
+        if (load->is_paced) {
+            due_ns += NS_PER_MS;
+            sleep_until(due_ns);
+        }
+        application->library->poll(application, 0);
     }
     await_acknowledgements(application);
 }

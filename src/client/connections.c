@@ -451,6 +451,38 @@ void links_join(struct client *client)
     }
 }
 
+/* Start, watch or clean up an attempt to connect @link. Return true if that has changed anything,
+ * and otherwise lower *@ret_next_ns to the time of the next step. */
+static bool link_connect(struct client *client,
+                         struct client_node *node,
+                         struct client_link *link,
+                         uint64_t now_ns,
+                         uint64_t *ret_next_ns)
+{
+    if (link->connector && link->connector->is_done) {
+        connector_join(client, link);
+        return true;
+    }
+    if (link->connector) {
+        connector_watch(link->connector, now_ns, ret_next_ns);
+        return false;
+    }
+    if (!link->is_wanted) {
+        return false;
+    }
+    if (link->retry_ns > now_ns) {
+        *ret_next_ns = MIN(link->retry_ns, *ret_next_ns);
+        return false;
+    }
+    /* A relay responds without using the network, and takes one request at a time. */
+    if (client->relay != 0) {
+        link_open(client, node, link);
+    } else {
+        connector_start(client, node, link, now_ns);
+    }
+    return true;
+}
+
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     struct client_node *node = NULL;
@@ -467,25 +499,8 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
         if (link->login && link->login_ns < *ret_next_ns) {
             *ret_next_ns = link->login_ns;
         }
-        if (link->connector && link->connector->is_done) {
-            connector_join(client, link);
+        if (link_connect(client, node, link, now_ns, ret_next_ns)) {
             return true;
-        }
-        if (link->connector) {
-            connector_watch(link->connector, now_ns, ret_next_ns);
-            continue;
-        }
-        if (link->is_wanted && link->retry_ns <= now_ns) {
-            /* A relay responds without using the network, and takes one request at a time. */
-            if (client->relay != 0) {
-                link_open(client, node, link);
-            } else {
-                connector_start(client, node, link, now_ns);
-            }
-            return true;
-        }
-        if (link->is_wanted && link->retry_ns < *ret_next_ns) {
-            *ret_next_ns = link->retry_ns;
         }
     }
     return false;
