@@ -3,8 +3,8 @@
  * Tables and topics as SQLite virtual tables.
  *
  * Each table or topic is registered as a module of its own name, which SQLite lets a query use as
- * a table without CREATE VIRTUAL TABLE. vtab.c implements the callbacks and the columns for JSON
- * fields. A struct sql_source (table.c, topic.c) plans and performs the reads.
+ * a table without CREATE VIRTUAL TABLE. vtab.c implements the callbacks, and fields.c finds the
+ * columns. A struct sql_source (table.c, topic.c) plans and performs the reads.
  *
  * Constraints and limits only reduce what is read. A source may return more rows than match, since
  * SQLite checks every constraint again. A source therefore ignores any constraint that it cannot
