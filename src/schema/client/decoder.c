@@ -186,6 +186,26 @@ static enum pyr_err load_layout(struct decoder *decoder,
     return PYR_OK;
 }
 
+enum pyr_err decoder_next_version(struct decoder *decoder,
+                                  const char *subject,
+                                  int32_t *id,
+                                  const struct layout **ret_layout,
+                                  struct pyr_error *reterr)
+{
+    bool may_exist = *id < INT32_MAX && strlen(subject) <= SUBJECT_BYTES_MAX;
+
+    if (may_exist) {
+        const struct schema_query query = {.id.number = *id + 1, .subject = subject};
+        TRY_WRAP(load_layout(decoder, &query, reterr), reterr, "subject '%s'", subject);
+    }
+    if (!may_exist || decoder->latest->id.number <= *id) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "subject '%s' has no more schemas", subject);
+    }
+    *id = decoder->latest->id.number;
+    *ret_layout = &decoder->latest->layout;
+    return PYR_OK;
+}
+
 bool decoder_is_outage(enum pyr_err err)
 {
     return err_can_retry(err) || err == PYR_ERR_TIMEOUT || err == PYR_ERR_IO ||
@@ -238,6 +258,16 @@ static enum pyr_err find_layout(struct decoder *decoder,
         *id, now_ns + (decoder_is_outage(error.code) ? OUTAGE_RETRY_NS : FAILURE_RETRY_NS), error};
     decoder->paid_ns = MAX(decoder->paid_ns, now_ns) + FAILURE_COST_NS;
     return err_set(reterr, error.code, "%s", error.message);
+}
+
+enum pyr_err decoder_find_layout(struct decoder *decoder,
+                                 const struct schema_id *id,
+                                 const struct layout **ret_layout,
+                                 struct pyr_error *reterr)
+{
+    TRY(find_layout(decoder, id, reterr));
+    *ret_layout = &decoder->latest->layout;
+    return PYR_OK;
 }
 
 /* -- Bounding the work -- */

@@ -22,7 +22,8 @@
 
 enum { DECODER_LAYOUTS_MAX = 64, DECODER_FAILURES_MAX = 8 };
 
-/* The schema with an id or, if `subject` is set, the latest version of that subject. */
+/* The schema with an id or, if `subject` is set, the latest version of that subject. If both are
+ * set, the subject's schema with the lowest id from this one on; a source may ignore that id. */
 struct schema_query {
     struct schema_id id;
     const char *subject;
@@ -124,6 +125,12 @@ const struct decoded *decoder_decode(struct decoder *decoder,
                                      struct bytes field,
                                      struct bytes header);
 
+/** Find the layout of the schema @id. It is valid until the next call with @decoder. */
+MUST_CHECK enum pyr_err decoder_find_layout(struct decoder *decoder,
+                                            const struct schema_id *id,
+                                            const struct layout **ret_layout,
+                                            struct pyr_error *reterr);
+
 /** Return whether @err means that the registry could not be asked, and may answer later. */
 bool decoder_is_outage(enum pyr_err err);
 
@@ -132,6 +139,15 @@ static inline bool decoder_is_blocked(enum pyr_err err)
 {
     return decoder_is_outage(err) || err == PYR_ERR_DENIED || err == PYR_ERR_UNAUTHENTICATED;
 }
+
+/** Step through the schemas of all versions of @subject, including deleted ones: find the one with
+ * the lowest id above *@id, which starts at 0, and store its id there. The layout is valid until
+ * the next call with @decoder. PYR_ERR_NOT_FOUND: there are no more. */
+MUST_CHECK enum pyr_err decoder_next_version(struct decoder *decoder,
+                                             const char *subject,
+                                             int32_t *id,
+                                             const struct layout **ret_layout,
+                                             struct pyr_error *reterr);
 
 /** Choose the schema with which fields of @kind are encoded. @name is an id, "latest" for the
  * subject of @topic, or another subject. @message is as for codec_encode, and may be NULL. */

@@ -277,7 +277,8 @@ static enum pyr_err fetch_from_remote(void *ctx,
     remote->layout = out;
     enum pyr_err err = remote_get(remote, path_of_query(query).text, &schema, reterr);
     if (err == PYR_OK) {
-        *ret_id = query->id.number != 0 ? query->id.number : (int32_t)json_get_int(schema, "id", 0);
+        bool is_by_id = query->id.number != 0 && !query->subject;
+        *ret_id = is_by_id ? query->id.number : (int32_t)json_get_int(schema, "id", 0);
         err = compile_remote(remote, schema, out, reterr);
     }
     remote->layout = NULL;

@@ -52,6 +52,20 @@ static void visit_latest(struct task *task, struct bytes key, struct bytes value
     }
 }
 
+/* Find the subject's lowest id that is not below the one in the request. */
+static void visit_from_id(struct task *task, struct bytes key, struct bytes value)
+{
+    struct message_op *op = ((struct lookup_task *)task)->op;
+    int32_t *found = &op->result.schema_lookup_response.id;
+    struct subject_version version;
+
+    if (subject_version_get(key, value, &version) &&
+        version.id.number >= op->args.schema_lookup.id &&
+        (*found == 0 || version.id.number < *found)) {
+        *found = version.id.number;
+    }
+}
+
 static void visit_use(struct task *task, struct bytes key, struct bytes value)
 {
     struct lookup_task *lookup = (struct lookup_task *)task;
@@ -129,7 +143,7 @@ static enum task_result begin_lookup(struct task *task)
         return end_lookup(lookup, STATUS_BUSY, "timed out waiting for the schema registry");
     }
     const struct wire_schema_lookup *args = &lookup->op->args.schema_lookup;
-    lookup->op->result.schema_lookup_response.id = MAX(args->id, 0);
+    lookup->op->result.schema_lookup_response.id = args->subject.count > 0 ? 0 : MAX(args->id, 0);
     lookup->scan = (struct registry_scan){0};
     lookup->is_used = lookup->is_allowed = false;
     lookup->is_current = lookup->has_asked_compiler = false;
@@ -140,7 +154,8 @@ static enum task_result begin_lookup(struct task *task)
             lookup, STATUS_CLUSTER_DENIED,
             "permission denied: the user needs an ACL that allows 'read' on the subject");
     } else if (args->subject.count > 0) {
-        prepare_scan(lookup, key_of_version(args->subject, KEY_ALL), visit_latest);
+        prepare_scan(lookup, key_of_version(args->subject, KEY_ALL),
+                     args->id > 0 ? visit_from_id : visit_latest);
     }
     return TASK_NEXT;
 }
