@@ -252,6 +252,7 @@ void kv_field_walk(struct bytes value,
         }
         size_t end = starts[depth - 1];
         if (end + key.count + 4 > sizeof path) {
+            visit(ctx, "", depth > 1);
             skip_value(&cursor);
             continue;
         }

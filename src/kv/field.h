@@ -65,7 +65,7 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
 struct bytes kv_field_find(struct bytes value, struct bytes path);
 
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
- * arrays, more than 16 levels deep, or with a path of about 1 KiB or more. */
+ * arrays or more than 16 levels deep. A path of about 1 KiB or more is passed as "". */
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx);

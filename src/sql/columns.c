@@ -4,6 +4,7 @@
  */
 #include "base/strbuf.h"
 #include "kv/field.h"
+#include "sql/fields.h"
 #include "sql/time_checks.h"
 
 static int bind_value(sqlite3_stmt *statement, struct bytes value)
@@ -115,13 +116,17 @@ static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int c
 {
     struct sql_vtab *vtab = cursor->vtab;
     int status = sql_cursor_validate(cursor);
-
-    if (status != SQLITE_ERROR) {
-        return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
-    }
     struct pyr_error error;
-    sql_cursor_explain(cursor, column, &error);
-    return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+
+    if (status == SQLITE_ERROR) {
+        sql_cursor_explain(cursor, column, &error);
+        return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+    }
+    if (cursor->checks_fields && column == vtab->checked_column &&
+        sql_check_fields(cursor, &error) != PYR_OK) {
+        return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+    }
+    return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
 }
 
 static bool is_sql_text(struct bytes bytes)

@@ -54,16 +54,30 @@ static enum pyr_err decode_field(struct sql_cursor *cursor,
     *output = spare.io ? spare : (struct outbuf){.io = output->io, .bytes_max = output->bytes_max};
     *field = decoded->data;
     cursor->vtab->has_schemas = true;
+    cursor->schema_id = kind == FIELD_VALUE ? decoded->id : 0;
     cursor->is_json = kind == FIELD_VALUE && decoded->format != SCHEMA_JSON;
     return PYR_OK;
 }
 
 enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
+    cursor->schema_id = 0;
     if (!cursor->vtab->kv) { /* A table is searched by the bytes of its keys. */
         TRY(decode_field(cursor, FIELD_KEY, &cursor->key, reterr));
     }
     return decode_field(cursor, FIELD_VALUE, &cursor->value, reterr);
+}
+
+void sql_cursor_name_row(const struct sql_cursor *cursor, struct strbuf *out)
+{
+    if (cursor->vtab->kv) {
+        strbuf_put(out, "key ");
+        json_put_string(&(struct json){.text = out}, NULL,
+                        (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
+    } else {
+        strbuf_format(out, "partition %lld, offset %lld", (long long)cursor->integers[0],
+                      (long long)cursor->integers[1]);
+    }
 }
 
 void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error *reterr)
@@ -75,14 +89,7 @@ void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error 
     char buffer[128];
     struct strbuf row = strbuf_of(buffer, sizeof buffer);
 
-    if (vtab->kv) {
-        strbuf_put(&row, "key ");
-        json_put_string(&(struct json){.text = &row}, NULL,
-                        (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
-    } else {
-        strbuf_format(&row, "partition %lld, offset %lld", (long long)cursor->integers[0],
-                      (long long)cursor->integers[1]);
-    }
+    sql_cursor_name_row(cursor, &row);
     (void)err_set(reterr, PYR_ERR_INVALID,
                   "cannot read the field '%s' in '%s': the value at %s %s%.200s; "
                   "skip such rows with WHERE json_valid(value)",

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sql/fields.h"
 
+#include "base/strbuf.h"
 #include "kv/field.h"
+#include "schema/codec/keys.h"
 
 enum {
     /* Discovery leaves space for top-level fields, and for the fields that queries name. */
@@ -9,7 +11,35 @@ enum {
     SAMPLED_COLUMNS_MAX = 256,
 };
 
-/* -- Discovery -- */
+/* The field of a note which says that `SELECT *` must include the value. */
+#define WHOLE_VALUE "."
+
+/* -- Columns -- */
+
+bool sql_is_shown(const struct sql_vtab *vtab, int index)
+{
+    int value_column = vtab->source->key_column + 1;
+
+    if (vtab->columns[index].is_field) {
+        return !vtab->hides_fields && !vtab->columns[index].is_hidden;
+    }
+    return index < value_column || (index == value_column && vtab->shows_value);
+}
+
+/* Return the column that shows the top-level @field in `SELECT *`, or -1. Rows tend to have their
+ * fields in the same order, so the search starts at the column @first. */
+static int find_shown(const struct sql_vtab *vtab, struct bytes field, int first)
+{
+    for (int step = 0; step < vtab->column_count; step++) {
+        int index = (first + step) % vtab->column_count;
+        const struct sql_column *column = &vtab->columns[index];
+        if (column->is_field && !column->is_hidden &&
+            bytes_equal(bytes_of_text(column->name), field)) {
+            return index;
+        }
+    }
+    return -1;
+}
 
 bool sql_add_field(struct sql_vtab *vtab, const char *field, bool is_provisional)
 {
@@ -36,6 +66,8 @@ bool sql_add_field(struct sql_vtab *vtab, const char *field, bool is_provisional
     vtab->column_count += column->name != NULL;
     return column->name != NULL;
 }
+
+/* -- Discovery -- */
 
 static void visit_sampled(void *ctx, const char *field, bool is_nested)
 {
@@ -96,6 +128,102 @@ static enum pyr_err scan_fields(struct sql_cursor *cursor, struct pyr_error *ret
     return PYR_OK;
 }
 
+/* Add the fields of @type if it is a record or a message, and return whether it is. */
+static bool add_members(struct sql_vtab *vtab, const struct layout_type *type)
+{
+    if (!type || (type->kind != KIND_RECORD && type->kind != KIND_MESSAGE)) {
+        return false;
+    }
+    for (uint32_t index = 0; index < type->member_count; index++) {
+        char *name = sqlite3_mprintf("%.*s", TEXT_ARGS(type->members[index].name));
+        visit_sampled(vtab, name ? name : "", false);
+        sqlite3_free(name);
+    }
+    return true;
+}
+
+/* A Protobuf schema does not say which of its messages the records are. Return the one that has the
+ * most of the known fields, or NULL. */
+static const struct layout_type *guess_message(const struct sql_vtab *vtab,
+                                               const struct layout *layout)
+{
+    const struct layout_type *best = NULL;
+    int best_count = 0;
+
+    for (const struct layout_type *type = layout->first; type; type = type->next) {
+        int count = 0;
+        for (uint32_t index = 0; type->kind == KIND_MESSAGE && index < type->member_count;
+             index++) {
+            count += find_shown(vtab, type->members[index].name, 0) >= 0;
+        }
+        if (count > best_count) {
+            best = type;
+            best_count = count;
+        }
+    }
+    return best;
+}
+
+/* Add the top-level fields of @layout, and return whether its records can have no others. */
+static bool add_layout(struct sql_vtab *vtab, const struct layout *layout)
+{
+    const struct layout_type *root = layout->root;
+
+    if (layout->format == SCHEMA_JSON) {
+        return false;
+    }
+    if (layout->format == SCHEMA_PROTOBUF && root->member_count == 1) {
+        return add_members(vtab, root->members[0].type);
+    }
+    if (layout->format == SCHEMA_PROTOBUF) {
+        (void)add_members(vtab, guess_message(vtab, layout));
+        return false;
+    }
+    if (root->kind != KIND_UNION) {
+        return add_members(vtab, root);
+    }
+    bool has_only_records = true;
+    for (uint32_t index = 0; index < root->member_count; index++) {
+        has_only_records &= add_members(vtab, root->members[index].type);
+    }
+    return has_only_records;
+}
+
+/* Add the fields of all versions of the topic's subject. The subject may be missing or denied. That
+ * loses no data, because `SELECT *` checks its rows. */
+static enum pyr_err add_schemas(struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    char data[SUBJECT_BYTES_MAX + 2]; /* A name that is cut off is too long for a subject. */
+    struct strbuf subject = strbuf_of(data, sizeof data);
+    const struct layout *layout = NULL;
+    int32_t id = 0;
+
+    strbuf_format(&subject, "%s-value", vtab->name);
+    for (int count = 0; count < SQL_SCHEMAS_MAX; count++) {
+        TRY(sql_report_progress(vtab->catalog, 1, vtab->catalog->sample_rows, reterr));
+        if (decoder_next_version(vtab->catalog->decoder, data, &id, &layout, NULL) != PYR_OK) {
+            break;
+        }
+        if (add_layout(vtab, layout)) {
+            vtab->schema_ids[vtab->schema_count++] = id;
+        }
+    }
+    return PYR_OK;
+}
+
+static void add_notes(struct sql_vtab *vtab)
+{
+    for (const struct sql_note *note = vtab->catalog->notes; note; note = note->next) {
+        if (strcmp(note->table, vtab->name) != 0 || !note->field[0]) {
+            continue;
+        }
+        if (strcmp(note->field, WHOLE_VALUE) != 0) {
+            (void)sql_add_field(vtab, note->field, false);
+        }
+        vtab->shows_value |= find_shown(vtab, bytes_of_text(note->field), 0) < 0;
+    }
+}
+
 enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct sql_vtab *vtab = cursor->vtab;
@@ -109,12 +237,105 @@ enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct pyr_error *re
         cursor->skips_remote = false;
         err = scan_fields(cursor, reterr);
     }
-    for (const struct sql_note *note = vtab->catalog->notes; note; note = note->next) {
-        if (strcmp(note->table, vtab->name) == 0) {
-            (void)sql_add_field(vtab, note->field, false);
-        }
+    if (err == PYR_OK && vtab->has_schemas) {
+        err = add_schemas(vtab, reterr);
     }
+    add_notes(vtab);
     /* An embedded table that is not ordered cannot be scanned, but has lookups by key. */
     vtab->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].is_field;
+    for (int index = 0; index < vtab->column_count && !vtab->shows_value; index++) {
+        if (vtab->columns[index].is_field && sql_is_shown(vtab, index)) {
+            vtab->checked_column = index;
+        }
+    }
     return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
+}
+
+/* -- Checking the rows of SELECT * -- */
+
+bool sql_uses_all_fields(const struct sql_vtab *vtab, uint64_t used)
+{
+    enum { LAST_BIT = 63 }; /* It stands for all later columns too. */
+
+    for (int index = 0; index <= vtab->checked_column; index++) {
+        if (sql_is_shown(vtab, index) && !(used >> MIN(index, LAST_BIT) & 1)) {
+            return false;
+        }
+    }
+    return vtab->checked_column > 0;
+}
+
+struct row_check {
+    struct sql_vtab *vtab;
+    int column; /* Of the previous field. */
+    bool has_new_field;
+    bool is_noted;  /* The catalog had space for all notes. */
+    char field[64]; /* The last new field. */
+};
+
+static void note_field(struct row_check *check, const char *field)
+{
+    struct sql_vtab *vtab = check->vtab;
+    size_t count = vtab->catalog->note_count;
+    bool has_space = vtab->column_count + vtab->new_field_count < SAMPLED_COLUMNS_MAX;
+
+    if (!field[0] || (!has_space && !sql_catalog_note(vtab->catalog, vtab->name, field, false))) {
+        field = WHOLE_VALUE;
+    }
+    check->has_new_field = true;
+    check->is_noted &= sql_catalog_note(vtab->catalog, vtab->name, field, true) != NULL;
+    vtab->new_field_count += vtab->catalog->note_count > count;
+}
+
+static void visit_checked(void *ctx, const char *field, bool is_nested)
+{
+    struct row_check *check = ctx;
+
+    if (is_nested) {
+        return;
+    }
+    check->column = find_shown(check->vtab, bytes_of_text(field), check->column + 1);
+    if (check->column < 0) {
+        sqlite3_snprintf(sizeof check->field, check->field, "%s", field);
+        note_field(check, field);
+    }
+}
+
+static bool has_known_schema(const struct sql_cursor *cursor)
+{
+    for (int index = 0; index < cursor->vtab->schema_count; index++) {
+        if (cursor->vtab->schema_ids[index] == cursor->schema_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum pyr_err sql_check_fields(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct sql_catalog *catalog = cursor->vtab->catalog;
+    struct row_check check = {.vtab = cursor->vtab, .is_noted = true};
+    char data[128];
+
+    if (cursor->value.count == 0) {
+        return PYR_OK;
+    }
+    catalog->has_schemaless_rows |= !has_known_schema(cursor);
+    if (cursor->value.data[0] == '{') {
+        kv_field_walk(cursor->value, visit_checked, &check);
+    } else {
+        note_field(&check, WHOLE_VALUE);
+    }
+    catalog->has_new_fields |= check.has_new_field;
+    if (!check.has_new_field || (check.is_noted && catalog->defers_new_fields)) {
+        return PYR_OK;
+    }
+    struct strbuf row = strbuf_of(data, sizeof data);
+    sql_cursor_name_row(cursor, &row);
+    return err_set(reterr, PYR_ERR_CLOSED,
+                   "SELECT * has no column for %s%s of the row at %s in '%s'; select value or name "
+                   "the columns%s",
+                   check.field[0] ? "the field " : "the value", check.field, data,
+                   cursor->vtab->name,
+                   catalog->options ? "" : ", or call pyralog_connect again and repeat the query");
 }

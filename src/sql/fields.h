@@ -3,7 +3,12 @@
  * Decides which JSON fields are columns.
  *
  * SQLite needs the columns of a virtual table before it compiles a statement. They come from the
- * first rows, and from the catalog's notes.
+ * first rows, from all versions of the topic's schemas, and from the catalog's notes.
+ *
+ * A later row may have further fields, so `SELECT *` checks each row that it returns, and takes a
+ * note of each new field: one that its columns lack. A session then runs the statement again with
+ * the new columns. If rows have already left the session, or the extension runs the statement, it
+ * fails instead. A field that cannot have a column makes `SELECT *` include `value`.
  */
 #pragma once
 
@@ -16,3 +21,14 @@ bool sql_add_field(struct sql_vtab *vtab, const char *field, bool is_provisional
 
 /** Add the columns of the virtual table of the new @cursor, which reads its first rows. */
 MUST_CHECK enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct pyr_error *reterr);
+
+/** Return whether `SELECT *` includes the column @index. */
+bool sql_is_shown(const struct sql_vtab *vtab, int index);
+
+/** Return whether @used, which is SQLite's colUsed, has all the columns of `SELECT *`, and those
+ * may lack a field. */
+bool sql_uses_all_fields(const struct sql_vtab *vtab, uint64_t used);
+
+/** Take a note of each new field in the current row of @cursor. Fails with PYR_ERR_CLOSED if there
+ * is one, unless the catalog `defers_new_fields`. */
+MUST_CHECK enum pyr_err sql_check_fields(struct sql_cursor *cursor, struct pyr_error *reterr);

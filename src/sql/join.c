@@ -9,6 +9,7 @@
  * If the rows do not fit in the memory limit, the cursor goes on reading from its source.
  */
 #include "base/checksum.h"
+#include "sql/fields.h"
 #include "sql/times.h"
 
 /* The cost of starting a remote scan, in rows. It may take a request to each partition. */
@@ -40,6 +41,7 @@ void sql_join_plan(const struct sql_vtab *vtab,
     join->has_list = plan->has_list;
     join->compares_times = plan->compares_times;
     join->skips_decoding = (info->colUsed & ~headers_bit) >> vtab->source->key_column == 0;
+    join->uses_all_fields = sql_uses_all_fields(vtab, info->colUsed);
     join->reads_headers = (info->colUsed & headers_bit) != 0;
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         arguments += plan->terms[slot] != NULL;

@@ -98,6 +98,14 @@ static int compile(struct sql_catalog *catalog,
     return status;
 }
 
+enum pyr_err sql_reopen_tables(struct sql_catalog *catalog, struct pyr_error *reterr)
+{
+    TRY(sql_catalog_refresh(catalog, reterr));
+    /* Views remember the positions of their tables' columns. */
+    int status = sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL);
+    return status == SQLITE_OK ? PYR_OK : sql_error(catalog, status, reterr);
+}
+
 /* An unknown table may be newer than the catalog, and an unknown column may be a rare field. Reopen
  * the statement's tables, which then search for the field, for as long as that finds something. */
 enum pyr_err sql_prepare(struct sql_catalog *catalog,
@@ -123,15 +131,11 @@ enum pyr_err sql_prepare(struct sql_catalog *catalog,
             break;
         }
         searched_at = wanted ? catalog->note_count : searched_at;
-        TRY(sql_catalog_refresh(catalog, reterr));
-        /* Views remember the positions of their tables' columns. */
-        status = sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL);
-        if (status == SQLITE_OK) {
-            catalog->plan_count = 0;
-            catalog->wanted = wanted;
-            status = compile(catalog, text, ret_query, tail);
-            catalog->wanted = NULL;
-        }
+        TRY(sql_reopen_tables(catalog, reterr));
+        catalog->plan_count = 0;
+        catalog->wanted = wanted;
+        status = compile(catalog, text, ret_query, tail);
+        catalog->wanted = NULL;
     }
     return status == SQLITE_OK ? PYR_OK : sql_error(catalog, status, reterr);
 }

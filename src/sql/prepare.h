@@ -13,6 +13,9 @@
 /** Convert the @status of the latest failed SQLite call on @catalog's connection. */
 enum pyr_err sql_error(const struct sql_catalog *catalog, int status, struct pyr_error *reterr);
 
+/** Make all tables discover their columns again when a statement next uses them. */
+MUST_CHECK enum pyr_err sql_reopen_tables(struct sql_catalog *catalog, struct pyr_error *reterr);
+
 /** Search the tables of each subquery in @text for the unqualified names that they seem to lack.
  * Mistakes in @text are left for sql_prepare to report. */
 MUST_CHECK enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,

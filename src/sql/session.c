@@ -4,6 +4,10 @@
  *
  * The cache is a short list in order of last use. A result is found by its statement's text and
  * parameters, and is valid while the tables that it was read from have the same versions.
+ *
+ * The columns of a result cannot change once a part of it has gone to on_rows. So if `SELECT *` may
+ * still meet new fields (fields.h) when the first part is full, the run continues as a dry run: it
+ * keeps no rows, and only learns the fields for the next run.
  */
 #include <ctype.h>
 #include <stdlib.h>
@@ -35,6 +39,8 @@ struct result {
     sqlite3_str *data;   /* The texts and blobs, in the order of `values`. */
     size_t column_count;
     bool is_streamed; /* The earlier rows have gone to on_rows. */
+    bool is_dry_run;
+    bool follows_dry_run;
     uint64_t generation;
     struct sql_versions versions;
     char note[256];
@@ -341,6 +347,7 @@ static enum pyr_err limit_result(struct pyr_sql *sql,
                                  struct pyr_error *reterr)
 {
     const struct pyr_sql_options *options = &sql->options;
+    struct sql_catalog *catalog = &sql->catalog;
     bool is_too_large = result_bytes(result) > options->result_bytes_max ||
                         sqlite3_str_errcode(result->data) == SQLITE_TOOBIG;
 
@@ -356,7 +363,14 @@ static enum pyr_err limit_result(struct pyr_sql *sql,
     if (!options->on_rows || (!is_too_large && result_bytes(result) < PART_BYTES_MAX)) {
         return PYR_OK;
     }
+    bool may_lack_columns =
+        catalog->has_new_fields || (catalog->has_schemaless_rows && !result->follows_dry_run);
+    if (may_lack_columns && catalog->defers_new_fields) {
+        result->is_dry_run = true;
+        return PYR_OK;
+    }
     const struct pyr_sql_result part = result_finish(result, false);
+    catalog->defers_new_fields = false;
     result->is_streamed = true;
     if (!options->on_rows(options->ctx, &part)) {
         return err_set(reterr, PYR_ERR_CLOSED, "interrupted");
@@ -380,12 +394,13 @@ static enum pyr_err read_rows(struct pyr_sql *sql,
         result_restart(result, query);
     }
     for (; status == SQLITE_ROW; status = sqlite3_step(query), ++*rows) {
-        for (int column = 0; result && column < count; column++) {
+        if (!result || result->is_dry_run) {
+            continue;
+        }
+        for (int column = 0; column < count; column++) {
             result_add_column(result, query, column);
         }
-        if (result) {
-            TRY(limit_result(sql, query, result, *rows, reterr));
-        }
+        TRY(limit_result(sql, query, result, *rows, reterr));
     }
     return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }
@@ -504,6 +519,8 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     }
     catalog->scan_count = 0;
     memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
+    catalog->defers_new_fields = sqlite3_stmt_readonly(statement->query);
+    catalog->has_new_fields = catalog->has_schemaless_rows = false;
     catalog->is_timed = statement->plan != NULL;
     catalog->versions = (struct sql_versions){
         .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
@@ -532,6 +549,45 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
                                     !result->is_streamed && catalog->versions.count > 0 &&
                                     sqlite3_stmt_readonly(statement->query);
     return err;
+}
+
+/* Run @statement until the columns of its `SELECT *` cover its rows. */
+static enum pyr_err run_until_complete(struct pyr_sql_statement *statement,
+                                       struct result *result,
+                                       struct pyr_error *reterr)
+{
+    struct sql_catalog *catalog = &statement->sql->catalog;
+
+    for (bool is_first = true;; is_first = false) {
+        size_t note_count = catalog->note_count;
+        enum pyr_err err = run_statement(statement, result, reterr);
+        if (!catalog->has_new_fields && (err != PYR_OK || !result->is_dry_run)) {
+            return err;
+        }
+        result->versions.is_complete = false;
+        (void)sqlite3_reset(statement->query);
+        (void)sqlite3_reset(statement->plan);
+        if (catalog->has_new_fields) {
+            TRY(sql_reopen_tables(catalog, reterr));
+            sql_catalog_replan(catalog);
+        }
+        /* A statement that writes stops at its first new field, and SQLite rolls it back. */
+        bool has_failed_otherwise = err != PYR_OK && catalog->defers_new_fields;
+        if (result->is_streamed || has_failed_otherwise) {
+            return err;
+        }
+        if (catalog->has_new_fields && !is_first && catalog->note_count == note_count) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "SELECT * cannot add more columns; select value or name the columns");
+        }
+        catalog->err = PYR_OK;
+        sqlite3_str_reset(result->values);
+        sqlite3_str_reset(result->data);
+        result->column_count = 0;
+        result->note[0] = '\0';
+        result->follows_dry_run |= result->is_dry_run;
+        result->is_dry_run = false;
+    }
 }
 
 enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
@@ -578,7 +634,7 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
         result_free(result);
         result = cached;
     } else if (err == PYR_OK) {
-        err = run_statement(statement, result, reterr);
+        err = run_until_complete(statement, result, reterr);
     }
     (void)sqlite3_reset(statement->query);
     (void)sqlite3_reset(statement->plan);

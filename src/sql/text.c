@@ -26,6 +26,36 @@ bool sql_names_collation(const char *text)
     return false;
 }
 
+static bool has_star(const char *text)
+{
+    bool starts_column = false;
+
+    for (const char *token = text, *end = text; token[0]; token = end) {
+        if (query_skip_token(&end) == QUERY_BLANK) {
+            continue;
+        }
+        if (starts_column && token[0] == '*') {
+            return true;
+        }
+        starts_column = sql_is_keyword(token, end, "SELECT") || sql_is_keyword(token, end, "ALL") ||
+                        sql_is_keyword(token, end, "DISTINCT") || token[0] == ',' ||
+                        sql_is_keyword(token, end, ".");
+    }
+    return false;
+}
+
+bool sql_is_running_star(sqlite3 *db)
+{
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+         statement = sqlite3_next_stmt(db, statement)) {
+        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
+        if (text && has_star(text)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return whether a parenthesis after this token starts the arguments of a function. */
 static bool is_function_name(const char *token, const char *end)
 {

@@ -15,6 +15,9 @@ bool sql_is_keyword(const char *token, const char *end, const char *word);
 /** Return whether the statement @text has the keyword COLLATE. */
 bool sql_names_collation(const char *text);
 
+/** Return whether a running statement of @db has `*` or `t.*` as a result column. */
+bool sql_is_running_star(sqlite3 *db);
+
 /** Return whether the statement @text may have a row value on the left of IN: `(a, b) IN ...`. */
 bool sql_has_row_value_in(const char *text);
 

@@ -279,6 +279,8 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
     cursor->limit = 0;
     cursor->skips_decoding = description && sql_join_plan_of(description).skips_decoding;
     cursor->reads_headers = description && sql_join_plan_of(description).reads_headers;
+    cursor->checks_fields = description && sql_join_plan_of(description).uses_all_fields &&
+                            sql_is_running_star(cursor->vtab->catalog->db);
     for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
         if (plan_id >> slot & 1) {
             plan->values[slot] = values[used++];
@@ -362,12 +364,9 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
     sqlite3_str_appendall(schema, "CREATE TABLE x(");
     for (int index = 0; index < vtab->column_count; index++) {
         const struct sql_column *column = &vtab->columns[index];
-        int after_key = index - vtab->source->key_column;
-        bool is_hidden = column->is_field ? vtab->hides_fields || column->is_hidden
-                         : after_key == 1 ? !vtab->shows_value
-                                          : after_key > 1;
         sqlite3_str_appendf(schema, "\"%w\" %s%s%s, ", column->name, column_type(vtab, index),
-                            is_hidden ? " HIDDEN" : "", column_collation(vtab, index));
+                            sql_is_shown(vtab, index) ? "" : " HIDDEN",
+                            column_collation(vtab, index));
     }
     sqlite3_str_appendf(schema, "PRIMARY KEY(%s)) WITHOUT ROWID", vtab->source->primary_key);
     char *text = sqlite3_str_finish(schema);

@@ -32,6 +32,7 @@ enum {
     SQL_BUILT_INS_MAX = 6,
     SQL_BUILT_IN_NAME_BYTES = 16,
     SQL_JOIN_COLUMNS_MAX = 4,
+    SQL_SCHEMAS_MAX = 256,      /* Discovery reads this many versions of a topic's schema. */
     SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
     SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
     SQL_BOUND_BYTES_MAX = 1000, /* Less than the length at which an index truncates a text. */
@@ -84,10 +85,11 @@ struct sql_join_plan {
     uint32_t literal_slots;              /* A bit for each slot whose value never changes. */
     bool has_variable_bound;
     bool is_sorted;
-    bool has_list;       /* As in struct sql_plan. */
-    bool compares_times; /* As in struct sql_plan. */
-    bool skips_decoding; /* As in struct sql_cursor. */
-    bool reads_headers;  /* As in struct sql_cursor. */
+    bool has_list;        /* As in struct sql_plan. */
+    bool compares_times;  /* As in struct sql_plan. */
+    bool skips_decoding;  /* As in struct sql_cursor. */
+    bool reads_headers;   /* As in struct sql_cursor. */
+    bool uses_all_fields; /* See sql_uses_all_fields. */
 };
 
 /* The repeated scans of one plan (join.c). A cursor has one for each branch of an OR. */
@@ -112,7 +114,7 @@ struct sql_join {
 struct sql_note {
     struct sql_note *next;
     char *table;
-    char *field;       /* A field that a search found, or "" for the member below. */
+    char *field;       /* A field that a search or `SELECT *` found, or "" for the member below. */
     struct pyr_kv *kv; /* The table, if the application supplied it. */
 };
 
@@ -180,6 +182,9 @@ struct sql_catalog {
     /* By column: the field that is hidden by a built-in column which the statement has read, or
      * "". */
     char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
+    bool defers_new_fields;   /* The session can still drop its rows and start over (fields.h). */
+    bool has_new_fields;      /* `SELECT *` has met a field that its columns lack. */
+    bool has_schemaless_rows; /* `SELECT *` has met a row that has none of the known schemas. */
     struct sql_advisor *advisor; /* NULL between statements. */
 };
 
@@ -209,6 +214,12 @@ struct sql_vtab {
     bool has_wanted;           /* The search for sql_catalog.wanted has succeeded. */
     bool shows_value;  /* `SELECT *` includes the value, because the fields do not cover it. */
     bool hides_fields; /* `SELECT *` leaves out the fields, because some values are not JSON. */
+    /* The column at which `SELECT *` checks a row for new fields. It is 0 if no check is needed,
+     * because the value is shown or the user has listed the fields. */
+    int checked_column;
+    int new_field_count; /* The notes that those checks have added. */
+    int schema_count;
+    int32_t schema_ids[SQL_SCHEMAS_MAX]; /* The schemas whose fields are all columns. */
     int column_count;
     struct sql_column columns[SQL_COLUMNS_MAX];
 };
@@ -226,9 +237,11 @@ struct sql_cursor {
     bool has_skipped;
     bool skips_decoding; /* The plan needs neither keys nor values. */
     bool reads_headers;
+    bool checks_fields; /* The cursor serves a `SELECT *`. */
     /* The current row. `integers` is indexed by column. */
     bool is_end;
-    bool is_json; /* The value has been validated. */
+    bool is_json;      /* The value has been validated. */
+    int32_t schema_id; /* Of the value, or 0. */
     struct bytes key;
     struct bytes value;
     struct bytes headers; /* A JSON object, in `header_text`. Set only if `reads_headers`. */
@@ -335,6 +348,9 @@ MUST_CHECK enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_
 /** Set the `headers` of @cursor from its current record. */
 MUST_CHECK enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor,
                                                   struct pyr_error *reterr);
+
+/** Write the key of the current row, or its partition and offset, to @out. */
+void sql_cursor_name_row(const struct sql_cursor *cursor, struct strbuf *out);
 
 /** Set @reterr to why @column, a field, cannot be read from the current row, which is not JSON. */
 void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error *reterr);

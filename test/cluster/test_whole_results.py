@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import harness
-from test_schemas import WithRegistry
+from test_schemas import WithRegistry, record
 
 RECORDS = 1000
 START_MS = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
@@ -112,6 +112,53 @@ class WholeResults(WithRegistry):
             done = subprocess.run(self.cluster.command("sql", endless), stdout=full, stderr=subprocess.PIPE, text=True, check=False)
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("cannot write to standard output", done.stderr)
+
+    def star(self, topic, *options):
+        """Return the lines of `SELECT *` in CSV, without the four built-in columns."""
+        return [line.split(",", 4)[4] for line in self.run_ok("sql", "-fcsv", *options, f"SELECT * FROM {topic}").splitlines()]
+
+    def test_star_of_schemas(self):
+        """sql: SELECT * has the fields of all versions of the topic's schema, whether or not rows have them"""
+        protobuf = 'syntax = "proto3"; message Other {{ int32 other = 1; }} message Order {{ {} }}'
+        for topic, versions in (
+            ("avro", [record(*((name, "int") for name in names)) for names in ("n", "na", "nb", "n")]),
+            ("proto", [protobuf.format(f"int32 n = 1; {more}") for more in ("", "int32 a = 2;", "int32 b = 3;", "")]),
+        ):
+            self.ok("PUT", f"/config/{topic}-value", {"compatibility": "NONE"})
+            kind, message = ("PROTOBUF", ["--value-message=Order"]) if topic == "proto" else ("AVRO", [])
+            ids = [self.register(f"{topic}-value", version, schemaType=kind) for version in versions]
+            self.fill(topic, ['{"n":1}'] * 200, f"--value-schema={ids[0]}", *message)
+            self.run_ok("produce", f"--value-schema={ids[1]}", *message, topic, lines='{"n":2,"a":3}')
+            self.assertEqual(self.star(topic, "--max-result=1KiB"), ["n,a,b", *["1,,"] * 200, "2,3,"])
+            result = self.ok("POST", "/api/v1/sql", {"statement": f"SELECT * FROM {topic} LIMIT 1"})
+            self.assertEqual(result["columns"][4:], ["n", "a", "b"])
+
+        # Rows with known schemas are printed without a dry run, so a later row without one is an error.
+        self.run_ok("produce", "avro", lines='{"late":1}')
+        self.assertRegex(self.run_failing("sql", "--max-result=1KiB", "SELECT * FROM avro"), "no column for the field late .* offset 201")
+        self.assertEqual(self.star("avro")[-1], ",,,1")
+
+    def test_star_of_json(self):
+        """sql: SELECT * has the fields that only late rows of plain JSON have, also in parts and over HTTP"""
+        self.fill("plain", ['{"n":1}'] * 200 + ['{"a":2}', '{"b":3}'])
+        for options in [], ["--max-result=1KiB"]:
+            self.assertEqual(self.star("plain", *options), ["n,a,b", *["1,,"] * 200, ",2,", ",,3"])
+        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": "SELECT * FROM plain"})["rows"][-1][4:], [None, None, 3])
+
+    def test_star_in_extension(self):
+        """sql: in the SQLite extension, SELECT * fails at a new field, and has it after pyralog_connect"""
+        self.fill("grown", ['{"n":1}'])
+        produce = " ".join(map(str, self.cluster.command("produce", "grown")))
+        late = self.cluster.directory / "late.json"
+        late.write_text('{"late":2}')
+        query = "SELECT * FROM grown WHERE offset = 1"
+        shell = self.sqlite3()
+        script = [f"{query};", f".system {produce} <{late} >/dev/null", "SELECT n FROM grown WHERE offset = 1;"]
+        start = [f"{line};" if line.startswith("SELECT") else line for line in shell[4:]]
+        lines = [*start, *script, f"{query};", *start[1:], f"{query};"]
+        done = subprocess.run(shell[:4], input="\n".join(lines), capture_output=True, text=True, check=False)
+        self.assertEqual(done.stderr.count("no column for the field late of the row at partition 0, offset 1"), 1, done.stderr)
+        self.assertRegex(done.stdout, r"key,n,late\n0,1,\d+,,,2\n$")
 
     @harness.margin
     def test_export_memory(self):

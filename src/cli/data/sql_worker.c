@@ -79,6 +79,9 @@ static enum pyr_err fetch_from_node(void *ctx,
     struct layout_response response;
     (void)ctx;
 
+    if (query->subject) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "the SQL worker looks schemas up only by id");
+    }
     if (!worker_send(WORKER_SERVICE_FD,
                      (struct bytes){(const uint8_t *)&query->id, sizeof query->id}) ||
         recv(WORKER_SERVICE_FD, &response, sizeof response, MSG_WAITALL) != sizeof response ||

@@ -2,8 +2,8 @@
 /*
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
- * Covers sql/vtab.c, sql/columns.c, sql/join.c, sql/prepare.c, sql/text.c, sql/table.c,
- * sql/times.c, sql/time_comparisons.c, sql/time_checks.c and sql/bytecode.c.
+ * Covers sql/vtab.c, sql/fields.c, sql/columns.c, sql/join.c, sql/prepare.c, sql/text.c,
+ * sql/table.c, sql/times.c, sql/time_comparisons.c, sql/time_checks.c and sql/bytecode.c.
  * test/cluster/test_sql.py compares random queries with plain SQLite, and covers sql/topic.c,
  * sql/extension.c and cli/data/sql.c.
  */
@@ -715,5 +715,79 @@ TEST(sql, compares_keys_by_their_bytes)
     check_plan(&fixture, "key, ms FROM users ORDER BY 1 LIMIT 3", "full scan, limit", 3);
     CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE days AS SELECT '2027-01-02 00:00' day"), "");
     CHECK_TEXT(run(&fixture, "SELECT count(*) FROM days CROSS JOIN users ON day = key"), "2|");
+    fixture_close(&fixture);
+}
+
+/* Return the last column of the result of @query: its name, then its text in the last row. */
+static const char *last_column(struct fixture *fixture, const char *query)
+{
+    const struct pyr_sql_result *result = &fixture->result;
+
+    CHECK(!strstr(run(fixture, query), "PYR_ERR"));
+    const struct pyr_sql_value *last =
+        &result->values[result->row_count * result->column_count - 1];
+    (void)snprintf(fixture->text, sizeof fixture->text, "%s=%s",
+                   result->columns[result->column_count - 1].data,
+                   last->type == PYR_SQL_TEXT ? last->data : "");
+    return fixture->text;
+}
+
+TEST(sql, gives_select_star_the_fields_of_late_rows)
+{
+    static const char *const queries[] = {
+        "SELECT * FROM users",
+        "SELECT DISTINCT * FROM (SELECT * FROM users WHERE key > 'u998') ORDER BY key",
+        "SELECT 1, b.* FROM users a JOIN users b USING (key) WHERE a.key >= 'v'",
+        "SELECT * FROM everyone WHERE key = 'v'",
+        "SELECT * FROM alias",
+    };
+    struct fixture fixture;
+    char value[64];
+    char expected[64];
+
+    fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 1 << 20,
+                                                     .cache_bytes_max = 1 << 20});
+    CHECK_TEXT(run(&fixture, "CREATE VIEW everyone AS SELECT * FROM users"), "");
+    CHECK_TEXT(run(&fixture, "CREATE VIRTUAL TABLE alias USING users"), "");
+    for (size_t index = 0; index < COUNT_OF(queries); index++) {
+        (void)run(&fixture, queries[index]);
+        (void)snprintf(value, sizeof value, "{\"late%zu\":\"x\"}", index);
+        (void)snprintf(expected, sizeof expected, "late%zu=x", index);
+        put(&fixture, "v", value);
+        CHECK_TEXT(last_column(&fixture, queries[index]), expected);
+    }
+    put(&fixture, "v", "{\"copied\":\"x\"}");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE copy AS SELECT * FROM users"), "");
+    CHECK_TEXT(run(&fixture, "SELECT count(*), max(copied) FROM copy"), "1001|x|");
+    put(&fixture, "v", "{\"unlisted\":\"x\"}");
+    CHECK_TEXT(run(&fixture, "CREATE VIRTUAL TABLE listed USING users(city, age)"), "");
+    CHECK_TEXT(last_column(&fixture, "SELECT * FROM listed"), "age=");
+    fixture_close(&fixture);
+}
+
+TEST(sql, gives_select_star_the_value_if_a_late_field_cannot_have_a_column)
+{
+    char many[8192];
+    char long_name[1200];
+    const char *const values[] = {"[1]",      "{\"key\":1}", "{\"CITY\":1}", "{\"home.zip\":1}",
+                                  "{\"\":1}", many,          long_name};
+    struct strbuf text = strbuf_of(many, sizeof many);
+    struct fixture fixture;
+
+    for (int number = 0; number < 600; number++) {
+        strbuf_format(&text, "%c\"f%d\":1", number == 0 ? '{' : ',', number);
+    }
+    strbuf_put(&text, "}");
+    (void)snprintf(long_name, sizeof long_name, "{\"%01100d\":1}", 0);
+    fixture_open(&fixture, NULL);
+    for (size_t index = 0; index < COUNT_OF(values); index++) {
+        pyr_sql_close(fixture.sql);
+        CHECK_INT(pyr_sql_open(NULL, NULL, &fixture.sql, NULL), PYR_OK);
+        CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, NULL), PYR_OK);
+        put(&fixture, "v", values[index]);
+        CHECK(!strstr(run(&fixture, "SELECT * FROM users WHERE key = 'v'"), "PYR_ERR"));
+        CHECK_TEXT(fixture.result.columns[1].data, "value");
+        CHECK_TEXT(fixture.result.values[1].data, values[index]);
+    }
     fixture_close(&fixture);
 }
