@@ -70,7 +70,7 @@ modules = {
   'whole_transactions': [],
 }
 if dep_rdkafka.found()
-  modules += {'forward': ['Forward.test_records'], 'migrate': []}
+  modules += {'forward': ['Forward.test_records'], 'migrate': [], 'schema_copies': []}
 endif
 if dep_sqlite.found()
   modules += {
@@ -82,7 +82,7 @@ if dep_sqlite.found()
 endif
 
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
-is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'schema_copies', 'sql', 'tls'] # These call harness.seed().
 # event_loop.c notices calls of these functions.
 sleep_wrappers = []
 foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', 'sem_wait', 'poll', 'clock_nanosleep', 'getaddrinfo']

@@ -170,7 +170,7 @@ static void note_reserved_id(struct backup_schemas *schemas, int32_t id)
     if (id == INT32_MAX || registry_map_get(&schemas->reserved, key_of_id("reserved", id)).data) {
         return;
     }
-    if (own.data && !(saved.data && registry_schemas_match(schemas->api->io, own, saved))) {
+    if (own.data && !registry_schemas_match(schemas->api->io, &schemas->own, &schemas->saved, id)) {
         schemas->foreign_id = id;
     }
     if (saved.data || own.data || is_plausible) {

@@ -12,6 +12,7 @@
 
 #include "admin/engine.h"
 #include "client/api.h"
+#include "schema/client/remote.h"
 
 enum { FORWARD_SITE_BYTES_MAX = 64 };
 
@@ -21,6 +22,8 @@ struct forward_options {
     const char *to_config;        /* The path of a file of librdkafka properties, or NULL. */
     const char *registry_url;     /* The URL of the target cluster's schema registry, or NULL. */
     const char *registry_ca_file; /* May be NULL. */
+    /* Compiles a schema of that registry. It is called with the reporter's context. */
+    remote_compile_fn *compile_schema;
     /* The forwarder's name. NULL derives one from the id of this cluster. */
     const char *site;
     /* Prepended to the names of topics and schema registry subjects in the target cluster. Not

@@ -14,6 +14,9 @@
  *
  * A key of eight bytes that seems to name a schema which only values use is taken for a 64-bit
  * number instead. An id in a record header is always taken for a schema id.
+ *
+ * In Protobuf, the position of the message type follows the id. It depends on the form in which a
+ * registry first got the schema, so it is translated too, by the name of the type.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -22,7 +25,6 @@
 #include "admin/forward/forwarder.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "schema/client/remote.h"
 
 enum {
     KNOWN_IDS_MAX = 256,
@@ -57,6 +59,7 @@ struct forward_schemas {
     struct remote site;
     struct remote center;
     struct decoder *decoder;
+    struct decoder *center_decoder; /* Only caches the layouts of the target's registry. */
     /* Buffers for the latest translated key and value, which hold the target cluster's schema id.
      * If the id is in a record header, the buffer holds that header's value instead. */
     struct outbuf rewritten[FIELD_KIND_COUNT];
@@ -80,12 +83,15 @@ static struct forward_schemas *open_forward_schemas(const struct forwarder *forw
     schemas->center.ca_file = options->registry_ca_file ? options->registry_ca_file : "";
     schemas->center.is_canceled = forwarder->reporter.is_interrupted;
     schemas->center.ctx = forwarder->reporter.ctx;
+    schemas->center.compile = options->compile_schema;
     if (options->registry_url) {
         remote_set_url(&schemas->center, options->registry_url);
     }
     schemas->decoder =
         decoder_create(forwarder->io, schema_source_of(forwarder->api), SCHEMAS_BYTES_MAX);
-    ASSERT(schemas->decoder);
+    schemas->center_decoder =
+        decoder_create(forwarder->io, remote_source(&schemas->center), SCHEMAS_BYTES_MAX);
+    ASSERT(schemas->decoder && schemas->center_decoder);
     for (size_t kind = 0; kind < FIELD_KIND_COUNT; kind++) {
         schemas->rewritten[kind] = (struct outbuf){.io = forwarder->io, .bytes_max = SIZE_MAX / 2};
     }
@@ -100,6 +106,7 @@ void schemas_close(struct forwarder *forwarder)
         remote_close(&schemas->site);
         remote_close(&schemas->center);
         decoder_destroy(schemas->decoder);
+        decoder_destroy(schemas->center_decoder);
         outbuf_free(&schemas->rewritten[FIELD_KEY]);
         outbuf_free(&schemas->rewritten[FIELD_VALUE]);
         free(schemas);
@@ -471,6 +478,35 @@ static enum pyr_err ensure_center_id(struct forwarder *forwarder,
     return err;
 }
 
+/* If @rest, which follows the id @known, starts with the position of a Protobuf message type, skip
+ * that, and append the type's position in the target's registry to @out. */
+static enum pyr_err translate_position(struct forward_schemas *schemas,
+                                       const struct known_id *known,
+                                       struct bytes *rest,
+                                       struct outbuf *out,
+                                       struct pyr_error *reterr)
+{
+    const struct schema_id center_id = {.number = known->center_id};
+    const struct layout *site = NULL;
+    const struct layout *center = NULL;
+
+    /* A zero stands for the schema's first message, which is the same in every form. */
+    if (rest->count == 0 || rest->data[0] == 0) {
+        return PYR_OK;
+    }
+    TRY_WRAP(decoder_find_layout(schemas->decoder, &known->id, &site, reterr), reterr,
+             "cannot read schema %" PRId32 " at the site", known->site_id);
+    if (site->format != SCHEMA_PROTOBUF) {
+        return PYR_OK;
+    }
+    TRY_WRAP(decoder_find_layout(schemas->center_decoder, &center_id, &center, reterr), reterr,
+             "cannot read schema %" PRId32 " at the center", known->center_id);
+    TRY_WRAP(codec_translate_position(site, center, rest, out, reterr), reterr,
+             "cannot translate the %s from schema %" PRId32 " to the center's schema %" PRId32,
+             field_names[known->kind], known->site_id, known->center_id);
+    return PYR_OK;
+}
+
 static enum pyr_err translate_field(struct forwarder *forwarder,
                                     const struct forward_topic *topic,
                                     enum field_kind kind,
@@ -506,11 +542,13 @@ static enum pyr_err translate_field(struct forwarder *forwarder,
     TRY(ensure_center_id(forwarder, known, reterr));
 
     struct outbuf *out = &forwarder->schemas->rewritten[kind];
+    struct bytes rest = is_in_header ? framing.header_rest : framing.data;
     uint8_t prefix[SCHEMA_PREFIX_BYTES] = {0};
     put_be32(prefix + 1, (uint32_t)known->center_id);
     outbuf_clear(out);
     outbuf_put(out, (struct bytes){prefix, sizeof prefix});
-    outbuf_put(out, is_in_header ? framing.header_rest : framing.data);
+    TRY(translate_position(forwarder->schemas, known, &rest, out, reterr));
+    outbuf_put(out, rest);
     if (out->has_failed) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a translated record");
     }

@@ -5,7 +5,7 @@
 
 #include "base/checksum.h"
 #include "schema/client/table.h"
-#include "schema/codec/json_tree.h"
+#include "schema/codec/codec.h"
 #include "schema/codec/logical.h"
 
 /* The size up to which registry entries are combined into one write. The registry's table accepts 1
@@ -156,7 +156,9 @@ enum pyr_err import_read_registry(struct pyr_client *api,
 
 /* -- Conflicts -- */
 
-bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right)
+/* Return whether the entries @left and @right have the same hash. Each is a stored schema, or a
+ * placeholder that reserves an id for a schema. */
+static bool have_same_hash(struct io *io, struct bytes left, struct bytes right)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
     struct json_node *left_schema = NULL;
@@ -173,6 +175,29 @@ bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right
                                json_text(json_get(right_schema, "hash")));
     region_clear(&region);
     return is_same;
+}
+
+bool registry_schemas_match(struct io *io,
+                            const struct kv_map *left,
+                            const struct kv_map *right,
+                            int32_t id)
+{
+    const struct bytes left_schema = registry_map_get(left, key_of_id("schema", id));
+    const struct bytes right_schema = registry_map_get(right, key_of_id("schema", id));
+    const struct registry_key layout = key_of_id("layout", id);
+    struct region region = {.io = io, .bytes_max = SIZE_MAX};
+
+    if (!left_schema.data || !right_schema.data) {
+        return false;
+    }
+    if (bytes_equal(left_schema, right_schema)) {
+        return true;
+    }
+    bool is_match = have_same_hash(io, left_schema, right_schema) &&
+                    codec_positions_match(registry_map_get(left, layout),
+                                          registry_map_get(right, layout), &region);
+    region_clear(&region);
+    return is_match;
 }
 
 /* Return PYR_ERR_FOREIGN, with a message that names the target cluster's schema @id and ends with
@@ -206,7 +231,7 @@ static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
     if (attempt->merge->may_reuse_ids) {
         return PYR_OK;
     }
-    if (reservation.data && !registry_schemas_match(attempt->api->io, reservation, schema)) {
+    if (reservation.data && !have_same_hash(attempt->api->io, reservation, schema)) {
         return err_set(
             reterr, PYR_ERR_FOREIGN,
             "this cluster has reserved the source's schema id %" PRId32
@@ -234,7 +259,8 @@ static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
     bool is_schema = key_is_of(entry->key, "schema");
     struct subject_version version;
 
-    if (is_schema && own.data && !registry_schemas_match(attempt->api->io, own, entry->value)) {
+    if (is_schema && own.data &&
+        !registry_schemas_match(attempt->api->io, &attempt->target, attempt->merge->source, id)) {
         return refuse_schema(attempt, id, "differs from the source's schema with that id", reterr);
     }
     if (is_schema && !own.data) {

@@ -61,9 +61,12 @@ struct bytes registry_map_get(const struct kv_map *map, struct registry_key key)
 /** Return the id that the schema registry in @map would assign to its next new schema. */
 int32_t registry_map_next_id(const struct kv_map *map);
 
-/** Return whether the schema registry entries @left and @right stand for the same schema. Each is
- * either a stored schema, or a placeholder that reserves an id for a schema. */
-bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right);
+/** Return whether the registries @left and @right both have the schema @id, and decode its records
+ * alike. */
+bool registry_schemas_match(struct io *io,
+                            const struct kv_map *left,
+                            const struct kv_map *right,
+                            int32_t id);
 
 /** Add an entry to @map that reserves the schema @id for @schema, a stored schema from a registry.
  * The data of @schema is NULL if the schema is unknown. */

@@ -121,8 +121,8 @@ static enum pyr_err copy_version(struct registry_pass *pass,
 {
     struct migration *migration = pass->migration;
     const struct registry_key key = key_of_version(subject, number);
-    const struct remote_path path =
-        remote_path("/subjects/", subject, "/versions/%" PRId64 "?deleted=true", number);
+    const struct remote_path path = remote_path(
+        "/subjects/", subject, "/versions/%" PRId64 "?deleted=true&" EXACT_QUERY, number);
     struct copied_version old = {.id = 0};
     struct json_node *schema = NULL;
     struct kv_view view;

@@ -6,12 +6,12 @@
 
 enum { COMMAND_SCHEMA_BYTES_MAX = 256 * MIB };
 
-static enum pyr_err compile_here(void *ctx,
+enum pyr_err cli_schemas_compile(void *io,
                                  struct bytes job,
                                  struct outbuf *out,
                                  struct pyr_error *reterr)
 {
-    const struct check_options options = {ctx, COMMAND_SCHEMA_BYTES_MAX, schema_load_protobuf()};
+    const struct check_options options = {io, COMMAND_SCHEMA_BYTES_MAX, schema_load_protobuf()};
 
     return schema_check(&options, job, out, reterr);
 }
@@ -29,7 +29,7 @@ void cli_schemas_open(struct cli_schemas *ret_schemas,
                    .timeout_ms =
                        session->client ? client_wait_ms(session->client, 0) : session->timeout_ms,
                    .ctx = session->io,
-                   .compile = compile_here}};
+                   .compile = cli_schemas_compile}};
     if (is_external) {
         remote_set_url(remote, options->url);
         remote->ca_file = options->ca_file ? options->ca_file : "";

@@ -8,6 +8,7 @@
 #include "admin/forward/forward.h"
 #include "base/time_units.h"
 #include "cli/common/terminal.h"
+#include "cli/data/schemas.h"
 #include "cli/forward/command.h"
 #include "io/io.h"
 
@@ -128,6 +129,16 @@ static bool is_forward_interrupted(void *ctx)
     return interrupt_is_requested(&printer->session->interrupt);
 }
 
+static enum pyr_err compile_center_schema(void *ctx,
+                                          struct bytes job,
+                                          struct outbuf *out,
+                                          struct pyr_error *reterr)
+{
+    const struct forward_printer *printer = ctx;
+
+    return cli_schemas_compile(printer->session->io, job, out, reterr);
+}
+
 /* The site's node may start later than the forwarder. Leaves session->api NULL if interrupted. */
 static enum pyr_err wait_for_site(struct cli_session *session, struct pyr_error *reterr)
 {
@@ -154,6 +165,7 @@ enum pyr_err forward_command_run(struct cli_session *session, struct pyr_error *
         .to_config = arguments->to_config,
         .registry_url = arguments->to_registry,
         .registry_ca_file = arguments->to_registry_ca,
+        .compile_schema = compile_center_schema,
         .site = arguments->site,
         .prefix = arguments->prefix ? arguments->prefix : "",
         .topics = {arguments->topics.texts, arguments->topics.count},

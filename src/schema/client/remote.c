@@ -230,7 +230,8 @@ static struct remote_path path_of_query(const struct schema_query *query)
     struct strbuf text = strbuf_of(path.text, sizeof path.text);
 
     if (query->subject) {
-        return remote_path("/subjects/", bytes_of_text(query->subject), "/versions/latest");
+        return remote_path("/subjects/", bytes_of_text(query->subject),
+                           "/versions/latest?" EXACT_QUERY);
     }
     if (query->id.number != 0) {
         strbuf_format(&text, "/schemas/ids/%" PRId32, query->id.number);
@@ -238,6 +239,7 @@ static struct remote_path path_of_query(const struct schema_query *query)
         strbuf_put(&text, "/schemas/guids/");
         logical_put_uuid(&text, query->id.guid);
     }
+    strbuf_put(&text, "?" EXACT_QUERY);
     return path;
 }
 
@@ -250,7 +252,8 @@ static enum pyr_err compile_remote(struct remote *remote,
     struct outbuf result = job;
     struct json_node *parsed = NULL;
 
-    outbuf_put_text(&job, "{\"schema\":{");
+    outbuf_format(&job, "{\"was_text\":%s,\"schema\":{",
+                  json_is(json_get(schema, "was_text"), JSON_TRUE) ? "true" : "false");
     enum pyr_err err = documents_put(&job, schema, load_remote_version, remote, reterr);
     outbuf_put_text(&job, "}}");
     if (err == PYR_OK) {

@@ -15,6 +15,16 @@ enum { REMOTE_URL_BYTES = 2048 };
 /* How a registry's message starts if it refuses an import because the id is taken. */
 #define OVERWRITE_REFUSAL "Overwrite new schema with id"
 
+/* Asks Pyralog's registry for a Protobuf schema in a form that keeps the positions of its messages.
+ * Other registries ignore it, and return their text. */
+#define EXACT_QUERY "exact=true"
+
+/* Runs @job as schema_check does. */
+typedef enum pyr_err remote_compile_fn(void *ctx,
+                                       struct bytes job,
+                                       struct outbuf *out,
+                                       struct pyr_error *reterr);
+
 /* Set the fields up to `compile`, and zero the rest. The caller must call remote_close. */
 struct remote {
     struct region region;           /* Holds the responses, until the caller clears it. */
@@ -25,11 +35,7 @@ struct remote {
     uint32_t timeout_ms;
     bool (*is_canceled)(void *ctx); /* May be NULL. */
     void *ctx;
-    /** For remote_source: run @job as schema_check does. */
-    enum pyr_err (*compile)(void *ctx,
-                            struct bytes job,
-                            struct outbuf *out,
-                            struct pyr_error *reterr);
+    remote_compile_fn *compile; /* For remote_source. */
 
     void *connection;
     const struct outbuf *layout; /* While a layout is fetched: its buffer, whose owner pays. */

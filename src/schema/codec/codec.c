@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "base/assert.h"
+#include "base/checksum.h"
 #include "base/varint.h"
 
 /* The memory of a parsed value, in multiples of the limit for its encoding. */
@@ -146,6 +147,55 @@ static const struct layout_type *put_position(const struct layout_type *scope,
         scope = member->type->item;
     }
     return NULL;
+}
+
+enum pyr_err codec_translate_position(const struct layout *from,
+                                      const struct layout *to,
+                                      struct bytes *data,
+                                      struct outbuf *out,
+                                      struct pyr_error *reterr)
+{
+    const struct layout_type *message = take_position(from->root, data);
+
+    if (!message) {
+        return err_set(reterr, PYR_ERR_INVALID, "the data names no message type of the schema");
+    }
+    if (to->format != SCHEMA_PROTOBUF || !put_position(to->root, message->name, out)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the schema has no message type '%.*s'",
+                       TEXT_ARGS(message->name));
+    }
+    return PYR_OK;
+}
+
+/* Hash the name and the index of each message type that a record can have. The result does not
+ * depend on the order of the layout's types. */
+static uint64_t hash_positions(const struct layout *layout)
+{
+    uint64_t sum = 0;
+
+    for (const struct layout_type *scope = layout->first; scope; scope = scope->next) {
+        for (uint32_t index = 0; scope->kind == KIND_SCOPE && index < scope->member_count;
+             index++) {
+            const struct layout_type *message = scope->members[index].type;
+            if (message->logical != LOGICAL_MAP_ENTRY) {
+                sum += checksum_hash64(index, message->name);
+            }
+        }
+    }
+    return sum;
+}
+
+bool codec_positions_match(struct bytes left, struct bytes right, struct region *region)
+{
+    struct layout left_layout;
+    struct layout right_layout;
+
+    if (bytes_equal(left, right)) {
+        return true;
+    }
+    return layout_get(left, region, &left_layout, NULL) == PYR_OK &&
+           layout_get(right, region, &right_layout, NULL) == PYR_OK &&
+           hash_positions(&left_layout) == hash_positions(&right_layout);
 }
 
 /* -- Values -- */

@@ -45,6 +45,20 @@ MUST_CHECK enum pyr_err codec_encode(const struct layout *layout,
                                      struct outbuf *out,
                                      struct pyr_error *reterr);
 
+/** Skip the position at the start of the untrusted Protobuf @data, which has the layout @from, and
+ * append the position of the same message type in @to. Fails with PYR_ERR_INVALID if either layout
+ * lacks that type. */
+MUST_CHECK enum pyr_err codec_translate_position(const struct layout *from,
+                                                 const struct layout *to,
+                                                 struct bytes *data,
+                                                 struct outbuf *out,
+                                                 struct pyr_error *reterr);
+
+/** Return whether the untrusted stored layouts @left and @right give each Protobuf message type the
+ * same position. Those of one schema can differ, if it was registered once as text and once as a
+ * descriptor. Returns false if one of them cannot be loaded into @region. */
+bool codec_positions_match(struct bytes left, struct bytes right, struct region *region);
+
 /** Append @value, the default of an Avro field of @type, to @out. Return false if it is invalid. */
 bool avro_encode_default(const struct layout_type *type,
                          const struct json_node *value,

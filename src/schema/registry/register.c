@@ -151,6 +151,7 @@ static enum pyr_err read_candidate(struct candidate *candidate, struct pyr_error
                                text.count, SCHEMA_TEXT_BYTES_MAX);
     }
     candidate->settings.normalizes |= registry_flag(call, "normalize");
+    candidate->was_text = json_is(json_get(call->body, "was_text"), JSON_TRUE);
     tidy_object(call, json_get(call->body, "metadata"));
     tidy_object(call, json_get(call->body, "ruleSet"));
     enum pyr_err err = put_given(candidate, format, &form, reterr);
@@ -599,6 +600,34 @@ static int64_t next_version_number(const struct subject_versions *versions)
     return versions->count > 0 ? versions->items[versions->count - 1].number + INT64_C(1) : 1;
 }
 
+/* Refuse to import @candidate as the schema @id, if the records of the import and those of an
+ * existing schema with that id would name different messages by the same position. */
+static enum pyr_err check_positions(const struct candidate *candidate,
+                                    int64_t id,
+                                    struct pyr_error *reterr)
+{
+    struct registry_call *call = candidate->call;
+    struct outbuf *layout = &call->response; /* It is still empty. */
+    struct bytes existing;
+
+    TRY(storage_get(call, key_of_id("layout", id), &existing, reterr));
+    if (!existing.data) {
+        return PYR_OK;
+    }
+    (void)outbuf_decode_base64(layout, json_text(json_get(candidate->compiled, "layout")));
+    bool is_match = codec_positions_match(existing, outbuf_bytes(layout), &call->region);
+    layout->count = 0;
+    TRY(registry_charge(call, reterr));
+    if (!is_match) {
+        return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
+                               OVERWRITE_REFUSAL
+                               " %" PRId64 " is not permitted: the schema with this id has other "
+                               "Protobuf messages, or has them at other positions.",
+                               id);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err import_candidate(struct candidate *candidate, struct pyr_error *reterr)
 {
     struct registry_call *call = candidate->call;
@@ -624,6 +653,7 @@ static enum pyr_err import_candidate(struct candidate *candidate, struct pyr_err
                                    number, TEXT_ARGS(call->subject), one->id.number, id);
         }
     }
+    TRY(check_positions(candidate, id, reterr));
     return write_version(
         candidate,
         &(struct subject_version){call->subject, (int32_t)number, .id.number = (int32_t)id},

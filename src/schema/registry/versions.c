@@ -159,8 +159,10 @@ void schema_put_members(const struct registry_call *call,
                         const struct json_node *schema)
 {
     static const char *const names[] = {"schemaType", "references", "metadata", "ruleSet"};
+    /* Neither the printed text nor the descriptor alone has the positions of nested messages. */
+    bool is_exact = registry_flag(call, "exact");
     const struct json_node *descriptor =
-        wants_descriptor(call) ? json_get(schema, "descriptor") : NULL;
+        is_exact || wants_descriptor(call) ? json_get(schema, "descriptor") : NULL;
 
     for (size_t index = 0; index < COUNT_OF(names); index++) {
         const struct json_node *member = json_get(schema, names[index]);
@@ -170,6 +172,9 @@ void schema_put_members(const struct registry_call *call,
             json_tree_put(out, member);
             outbuf_put_text(out, ",");
         }
+    }
+    if (is_exact && descriptor && !json_get(schema, "was_descriptor")) {
+        outbuf_put_text(out, "\"was_text\":true,");
     }
     outbuf_put_text(out, "\"schema\":");
     outbuf_put_string(out, descriptor ? json_text(descriptor) : schema_text(schema));
