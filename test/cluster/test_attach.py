@@ -101,7 +101,7 @@ class Attach(unittest.TestCase):
         self.check_fails(old, "has taken over", *self.attach, "--yes")
 
     def test_schema_ids(self):
-        """attach: a new schema gets no id that the attached records have, and a backup can still bring theirs"""
+        """attach: no other schema has or gets an id that the attached records have, and a backup can still bring theirs"""
 
         def register(cluster, subject, field):
             schema = json.dumps({"type": "record", "name": "R", "fields": [{"name": field, "type": "long"}]})
@@ -114,10 +114,26 @@ class Attach(unittest.TestCase):
         run(old, "produce", "--value-schema=latest", "pay", lines='{"cents":100}')
         run(old, "backup", "create", backup)
         self.await_saved(new, {"pay-0": [0, 1]})
+
+        other, other_backup = self.start(), self.enterContext(tempfile.TemporaryDirectory())
+        register(other, "heat-value", "celsius")
+        run(other, "topic", "create", "heat")
+        run(other, "backup", "create", other_backup)
+        for words in [], ["--yes"]:
+            self.check_fails(other, "has used the schema id 1,", *self.attach, *words)
+        self.assertEqual(len(list(self.store.glob("owner/0*"))), 1)
+
         self.assertNotIn("warning", new.type(*self.attach, "--yes").stderr)
         self.assertIn("schema 1000000 ", register(new, "temp-value", "celsius"))
+        self.check_fails(new, "attached records that may have the source's schema id 1 ", "backup", "restore", other_backup)
+        migrate = "migrate", f"--from={other.kafka_bootstrap}", "--cutover"
+        for words in [], [f"--from-registry=http://{other.nodes[1].http}"]:
+            self.check_fails(new, "attached records", *migrate, *words)
+        run(new, "schema", "config", "--mode=READWRITE")
         run(new, "backup", "restore", "--keep-attached", backup)
         self.assertEqual(run(new, "consume", "pay"), '{"cents":100}\n')
+        run(new, *self.attach, "--yes")
+        run(other, *self.attach, "--yes", "--reuse-schema-ids")
 
     def test_with_backup(self):
         """attach: a backup adds the group offsets and the other topics, and warns if it has more records than the store"""

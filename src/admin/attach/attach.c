@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/attach/attach.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/attach/scan.h"
@@ -69,10 +70,9 @@ struct attach {
     struct attach_scan scan;
     /* At least one of the topics to attach contains transactional records. */
     bool has_transactions;
-    /* The cluster already had schemas. This field and the next are copied to struct
-     * attach_outcome. */
-    bool has_own_schemas;
-    struct pyr_error schema_error;
+    /* A registry without schemas, which names the object store's former owners and their ids. */
+    struct kv_map former_registry;
+    struct pyr_error schema_error; /* As in struct attach_outcome. */
     char id[ID_BYTES + 1];
     char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];
     uint8_t data[TIER_MANIFEST_BYTES_MAX];
@@ -112,6 +112,13 @@ static enum pyr_err read_owners(struct attach *attach, struct pyr_error *reterr)
                 get.count == ID_BYTES && memcmp(attach->data, attach->id, ID_BYTES) == 0;
         }
         attach->generation = generation + !attach->is_owner;
+        if (!attach->is_owner) {
+            int32_t range_count = (int32_t)MIN(generation, (uint32_t)SCHEMA_ID_RANGES_MAX);
+            registry_map_note_attached(
+                &attach->former_registry,
+                (struct bytes){attach->data, MIN(get.count, (size_t)ID_BYTES)},
+                range_count * SCHEMA_IDS_PER_OWNER);
+        }
     }
     return PYR_OK;
 }
@@ -803,32 +810,62 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
     return PYR_OK;
 }
 
-/* Make the schema registry skip the ids that earlier owners of the object store may have assigned,
- * because the attached records may contain them. Those ids stay unused, so that their schemas can
- * still be restored from a backup. */
-static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_error *reterr)
+/* Check that the cluster's registry has not used an id that the attached records may have. Once it
+ * has reserved those ids, it can only have got them from the records' own cluster. */
+static enum pyr_err check_schema_ids(struct attach *attach, struct pyr_error *reterr)
 {
-    uint32_t former_count = MIN(attach->generation - 1, (uint32_t)SCHEMA_ID_RANGES_MAX);
     struct kv_map registry;
-    struct registry_merge merge = {.source = &registry,
-                                   .next_id_min = (int32_t)former_count * SCHEMA_IDS_PER_OWNER};
+    bool is_reserved = true;
 
-    if (former_count == 0) {
-        return PYR_OK;
-    }
     registry_map_init(&registry, attach->io);
     enum pyr_err err = import_read_registry(attach->api, &registry, reterr);
-    bool is_skipped = registry_map_next_id(&registry) >= merge.next_id_min;
-    REGISTRY_MAP_FOREACH (entry, &registry) {
-        if (!is_skipped && key_is_of(entry.key, "schema")) {
-            attach->has_own_schemas = true;
+    int32_t used_id = registry_map_first_used_id(&registry);
+    REGISTRY_MAP_FOREACH (entry, &attach->former_registry) {
+        if (key_is_of(entry.key, "attached") &&
+            !kv_map_get(&registry, entry.key, &(struct kv_view){0})) {
+            is_reserved = false;
         }
     }
-    /* Merge an empty registry into the cluster's. The only effect is to raise the next schema
-     * id. */
     kv_map_clear(&registry);
     TRY(err);
-    return is_skipped ? PYR_OK : import_merge_registry(attach->api, &merge, reterr);
+    if (!is_reserved && used_id < registry_map_next_id(&attach->former_registry)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "this cluster has used the schema id %" PRId32
+                       ", and would decode attached records that have it with the wrong schema; "
+                       "attach to a new cluster or, if the records have no schemas or this cluster "
+                       "has theirs, add --reuse-schema-ids",
+                       used_id);
+    }
+    return PYR_OK;
+}
+
+/* Keep other schemas from getting the ids that earlier owners of the object store may have
+ * assigned, because the attached records may contain them. A dry run only checks. */
+static enum pyr_err reserve_schema_ids(struct attach *attach, struct pyr_error *reterr)
+{
+    const struct attach_options *options = attach->options;
+    struct registry_merge merge = {.source = &attach->former_registry, .is_whole = true};
+    enum pyr_err err = PYR_OK;
+
+    if (attach->former_registry.count == 0) {
+        return PYR_OK;
+    }
+    if (!options->may_reuse_schema_ids) {
+        err = check_schema_ids(attach, reterr);
+    }
+    if (err == PYR_OK && options->is_confirmed) {
+        err = import_merge_registry(attach->api, &merge, reterr);
+    }
+    if (err == PYR_OK || err == PYR_ERR_FOREIGN) {
+        return err;
+    }
+    if (options->may_reuse_schema_ids) {
+        attach->schema_error = *reterr;
+        return PYR_OK;
+    }
+    err_wrap(reterr,
+             "cannot reserve the records' schema ids (if they have none, add --reuse-schema-ids)");
+    return err;
 }
 
 static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
@@ -837,14 +874,18 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
 
     TRY(check_target_cluster(attach, reterr));
     TRY(read_owners(attach, reterr));
-    enum pyr_err err = plan(attach, false, reterr);
-    const struct pyr_error refusal = *reterr;
-    if (err != PYR_OK && attach->options->is_confirmed) {
-        /* A dry run continues after this error, to show the other topics. A real run stops here. */
-        return err;
-    }
-    if (attach->options->verifies) {
+    struct pyr_error refusal = *reterr;
+    enum pyr_err err = plan(attach, false, &refusal);
+    if (attach->options->verifies && (err == PYR_OK || !attach->options->is_confirmed)) {
         TRY(verify_all_objects(attach, reterr));
+    }
+    if (err == PYR_OK) {
+        err = reserve_schema_ids(attach, &refusal);
+    }
+    if (err != PYR_OK && attach->options->is_confirmed) {
+        /* A dry run continues after this error, to show the topics. A real run stops here. */
+        *reterr = refusal;
+        return err;
     }
     if (attach->options->is_confirmed && !attach->is_owner) {
         (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
@@ -855,11 +896,6 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
                            attach->store->url);
         }
         TRY(plan(attach, true, reterr));
-    }
-    struct pyr_error error;
-    if (attach->options->is_confirmed && skip_former_schema_ids(attach, &error) != PYR_OK) {
-        /* Only report this error: a registry problem must not stop the recovery. */
-        attach->schema_error = error;
     }
     TRY(scan_topics(attach, reterr));
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
@@ -892,14 +928,15 @@ enum pyr_err attach_store(struct pyr_client *api,
     attach->reporter = reporter;
     attach->options = options;
     attach->store = store;
+    registry_map_init(&attach->former_registry, attach->io);
     enum pyr_err err = attach_all(attach, reterr);
     if (err == PYR_OK) {
         *ret_outcome = (struct attach_outcome){.has_transactions = attach->has_transactions,
                                                .has_broken_ring = attach->scan.has_broken_ring,
-                                               .has_own_schemas = attach->has_own_schemas,
                                                .schema_error = attach->schema_error};
     }
     attach_scan_release(&attach->scan);
+    kv_map_clear(&attach->former_registry);
     free_topics(attach);
     free(attach);
     object_store_close(store);

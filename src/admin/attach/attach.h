@@ -11,7 +11,7 @@
  *
  * The store has no schemas, and the ids in its records are unknown without downloading them. So
  * each cluster that takes over a store gives out schema ids from a range above those of the former
- * owners.
+ * owners, and accepts schemas with lower ids only from those owners' backups.
  *
  * The reporter receives struct attach_result.
  */
@@ -28,6 +28,8 @@ struct attach_options {
     const char *new_name;    /* A new name for the topic, if `topics` has only one; or NULL. */
     bool verifies;           /* First check that no object is missing or truncated. */
     bool is_confirmed;       /* If false, only report what would be attached. */
+    /* Attach even if the cluster's own schemas may have the ids that the records have. */
+    bool may_reuse_schema_ids;
 };
 
 struct attach_result {
@@ -65,10 +67,8 @@ struct attach_outcome {
     /* A transaction could not be checked for completeness, because it also wrote to a partition
      * whose commit markers cannot be read. */
     bool has_broken_ring;
-    /* The cluster already had schemas, whose ids may clash with those in the attached records. */
-    bool has_own_schemas;
-    /* Why the schema registry could not be made to skip the ids that earlier owners of the object
-     * store may have assigned, or PYR_OK. */
+    /* With `may_reuse_schema_ids`: why the schema registry could not reserve the ids that earlier
+     * owners of the object store may have assigned, or PYR_OK. */
     struct pyr_error schema_error;
 };
 

@@ -464,6 +464,7 @@ enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
     const struct backup *backup = schemas->backup;
     struct kv_map part;
     struct registry_merge merge = {.source = &schemas->saved,
+                                   .origin = manifest_text(backup->manifest, "cluster"),
                                    .is_whole = backup_is_named(backup, REGISTRY_TOPIC),
                                    .may_reuse_ids =
                                        backup->options.may_reuse_schema_ids || is_same_cluster};
@@ -498,6 +499,7 @@ void backup_schemas_reserve(struct backup_schemas *schemas)
     struct pyr_error error;
     struct registry_merge merge = {
         .source = &nothing,
+        .origin = manifest_text(schemas->backup->manifest, "cluster"),
         .reserved = &schemas->reserved,
         .next_id_min = MAX(registry_map_next_id(&schemas->saved), schemas->reserved_id_max + 1)};
 

@@ -89,6 +89,39 @@ static bool has_used_id(const struct kv_map *map, int32_t id)
     return id > 0 && id < registry_map_next_id(map) && !id_ranges_have(unused_ids_of(map), id);
 }
 
+int32_t registry_map_first_used_id(const struct kv_map *map)
+{
+    struct bytes unused = unused_ids_of(map);
+    int32_t id = 1;
+
+    for (struct id_range gap; id_ranges_next(&unused, &gap) && gap.first <= id;) {
+        id = gap.end;
+    }
+    return id < registry_map_next_id(map) ? id : INT32_MAX;
+}
+
+void registry_map_note_attached(struct kv_map *map, struct bytes cluster, int32_t id_end)
+{
+    char number[16];
+
+    (void)snprintf(number, sizeof number, "%010" PRId32, id_end);
+    registry_map_apply(map, bytes_of_text(key_of_subject("attached", cluster).text),
+                       bytes_of_text(number));
+    registry_map_apply(map, bytes_of_text(NEXT_ID_KEY), bytes_of_text(number));
+}
+
+/* Return whether attached records may have the schema @id, according to the registry in @map. */
+static bool may_be_attached(const struct kv_map *map, int32_t id)
+{
+    for (struct kv_view entry = {.key = bytes_of_text("attached/")};
+         kv_map_after(map, entry.key, &entry) && key_is_of(entry.key, "attached");) {
+        if (id < key_number(entry.value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct bytes schema)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
@@ -218,6 +251,15 @@ static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
                    use.number, TEXT_ARGS(use.subject), problem);
 }
 
+/* Return whether attached records may have the schema @id, and the merge is from their cluster. */
+static bool is_attached_from_origin(const struct merge_attempt *attempt, int32_t id)
+{
+    const char *origin = attempt->merge->origin;
+
+    return origin && id < key_number(registry_map_get(
+                              &attempt->target, key_of_subject("attached", bytes_of_text(origin))));
+}
+
 /* Check that the source's @schema may be stored under @id, which is currently unused in the target
  * registry. The id must not be reserved for another schema, or have belonged to a deleted one
  * (IMP-2). */
@@ -239,7 +281,17 @@ static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
             "or have this schema, add --reuse-schema-ids)",
             id);
     }
-    if (!reservation.data && has_used_id(&attempt->target, id)) {
+    if (reservation.data || is_attached_from_origin(attempt, id)) {
+        return PYR_OK;
+    }
+    if (may_be_attached(&attempt->target, id)) {
+        return err_set(
+            reterr, PYR_ERR_FOREIGN,
+            "this cluster has attached records that may have the source's schema id %" PRId32
+            " (if none has, or the source has their schemas, add --reuse-schema-ids)",
+            id);
+    }
+    if (has_used_id(&attempt->target, id)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "this cluster has permanently deleted a schema with the source's id %" PRId32
                        " (if no record here has that id, add --reuse-schema-ids)",
@@ -374,8 +426,8 @@ static enum pyr_err queue_write(struct merge_attempt *attempt,
 static bool must_copy_entry(const struct merge_attempt *attempt, const struct kv_view *entry)
 {
     const struct bytes own = map_value(&attempt->target, entry->key);
-    bool is_copied =
-        key_schema_id(entry->key, entry->value) != 0 || key_is_of(entry->key, "config");
+    bool is_copied = key_schema_id(entry->key, entry->value) != 0 ||
+                     key_is_of(entry->key, "config") || key_is_of(entry->key, "attached");
 
     if (attempt->merge->followed) {
         return is_copied && (!own.data || !bytes_equal(own, entry->value));
@@ -447,14 +499,18 @@ static void mark_source_ids_used(struct merge_attempt *attempt)
 
 /* Queue the writes that reserve the schema ids in merge->reserved for schemas that may be imported
  * later. Skip an id that belongs or once belonged to a schema, because reserving it would allow a
- * different schema to get it. */
+ * different schema to get it. No schema may get an id that the attached records of another cluster
+ * may have too. */
 static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     REGISTRY_MAP_FOREACH (entry, attempt->merge->reserved) {
         const struct bytes own = map_value(&attempt->target, entry.key);
-        if (own.data && !bytes_equal(own, entry.value)) {
+        int32_t id = key_number(entry.key);
+        bool is_shared =
+            may_be_attached(&attempt->target, id) && !is_attached_from_origin(attempt, id);
+        if (is_shared || (own.data && !bytes_equal(own, entry.value))) {
             TRY(queue_write(attempt, entry.key, bytes_of_text(RESERVED_FOR_NONE), reterr));
-        } else if (!own.data && !has_used_id(&attempt->target, key_number(entry.key))) {
+        } else if (!own.data && !has_used_id(&attempt->target, id)) {
             TRY(queue_write(attempt, entry.key, entry.value, reterr));
         }
     }

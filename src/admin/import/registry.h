@@ -13,6 +13,9 @@
  * Records that are imported without their schemas reserve their ids. Such an id counts as used, and
  * its entry "reserved/ID" lets a later merge assign it to the right schema, but to no other.
  *
+ * The ids of attached records (admin/attach) are unknown, so all ids below a bound count as used.
+ * An entry "attached/CLUSTER" lets a merge from that cluster, which wrote the records, assign them.
+ *
  * Threads: one. The functions block. Running out of memory ends the process.
  */
 #pragma once
@@ -23,6 +26,9 @@
 
 struct registry_merge {
     const struct kv_map *source;
+    /* The id of the cluster whose backup `source` or `reserved` is from, in hexadecimal; or
+     * NULL. */
+    const char *origin;
     /* `source` is a complete registry, not a selection. The ids of its deleted schemas are then
      * marked as used in this cluster too. */
     bool is_whole;
@@ -60,6 +66,13 @@ struct bytes registry_map_get(const struct kv_map *map, struct registry_key key)
 
 /** Return the id that the schema registry in @map would assign to its next new schema. */
 int32_t registry_map_next_id(const struct kv_map *map);
+
+/** Return the lowest id that the registry in @map has ever used, or INT32_MAX if there is none. */
+int32_t registry_map_first_used_id(const struct kv_map *map);
+
+/** Record in @map that the records which were attached from @cluster, an id in hexadecimal, may
+ * have any schema id below @id_end. A merge of all of @map marks those ids as used. */
+void registry_map_note_attached(struct kv_map *map, struct bytes cluster, int32_t id_end);
 
 /** Return whether the registries @left and @right both have the schema @id, and decode its records
  * alike. */

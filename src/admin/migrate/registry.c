@@ -147,11 +147,12 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
         /* Replace the registry's error message, which is meant for users of its REST API, with one
          * about the migration. */
-        bool is_deleted_here = strstr(reterr->message, "--reuse-schema-ids") != NULL;
+        bool was_used_here = strstr(reterr->message, "--reuse-schema-ids") != NULL;
         return err_set(
             reterr, PYR_ERR_FOREIGN, "this cluster has %s with the source's id %" PRId32 "%s",
-            is_deleted_here ? "permanently deleted a schema" : "another schema", now.id,
-            is_deleted_here ? " (if no record here has that id, add --reuse-schema-ids)" : "");
+            was_used_here ? "permanently deleted a schema, or attached records," : "another schema",
+            now.id,
+            was_used_here ? " (if no record here has that id, add --reuse-schema-ids)" : "");
     }
     TRY(err);
     if (is_deleted) {

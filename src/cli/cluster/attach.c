@@ -89,14 +89,8 @@ static void print_missing_parts(struct attach_outcome outcome)
     }
 }
 
-static void print_schema_warnings(const struct attach_outcome *outcome)
+static void print_schema_warning(const struct attach_outcome *outcome)
 {
-    if (outcome->has_own_schemas) {
-        (void)fputs("warning: this cluster already has schemas. If attached records have the same "
-                    "ids for other schemas,\nit shows wrong values; read them with "
-                    "--schema-registry or --raw.\n",
-                    stderr);
-    }
     if (outcome->schema_error.code != PYR_OK) {
         (void)fprintf(stderr,
                       "warning: a new schema may get an id that attached records have: %s.\n"
@@ -120,7 +114,7 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     TRY(cli_open_view(session, NULL, reterr));
     TRY(attach_store(session->api, session->view, options, reporter, &outcome, reterr));
     print_missing_parts(outcome);
-    print_schema_warnings(&outcome);
+    print_schema_warning(&outcome);
     (void)fputs(options->is_confirmed
                     ? "These partitions are attached, and this cluster owns the store.\n"
                     : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
@@ -138,6 +132,9 @@ static const struct args_option attach_table[] = {
      FIELD(options.new_name)},
     {"verify", NULL, NULL, "check that no object is missing or truncated", ARGS_FLAG,
      FIELD(options.verifies)},
+    {"reuse-schema-ids", NULL, NULL,
+     "attach even if this cluster's schemas may have the same ids as those of the records",
+     ARGS_FLAG, FIELD(options.may_reuse_schema_ids)},
     {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT,
      FIELD(options.store.endpoint)},
     {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)},

@@ -6,6 +6,7 @@
  *     next-id                                      the next id to give out; no higher one is used
  *     unused-ids                                   the ranges of lower ids that were never used
  *     reserved/ID                                  the hash of a schema that was not restored
+ *     attached/CLUSTER                             lower ids may be in that lost cluster's records
  *     schema/ID                                    the schema, as JSON
  *     layout/ID                                    its layout
  *     layout/ID/compiler                           the version of Pyralog that last compiled it

@@ -499,7 +499,8 @@ static enum pyr_err claim_id(struct registry_call *call, int32_t id, struct pyr_
         return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
                                OVERWRITE_REFUSAL
                                " %" PRId32 " is not permitted: a schema that was deleted "
-                               "permanently had this id. If no record has it, add ?force=true, or "
+                               "permanently had this id, or attached records may have it. If no "
+                               "record has it for another schema, add ?force=true, or "
                                "--reuse-schema-ids for pyralog migrate.",
                                id);
     }
