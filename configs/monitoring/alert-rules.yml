@@ -139,6 +139,30 @@ groups:
           summary: "A transaction has held consumers back for {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: "`pyralog why` names the transaction and its client. Restart the client, or run `pyralog txn abort`."
 
+      - alert: PyralogForwarderDown
+        expr: max by (job, group) (pyralog_forwarder_running) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The forwarder of group {{ $labels.group }} is not running"
+          description: "Its records wait at the site. Start it, or run `pyralog group delete {{ $labels.group }}` if it is retired."
+
+      - alert: PyralogForwarderStopped
+        expr: sum by (job, group, topic) (pyralog_forwarder_stopped_partitions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The forwarder of group {{ $labels.group }} has stopped {{ $value }} partitions of topic {{ $labels.topic }}"
+          description: "It cannot deliver a record. `pyralog why` shows the cause. Fix it, and the forwarder continues by itself."
+
+      - alert: PyralogForwarderLostRecords
+        expr: time() - max by (job, group) (pyralog_forwarder_loss_timestamp_seconds) < 86400
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Records were deleted before the forwarder of group {{ $labels.group }} had sent them"
+          description: "It noticed {{ $value | humanizeDuration }} ago, and its log lists them. Raise the retention, or add disk space."
+
       - alert: PyralogUploadsDelayed
         expr: sum by (job, instance) (pyralog_remote_backlog_bytes) and sum by (job, instance) (pyralog_remote_delayed_partitions) > 0
         for: 5m

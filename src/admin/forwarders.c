@@ -41,11 +41,11 @@ void forward_note_put(struct strbuf *text, const struct forward_note *note)
         json_put_int(&json, "count", note->doubtful_count);
         json_put_int(&json, "epoch", note->doubtful_epoch);
     }
-    put_note_text(&json, "problem", note->problem);
+    put_note_text(&json, FORWARD_NOTE_PROBLEM, note->problem);
     put_note_text(&json, "outage", note->outage);
     put_note_text(&json, "loss", note->loss);
     if (note->loss_ms != 0) {
-        json_put_int(&json, "loss_ms", note->loss_ms);
+        json_put_int(&json, FORWARD_NOTE_LOSS_MS, note->loss_ms);
     }
     json_end(&json);
     ASSERT(!text->is_truncated);
@@ -80,8 +80,8 @@ void forward_note_parse(struct bytes text, struct forward_note *ret_note)
         .receipt = strtoull(receipt, NULL, 16),
         .doubtful_count = get_note_number(root, "count", exact_max),
         .doubtful_epoch = (int32_t)get_note_number(root, "epoch", INT32_MAX),
-        .loss_ms = get_note_number(root, "loss_ms", exact_max)};
-    get_note_text(root, "problem", ret_note->problem);
+        .loss_ms = get_note_number(root, FORWARD_NOTE_LOSS_MS, exact_max)};
+    get_note_text(root, FORWARD_NOTE_PROBLEM, ret_note->problem);
     get_note_text(root, "outage", ret_note->outage);
     get_note_text(root, "loss", ret_note->loss);
     cJSON_Delete(root);

@@ -10,11 +10,10 @@
 
 #include "base/json.h"
 #include "client/api.h"
+#include "wire/forward_note.h"
 
-/* Prefixes that a forwarder's name is appended to. The first gives its consumer group in the local
- * cluster. The second gives its transactional id in the target cluster, and the group there in
- * which it records which transaction committed last. */
-#define FORWARDER_GROUP_PREFIX    "forward."
+/* The forwarder's name follows this in its transactional id in the target cluster, and in the group
+ * there in which it records which transaction committed last. */
 #define FORWARDER_RECEIPTS_PREFIX "pyralog-forward."
 
 enum { FORWARD_NOTE_BYTES = WIRE_METADATA_BYTES_MAX };

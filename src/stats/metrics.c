@@ -201,6 +201,16 @@ static const struct metric group_table[] = {
      "Type of the group: 0 for classic, 1 for consumer (KIP-848), 2 for share."},
     {0},
 };
+
+static const struct metric forwarder_table[] = {
+    {"pyralog_forwarder_running", NULL, NODE(members), "1 if the forwarder is running, or 0."},
+    {"pyralog_forwarder_stopped_partitions", NULL, NODE(forwarder.stopped_count),
+     "Partitions of the topic whose next record the forwarder cannot deliver."},
+    {"pyralog_forwarder_loss_timestamp_seconds", NULL, NODE(forwarder.loss_ns),
+     "When the forwarder last found that records of any topic were deleted before it had sent "
+     "them, or 0. Take the maximum over all topics."},
+    {0},
+};
 #undef ROW
 
 #define ROW struct reported_replica
@@ -445,7 +455,9 @@ static void each_group(struct metric_walk *walk)
         for (size_t index = 0; index < rows->group_count; index++) {
             const struct stats_group *row = &rows->groups[index];
             const struct bytes labels[] = {{row->name, row->name_bytes}, bytes_of_text(row->topic)};
-            walk->visit(walk, row, labels);
+            if (walk->family->metrics != forwarder_table || row->forwarder.is_present) {
+                walk->visit(walk, row, labels);
+            }
         }
     }
 }
@@ -566,6 +578,7 @@ const struct metric_family metric_families[] = {
     {"Peers", {"node"}, "peers", each_peer, peer_table},
     {"Topics", {"topic"}, "topics", each_topic, topic_table},
     {"Consumer groups", {"group", "topic"}, "groups", each_group, group_table},
+    {"Forwarders", {"group", "topic"}, NULL, each_group, forwarder_table},
     {"Partitions", {"topic", "partition"}, "partitions", each_listed, metric_replica_table},
     {"Leaders", {"topic", "partition"}, NULL, each_listed, leader_table},
     {"Followers", {"topic", "partition", "node"}, NULL, each_listed, metric_follower_table},

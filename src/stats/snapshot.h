@@ -175,6 +175,13 @@ struct stats_rank {
     int64_t written_ms; /* The time of the last commit. A later one ranks higher. */
 };
 
+/* What a forwarder has stored with its group's offsets in one topic. */
+struct stats_forwarder {
+    bool is_present; /* The group is a forwarder's. */
+    uint32_t stopped_count;
+    uint64_t loss_ns; /* The wall-clock time at which it last found lost records, or 0. */
+};
+
 /* The lag of one consumer group in one topic, as the group's coordinator sees it. */
 struct stats_group {
     uint8_t name[GROUP_ID_BYTES_MAX];
@@ -185,6 +192,7 @@ struct stats_group {
     uint64_t lag;
     uint64_t lag_max;
     uint64_t lag_ns;
+    struct stats_forwarder forwarder;
     struct stats_rank rank;
 };
 

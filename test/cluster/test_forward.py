@@ -167,6 +167,16 @@ class ForwardCase(unittest.TestCase):
     def await_no_lag(self, forwarder, records):
         forwarder.await_progress(f"{records} records are sent", lambda line: line.get("lag") == 0 and line["records"] >= records)
 
+    def await_metric(self, name, site, condition):
+        """Wait until the highest value of the metric @name for the forwarder @site meets @condition."""
+
+        def is_met():
+            with urllib.request.urlopen(f"http://{self.site.nodes[1].http}/metrics", timeout=SECONDS_MAX) as response:
+                values = re.findall(rf'(?m)^pyralog_{name}\{{.*group="forward.{site}".*\}} (.*)', response.read().decode())
+            return values and condition(max(map(float, values)))
+
+        wait_for(f"the metric {name}", is_met)
+
     def await_message(self, forwarder, text):
         def has_message():
             self.assertIsNone(forwarder.process.poll(), forwarder.errors())
@@ -236,6 +246,7 @@ class Forward(ForwardCase):
                     run(self.site, "topic", "trim", f"{topic}-0", f"--before={first + 100}")
                 self.assertEqual(self.values(f"a.{topic}"), numbered(0, 200))
                 self.await_finding("forwarder_down", topic)
+                self.await_metric("forwarder_running", topic, lambda value: value == 0)
 
     def test_one_name(self):
         """forward: a second forwarder with the same name fences the first, and never inherits another target's positions"""
@@ -296,6 +307,7 @@ class Forward(ForwardCase):
                 self.assertEqual(list(dict.fromkeys(value for value in self.values(topic) if value != b"other")), numbered(0, 700))
                 self.assertFalse(self.await_finding("forwarder_stopped", topic)["is_warning"])
                 self.assertEqual(self.site.type("status").returncode, 4)
+                self.await_metric("forwarder_stopped_partitions", topic, lambda value: value == 1)
 
                 self.stop(forwarder)
                 run(self.site, *re.search(r"'pyralog (group reset .*?)'", forwarder.errors())[1].split())
@@ -309,6 +321,17 @@ class Forward(ForwardCase):
                     [*numbered(0, 700), *numbered(701, 1000), b"no key"],
                 )
                 self.stop(forwarder)
+
+    def test_future_timestamp(self):
+        """forward: a timestamp that is too far ahead for the center stops its partition, until the limit is raised"""
+        run(self.center, "topic", "create", "ahead", "--config=message.timestamp.after.max.ms=3600000")
+        self.create("ahead")
+        write(self.site, "ahead", [b"early"], timestamp=int(time.time() + 86400) * 1000)
+        forwarder = self.forward("ahead")
+        self.await_message(forwarder, "ahead-0 is stopped at offset 0: the center refuses the record")
+        self.stop(forwarder)
+        run(self.center, "topic", "alter", "--config=message.timestamp.after.max.ms=172800000", "ahead")
+        self.await_no_lag(self.forward("ahead"), 1)
 
     def test_small_batches(self):
         """forward: a topic that takes only small batches gets all records that fit"""
@@ -418,13 +441,10 @@ class Outages(ForwardCase):
         self.assertRegex(run(self.site, "status"), r"backlog +waiting +100 ")
         status = next(row for row in objects(self.site, "status")[0]["forwarders"] if row["site"] == "backlog")
         self.assertGreater(status["lag_ms"], 0)
-        wait_for(
-            "the metrics have the lag",
-            lambda: re.search(
-                r"group_lag_records\{[^}]*forward.backlog[^}]*\} 100\n",
-                urllib.request.urlopen(f"http://{self.site.nodes[1].http}/metrics").read().decode(),
-            ),
-        )
+        for name, expected in ("group_lag_records", 100), ("forwarder_running", 1), ("forwarder_stopped_partitions", 0):
+            self.await_metric(name, "backlog", lambda value, expected=expected: value == expected)
+        self.await_metric("forwarder_loss_timestamp_seconds", "backlog", lambda value: value == 0)
+        start = int(time.time())
 
         run(self.site, "topic", "trim", "backlog-0", "--before=40")
         self.link.is_up = True
@@ -434,6 +454,7 @@ class Outages(ForwardCase):
             [{"topic": "backlog", "partition": 0, "lost_first": 0, "lost_last": 39}],
         )
         self.assertIn("offsets 0 to 39 of backlog-0", self.await_finding("forwarder_loss", "backlog")["why"])
+        self.await_metric("forwarder_loss_timestamp_seconds", "backlog", lambda value: start <= value <= time.time())
         self.assertEqual(self.values("backlog"), numbered(40, 100))
         wait_for("status shows no backlog", lambda: re.search("backlog +running +0 ", run(self.site, "status")))
 

@@ -14,6 +14,7 @@ import urllib.request
 
 import harness
 import preload
+from migration import Migration
 
 FILES = harness.ROOT / "configs" / "monitoring"
 SETTINGS = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
@@ -38,6 +39,9 @@ SAMPLES = {
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
     "ShareGroupBlocked": {"pyralog_share_full_partitions": "1+0x60"},
     "LongTransaction": {"pyralog_transaction_oldest_seconds": "0+60x60"},
+    "ForwarderDown": {"pyralog_forwarder_running": "1+0x50 0+0x10"},
+    "ForwarderStopped": {"pyralog_forwarder_stopped_partitions": "1+0x60", "pyralog_forwarder_running": "1+0x60"},
+    "ForwarderLostRecords": {"pyralog_forwarder_loss_timestamp_seconds": "_x50 3000+0x10"},
     "UploadsDelayed": {"pyralog_remote_delayed_partitions": "1+0x60", "pyralog_remote_backlog_bytes": "0+1000x60"},
     "MemoryShort": {"pyralog_memory_refusals_total": "0+5x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
@@ -174,6 +178,8 @@ class Live(Monitored):
         cls.type("topic", "create", "--partitions=3", "--replicas=1", "single")
         cls.type("produce", "single", lines="first\n")
         cls.type("consume", "--group=billing", "--count=1", "single")
+        cls.type("topic", "create", "idle")
+        cls.enterClassContext(Migration(cls.cluster.command("forward", "--to=127.0.0.1:1", "--topic=idle")))
         cls.start_load()
         cls.start_prometheus()
 

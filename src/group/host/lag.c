@@ -2,12 +2,15 @@
 /*
  * Measures the lag of the groups that a shard coordinates, a few at a time.
  */
+#include <ctype.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "group/host/coordinator.h"
 #include "group/offsets_key.h"
 #include "io/budget.h"
 #include "node/shard/metadata_view.h"
+#include "wire/forward_note.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
 enum { LAG_OFFSETS_PER_CALL = 2048 };
@@ -30,6 +33,32 @@ static struct stats_group start_group_row(const struct groups *groups, struct by
     return row;
 }
 
+/* Return what follows @key in the untrusted JSON @note, or null bytes. The key has its quotes and
+ * its colon, so it cannot occur within a string. */
+static struct bytes find_in_note(struct bytes note, const char *key)
+{
+    const uint8_t *found = memmem(note.data, note.count, key, strlen(key));
+
+    return found ? bytes_after(note, (size_t)(found - note.data) + strlen(key)) : (struct bytes){0};
+}
+
+/* Add @note, the metadata of an offset of a forwarder's group, to @forwarder. */
+static void add_forward_note(struct stats_forwarder *forwarder, struct bytes note)
+{
+    enum { TIME_DIGITS_MAX = 13 }; /* Such a time in milliseconds also fits in nanoseconds. */
+    const struct bytes loss = find_in_note(note, "\"" FORWARD_NOTE_LOSS_MS "\":");
+    uint64_t loss_ms = 0;
+
+    for (size_t at = 0; at < loss.count && at < TIME_DIGITS_MAX && isdigit(loss.data[at]); at++) {
+        loss_ms = (loss_ms * 10) + (uint64_t)(loss.data[at] - '0');
+    }
+    forwarder->is_present = true;
+    forwarder->loss_ns = MAX(forwarder->loss_ns, loss_ms * NS_PER_MS);
+    if (find_in_note(note, "\"" FORWARD_NOTE_PROBLEM "\":").data) {
+        forwarder->stopped_count++;
+    }
+}
+
 /* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
 static uint32_t collect_group(const struct groups *groups,
                               struct bytes name,
@@ -41,6 +70,7 @@ static uint32_t collect_group(const struct groups *groups,
     const struct view_topic *previous = NULL;
     struct wire_group_offset offset = {.partition = -1};
     struct stats_group row = start_group_row(groups, name);
+    bool may_be_forwarder = kv_has_prefix(name, bytes_of_text(FORWARDER_GROUP_PREFIX));
     uint32_t count = 0;
 
     for (; offsets_next(groups->offsets, name, &offset); count++) {
@@ -57,7 +87,11 @@ static uint32_t collect_group(const struct groups *groups,
             row.lag = 0;
             row.lag_max = 0;
             row.lag_ns = 0;
+            row.forwarder = (struct stats_forwarder){0};
             previous = topic;
+        }
+        if (may_be_forwarder && offset.metadata.count > 0) {
+            add_forward_note(&row.forwarder, offset.metadata);
         }
         /* The committed offset may be newer than the high watermark that the leader reported. */
         int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
