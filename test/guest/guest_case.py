@@ -53,6 +53,12 @@ class GuestCase(unittest.TestCase):
         self.assertEqual(len(keys), self.record_count)
         self.assertEqual(set(keys), set(range(self.record_count)))
 
+    def check_forwarded(self, center):
+        """Wait until each record has arrived at @center, the address of a Kafka listener. Duplicates are allowed."""
+        consume = f"kcat -b {center} -m 120 -C -t events {CONSUME_OPTIONS} | sort -u >/tmp/records"
+        self.guest.wait_until(f"{consume}; [ $(wc -l </tmp/records) -ge {self.record_count} ]; cp /tmp/records /share")
+        self.assertEqual(keys_in((self.guest.share / "records").read_text()), list(range(self.record_count)))
+
     def check_sql(self, statement, rows):
         response = json.loads(self.guest.run(sql_command(statement)))
         self.assertEqual(response.get("rows"), rows, response)

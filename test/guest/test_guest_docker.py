@@ -28,6 +28,7 @@ class Docker(GuestCase):
         cls.guest.run(f"""
             install -D -t build/dist {cls.guest.copy(image)}
             install -D -t packaging {cls.guest.copy(ROOT / "packaging" / "compose.yaml")}
+            install -D -t packaging {cls.guest.copy(ROOT / "packaging" / "compose-forward.yaml")}
             systemctl enable --now docker
             docker load -i build/dist/*.tar""")
 
@@ -87,6 +88,26 @@ class Docker(GuestCase):
         self.guest.run(commands("config set"))
         self.assertEqual(self.brokers(), ["127.0.0.1:32771"])
         self.check_records()
+
+    def test_forwarder(self):
+        """docker: the compose file of a site forwards its records, also after a crash of the forwarder"""
+        center, forwarder = "172.17.0.1:29092", "pyralog-site-forwarder-1"  # All containers reach the host at this address.
+        compose = f"SITE=plant7 CENTER={center} docker compose -f packaging/compose-forward.yaml"
+        self.guest.run(f"""
+            image=$({compose} config --images | sort -u)
+            docker run -d --name center -p {center}:9092 -e PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS={center} $image
+            {compose} up -d""")
+        self.wait_until_healthy("pyralog-site-node-1")
+        self.guest.run(f"{compose} exec node pyralog topic create events -p 3")
+        self.produce(1000)
+        self.check_forwarded(center)
+
+        self.guest.run(f"kill -KILL {self.inspect(forwarder)['State']['Pid']}")
+        self.produce(1000)
+        self.check_forwarded(center)
+        self.guest.run(f"{compose} stop forwarder")
+        state = self.inspect(forwarder)
+        self.assertEqual((state["RestartCount"], state["State"]["ExitCode"]), (1, 0))
 
     def address_of(self, node):
         return self.inspect(node)["NetworkSettings"]["Networks"]["pyralog_default"]["IPAddress"]

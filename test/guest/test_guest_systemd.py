@@ -11,10 +11,20 @@ import sysroot
 from guest import Guest
 from guest_case import GuestCase, guide_commands
 from images import KERNELS
+from shared import ROOT
 
+FORWARD_CONFIG = ROOT / "configs" / "forward" / "forward.json"
 # Occupies the node's port for Kafka clients.
 LISTENER = """perl -MIO::Socket::INET -e '
     $socket = IO::Socket::INET->new(LocalAddr => "127.0.0.1:9092", Listen => 1, ReuseAddr => 1) or die; sleep'"""
+
+# A second node, with other ports.
+CENTER = {
+    "node": {"data_dir": "/tmp/center"},
+    "network": {
+        f"{name}_address": f"127.0.0.1:2{port}" for name, port in (("kafka", 9092), ("client", 9192), ("peer", 9193), ("http", 9194))
+    },
+}
 
 
 def install_dependencies(guest, deb):
@@ -109,6 +119,28 @@ class Systemd(GuestCase):
         self.assertEqual((self.show("ActiveState"), self.show("MainPID")), ("active", pid))
         self.assertIn("error", json.loads(request.result()))
         self.check_sql("SELECT count(*) FROM events", [[1000]])
+
+    def test_forwarder(self):
+        """systemd: the forwarder works in its unit's sandbox, and is restarted after a crash but not after a mistake"""
+        unit, config = "pyralog-forward", "/etc/pyralog/forward.json"
+        self.start_with_records()
+        self.guest.run(f"echo '{json.dumps(CENTER)}' >/tmp/center.json; systemd-run --unit=center pyralog serve --config=/tmp/center.json")
+        self.addCleanup(self.guest.run, "systemctl stop center")
+        self.guest.run(f"sed 's/kafka1.*9092/localhost:29092/; s/alarms/events/' {self.guest.copy(FORWARD_CONFIG)} >{config}")
+        self.guest.run(guide_commands("forward.md", unit))
+        self.check_forwarded("127.0.0.1:29092")
+        pid = self.unit_property(unit, "MainPID")
+        self.assertEqual(self.guest.run(f"ps -o user= {pid}"), "pyralog\n")
+
+        self.guest.run(f"kill -KILL {pid}")
+        self.produce(1000)
+        self.check_forwarded("127.0.0.1:29092")
+        self.guest.run(f"systemctl stop {unit}")
+        self.assertEqual(self.unit_property(unit, "Result"), "success")
+
+        self.guest.run(f"sed -i s/bandwidth/misspelled/ {config}; systemctl start {unit}")
+        self.guest.wait_until(f"systemctl is-failed {unit}")
+        self.assertEqual(self.unit_property(unit, "ExecMainStatus"), "2")
 
     def test_secure_node(self):
         """systemd: the files of `cluster init`, installed as the guide says, give a node with TLS and logins"""
