@@ -448,16 +448,21 @@ static void each_topic(struct metric_walk *walk)
     }
 }
 
+static void visit_group(struct metric_walk *walk, const struct stats_group *row)
+{
+    const struct bytes labels[] = {{row->name, row->name_bytes}, bytes_of_text(row->topic)};
+
+    if (walk->family->metrics != forwarder_table || row->forwarder.is_present) {
+        walk->visit(walk, row, labels);
+    }
+}
+
 static void each_group(struct metric_walk *walk)
 {
     for (size_t shard = 0; shard < walk->report->shard_count; shard++) {
         const struct stats_rows *rows = walk->report->shards[shard].rows;
         for (size_t index = 0; index < rows->group_count; index++) {
-            const struct stats_group *row = &rows->groups[index];
-            const struct bytes labels[] = {{row->name, row->name_bytes}, bytes_of_text(row->topic)};
-            if (walk->family->metrics != forwarder_table || row->forwarder.is_present) {
-                walk->visit(walk, row, labels);
-            }
+            visit_group(walk, &rows->groups[index]);
         }
     }
 }

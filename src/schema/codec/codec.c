@@ -167,19 +167,28 @@ enum pyr_err codec_translate_position(const struct layout *from,
     return PYR_OK;
 }
 
-/* Hash the name and the index of each message type that a record can have. The result does not
- * depend on the order of the layout's types. */
+/* Hash the name and the index of each message type in @scope that a record can have. */
+static uint64_t hash_scope(const struct layout_type *scope)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t index = 0; index < scope->member_count; index++) {
+        const struct layout_type *message = scope->members[index].type;
+        if (message->logical != LOGICAL_MAP_ENTRY) {
+            sum += checksum_hash64(index, message->name);
+        }
+    }
+    return sum;
+}
+
+/* The result is a sum, so that it does not depend on the order of the types in @layout. */
 static uint64_t hash_positions(const struct layout *layout)
 {
     uint64_t sum = 0;
 
-    for (const struct layout_type *scope = layout->first; scope; scope = scope->next) {
-        for (uint32_t index = 0; scope->kind == KIND_SCOPE && index < scope->member_count;
-             index++) {
-            const struct layout_type *message = scope->members[index].type;
-            if (message->logical != LOGICAL_MAP_ENTRY) {
-                sum += checksum_hash64(index, message->name);
-            }
+    for (const struct layout_type *type = layout->first; type; type = type->next) {
+        if (type->kind == KIND_SCOPE) {
+            sum += hash_scope(type);
         }
     }
     return sum;
