@@ -375,17 +375,22 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
     listing_end(&listing);
 }
 
+void group_put_json(struct json *json, const char *name, const struct pyr_group *group)
+{
+    json_put_text(json, "group", name);
+    json_put_text(json, "state", group_state_name(group->type, group->state));
+    json_put_int(json, "generation", group->generation);
+    json_put_text(json, "type", group_type_name(group->type));
+    json_put_text(json, "assignor", group->protocol);
+    list_members(NULL, json, group);
+    list_offsets(NULL, json, group);
+}
+
 void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group)
 {
     if (is_json) {
         struct json json = json_start(out);
-        json_put_text(&json, "group", name);
-        json_put_text(&json, "state", group_state_name(group->type, group->state));
-        json_put_int(&json, "generation", group->generation);
-        json_put_text(&json, "type", group_type_name(group->type));
-        json_put_text(&json, "assignor", group->protocol);
-        list_members(out, &json, group);
-        list_offsets(out, &json, group);
+        group_put_json(&json, name, group);
         json_finish(&json);
         return;
     }

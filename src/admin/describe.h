@@ -71,5 +71,8 @@ struct listing groups_begin(FILE *out, struct json *json);
 /** Add @group to the @listing from groups_begin. A negative @lag is left out. */
 void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag);
 
+/** Add the members and offsets of the @group called @name to the open object of @json. */
+void group_put_json(struct json *json, const char *name, const struct pyr_group *group);
+
 /** Write the members and offsets of the @group called @name. */
 void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group);

@@ -2,6 +2,7 @@
 #include "admin/format.h"
 
 #include <cjson/cJSON.h>
+#include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
 #include <string.h>
@@ -20,6 +21,47 @@ struct printable format_printable(struct bytes value)
     struct strbuf text = strbuf_of(show.text, sizeof show.text);
     strbuf_put_printable(&text, value);
     return show;
+}
+
+struct printable format_shell_word(struct bytes value)
+{
+    struct printable word;
+    struct strbuf text = strbuf_of(word.text, sizeof word.text);
+    bool is_plain = value.count > 0;
+    bool is_printable = true;
+
+    for (size_t index = 0; index < value.count; index++) {
+        uint8_t byte = value.data[index];
+        is_printable &= byte >= ' ' && byte <= '~' && byte != '\'';
+        is_plain &= is_printable && (isalnum(byte) || strchr("_-+.,:/=@%", byte));
+    }
+    if (is_printable) {
+        const char *quote = is_plain ? "" : "'";
+        strbuf_put(&text, quote);
+        strbuf_put_bytes(&text, value);
+        strbuf_put(&text, quote);
+        return word;
+    }
+    strbuf_put(&text, "$'");
+    for (size_t index = 0; index < value.count; index++) {
+        uint8_t byte = value.data[index];
+        if (byte >= ' ' && byte <= '~' && byte != '\'' && byte != '\\') {
+            strbuf_format(&text, "%c", byte);
+        } else {
+            strbuf_format(&text, "\\%03o", (unsigned)byte);
+        }
+    }
+    strbuf_put(&text, "'");
+    return word;
+}
+
+struct printable format_operand(const char *name)
+{
+    struct printable operand;
+
+    (void)snprintf(operand.text, sizeof operand.text, "%s%s", name[0] == '-' ? "-- " : "",
+                   SHELL_WORD(name));
+    return operand;
 }
 
 struct formatted format_number(int64_t number)

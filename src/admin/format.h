@@ -30,6 +30,15 @@ struct printable format_printable(struct bytes value);
 
 #define PRINTABLE(string) (format_printable(bytes_of_text(string)).text)
 
+/** Return @value as one word of a shell command, in quotes if it needs them. */
+struct printable format_shell_word(struct bytes value);
+
+#define SHELL_WORD(string) (format_shell_word(bytes_of_text(string)).text)
+
+/** Like format_shell_word, for a command's first operand. If @name looks like an option, the result
+ * starts with "-- ". */
+struct printable format_operand(const char *name);
+
 /** Return @number without separators, as is usual for ids and offsets. */
 struct formatted format_number(int64_t number);
 

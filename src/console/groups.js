@@ -2,7 +2,8 @@
 // The list of groups, and each group's members, offsets, lag and settings.
 import { send } from "./api.js";
 import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
-import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
+import { ask, confirmDeletion, field, input, reportChange, reportRemoval, select, showChosen }
+  from "./form.js";
 import { integer, label, max, milliseconds, plural, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { partitionInput } from "./records.js";
@@ -93,14 +94,11 @@ function showGroup(page, name) {
   ], { title: "Members", none: ["No consumer is running"] });
   const stats = h(".stats");
   let firstTopic = "";
-  const remove = async () => {
-    await send("DELETE", route);
-    toast(`Deleted group ${name}.`);
-    go("groups");
-  };
+  const remove = async () =>
+    reportRemoval("groups", `Deleted group ${name}`, (await send("DELETE", route)).undo);
   const actions = [
-    button("Delete", () =>
-      confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
+    button("Delete", () => confirmDeletion("group", name, "Its committed offsets will be " +
+      "deleted. You will get the commands that restore them.", remove), "danger"),
     change, redrive,
     button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
   ];
@@ -157,23 +155,36 @@ function sendBack(page, group, firstTopic) {
     field("The records' own topic", input("topic", { value: firstTopic, required: true })));
 }
 
+function changesTable({ changes }) {
+  const cells = (tag, ...texts) => h("tr", texts.map((text) => h(tag, text)));
+  return h("table", h("thead", cells("th", "Partition", "Old offset", "New offset", "Effect")),
+    h("tbody", changes.map((row) =>
+      cells("td", row.log, integer(row.old_offset), integer(row.offset), row.effect))));
+}
+
 function resetOffsets(page, name, firstTopic) {
-  async function submit({ topic, partition, to, offset, time }) {
-    const target = to === "offset" ? { offset: +offset } : to === "time"
-      ? { time: +new Date(time) } : { to };
-    await send("POST", path("groups", name, "offsets"),
-      { topic, partition: partition ? +partition : undefined, ...target });
-    toast(`Reset the offsets of ${name} for ${topic}.`);
+  function reset({ topic, partition, to, offset, time, shift }, isDryRun) {
+    const targets = { offset: { offset: +offset }, time: { time: +new Date(time) },
+      shift: { shift: +shift } };
+    return send("POST", path("groups", name, "offsets"), { topic,
+      partition: partition ? +partition : undefined, dry_run: isDryRun, ...targets[to] ?? { to } });
+  }
+  const preview = async (values) => changesTable(await reset(values, true));
+  async function submit(values) {
+    const result = await reset(values, false);
+    reportChange(`Reset the offsets of ${name}`, result.undo, changesTable(result));
     page.refresh();
   }
-  const targets = [["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"],
-    ["time", "A time"]];
-  const form = ask({ title: `Reset the offsets of ${name}`, action: "Reset", submit },
+  const targets = [["", "Choose a position"], ["shift", "Skip or repeat records"],
+    ["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"], ["time", "A time"]];
+  const form = ask({ title: `Reset the offsets of ${name}`, action: "Preview", preview, submit },
     h("p.muted", "Stop the group's consumers first. They will resume at the new offsets."),
     field("Topic", input("topic", { value: firstTopic, required: true })),
     field("Partition", partitionInput("All")),
-    field("Reset to", select("to", targets)),
+    field("Reset to", Object.assign(select("to", targets), { required: true })),
+    field("Distance", input("shift", { type: "number", value: 1, required: true }),
+      "1 skips the next record of one partition. A negative number goes back."),
     field("Offset", input("offset", { type: "number", min: 0, required: true })),
     field("Local time", input("time", { type: "datetime-local", step: 1, required: true })));
-  showChosen(form, "to", ["offset", "time"]);
+  showChosen(form, "to", ["shift", "offset", "time"]);
 }

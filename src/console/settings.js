@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A topic's settings, and the form that changes them. The OpenAPI document lists the settings.
 import { get, send } from "./api.js";
-import { h, path, toast } from "./dom.js";
+import { facts, h, path, toast } from "./dom.js";
 import { ask, field, input, select } from "./form.js";
 
 /** The units of each kind of quantity, largest first, and an example. */
@@ -10,6 +10,8 @@ const UNITS = {
   ms: [{ d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1 }, "7 d or 30 min"],
 };
 const UNLIMITED = ["-1", "9223372036854775807"];
+const DELETING_SETTINGS =
+  ["cleanup.policy", "retention.ms", "retention.bytes", "remote.log.delete.on.disable"];
 const COUNTS = [
   ["partition_count", "Partitions", "Can grow later, but not shrink."],
   ["replication_factor", "Replication factor", "Replicas of each partition."],
@@ -80,7 +82,7 @@ export async function editSettings(topic, done) {
     settings.map((setting) => field(setting.name, control(setting), setting.description)))));
 
   // Send only what the user changed. A field that was cleared returns to its default.
-  async function submit(values) {
+  function changesOf(values) {
     const changes = { configs: {} };
     for (const [key] of COUNTS) {
       if (values[key] && Number(values[key]) !== topic?.[key]) changes[key] = Number(values[key]);
@@ -90,6 +92,22 @@ export async function editSettings(topic, done) {
       if (text === current(setting)) continue;
       changes.configs[setting.name] = text ? parse(setting, text) : null;
     }
+    return changes;
+  }
+
+  function preview(values) {
+    const { configs } = changesOf(values);
+    const changed = groups.flatMap(([, settings]) => settings)
+      .filter(({ name }) => topic && name in configs && DELETING_SETTINGS.includes(name));
+    return changed.length > 0 && [
+      facts(changed.map((setting) => [setting.name, `From ${current(setting) || "the default"} ` +
+        `to ${values[setting.name].trim() || "the default"}`])),
+      h("p", "If the new settings keep fewer records, the others are deleted at once. " +
+        "Changing the settings back does not restore them.")];
+  }
+
+  async function submit(values) {
+    const changes = changesOf(values);
     const name = topic?.topic ?? values.topic;
     if (topic) await send("PATCH", path("topics", name), changes);
     else await send("POST", "topics", { topic: name, ...changes });
@@ -97,6 +115,6 @@ export async function editSettings(topic, done) {
     done(name);
   }
   ask({ title: topic ? `Edit ${topic.topic}` : "Create topic", action: topic ? "Save" : "Create",
-    submit },
+    preview, submit },
     !topic && h("p", field("Name", input("topic", { required: true }))), counts, sections);
 }

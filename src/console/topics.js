@@ -2,7 +2,7 @@
 // The list of topics, and each topic's partitions, replicas and settings.
 import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } from "./dom.js";
 import { get, send } from "./api.js";
-import { confirmDeletion, input } from "./form.js";
+import { confirmDeletion, input, NO_UNDO, reportRemoval } from "./form.js";
 import { bytes, integer, max, milliseconds, sum, total } from "./format.js";
 import { consumers } from "./groups.js";
 import { go } from "./page.js";
@@ -61,9 +61,11 @@ function showTopic(page, name, view) {
   let topic = null;
   const remove = async () => {
     await send("DELETE", route);
-    toast(`Deleted topic ${name}.`);
-    go("topics");
+    reportRemoval("topics", `Deleted topic ${name}`,
+      `pyralog topic restore ${name.startsWith("-") ? "-- " : ""}${name}`);
   };
+  const allRecords = () => (topic.records == null ? "All its records"
+    : `All its records (${integer(topic.records)}, ${bytes(topic.bytes)})`);
   const changed = () => {
     content.dispatchEvent(new Event("changed"));
     page.refresh();
@@ -73,10 +75,10 @@ function showTopic(page, name, view) {
     toast(`Cleared topic ${name}.`);
   };
   const clearButton = button("Clear", () => confirmDeletion("topic", name,
-    "All its records will be deleted. Its settings and groups stay.", clear, "Clear"), "danger");
+    `${allRecords()} will be deleted. Its settings and groups stay. ${NO_UNDO}`, clear, "Clear"), "danger");
   const actions = [
-    button("Delete",
-      () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
+    button("Delete", () => confirmDeletion("topic", name, `${allRecords()} will be deleted. ` +
+      "The topic can be restored until storage.delete_grace_ms has passed.", remove), "danger"),
     clearButton,
     button("Edit settings", () => editSettings(topic, () => page.refresh())),
     button("Produce record", () => produce(name, changed), "primary"),

@@ -2,7 +2,7 @@
 // Users with their tokens and quotas, and ACLs.
 import { may, send } from "./api.js";
 import { badge, button, dialog, h, path, tabs, toast } from "./dom.js";
-import { ask, confirmDeletion, field, input, select } from "./form.js";
+import { ask, confirmDeletion, field, input, NO_UNDO, select } from "./form.js";
 import { bytes, integer, label, perSecond } from "./format.js";
 import { column, numeric, Table } from "./table.js";
 
@@ -69,7 +69,8 @@ function list(page, change) {
       Quotas: ({ name }) =>
         page.attempt(async () => editQuotas((await load()).find((row) => row.name === name))),
       Delete: ({ name }) =>
-        confirmDeletion("user", name, "Its password, tokens, quotas and ACLs will be deleted.",
+        confirmDeletion("user", name,
+          `Its password, tokens, quotas and ACLs will be deleted. ${NO_UNDO}`,
           change("DELETE", ["users", name], `Deleted user ${name}.`)),
     }),
   ], { filter: "Filter users",
@@ -90,7 +91,7 @@ function tokens(page, change) {
     column("User", (row) => row.user),
     column("Token", (row) => row.name),
     actions({ Delete: ({ user, name }) =>
-      confirmDeletion("token", name, "Clients that use it will be disconnected.",
+      confirmDeletion("token", name, `Clients that use it will be disconnected. ${NO_UNDO}`,
         change("DELETE", ["users", user, "tokens", name], `Deleted token ${name}.`)) }),
   ], { filter: "Filter tokens", none: ["No tokens", "A token has the permissions of its user."] });
   const create = () => ask({ title: "Create token", action: "Create", submit }, userField(),

@@ -62,6 +62,10 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_VERSION_MIN 11
 #define WIRE_VERSION     12
 
+/* The generation of a commit that resets a group's offsets. Older nodes take it for a commit from
+ * outside the group, and only do not log it. */
+#define WIRE_GENERATION_RESET (-2)
+
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */
 #define WIRE_NOT_FORMED "cluster not formed yet"

@@ -15,6 +15,7 @@ modules = {
   'catch_up': [],
   'compaction': [],
   'config_effects': [],
+  'confirm': ['Confirm.test_question', 'Confirm.test_reset'],
   'connect': [],
   'data_loss': [],
   'deployment': [],

@@ -158,6 +158,9 @@ class Console(unittest.TestCase):
         self.submit(**{"retention.bytes": "much"})
         browser.wait_text("dialog .problem", "retention.bytes")
         self.submit(partition_count="3", preallocate="true", **{"retention.bytes": "1.5 GiB", "segment.ms": ""})
+        browser.wait_text("dialog .preview", "From the default to 1.5 GiB")
+        self.capture("topic-edit-preview")
+        browser.click("dialog button", "Confirm")
         browser.wait_text(".toast", "Saved")
         browser.click(".tabs a", "Settings")
         browser.wait_text("dd", "1536 MiB")
@@ -178,6 +181,8 @@ class Console(unittest.TestCase):
         self.submit(typed="orders")
         browser.wait_text("dialog .problem", "does not match")
         self.submit(typed="audit")
+        browser.wait_text("dialog pre", "pyralog topic restore audit")
+        browser.click("dialog button", "Done")
         browser.wait("the list without the topic", lambda: "orders" in self.column(1) and "audit" not in self.column(1))
 
     def test_record_search(self):
@@ -364,19 +369,31 @@ class Console(unittest.TestCase):
         self.capture("group")
         for values, lags in (
             ({"to": "start", "partition": "1"}, ["20", "120"]),
+            ({"to": "shift", "partition": "1"}, ["20", "119"]),
             ({"to": "offset", "offset": "7"}, ["113", "113"]),
             ({"to": "time", "time": "2023-11-24T18:00"}, ["2", "2"]),
         ):
             browser.click("button", "Reset offsets")
+            self.assertFalse(browser.evaluate("document.querySelector('dialog form').checkValidity()"), "the position has a default")
+            before = api(self.node, "groups")
             self.submit(**values)
+            browser.wait_text("dialog th", "Old offset")
+            self.assertEqual(api(self.node, "groups"), before)
+            self.capture("reset-preview")
+            browser.click("dialog button", "Confirm")
+            browser.wait_text("dialog pre", "pyralog group reset --to=")
+            self.capture("reset-undo")
+            browser.click("dialog button", "Done")
             self.wait_column(5, lags)
         browser.click("button", "Delete")
         self.submit(typed=name)
+        browser.wait_text("dialog pre", f"pyralog group reset --to=0:118,1:118 '{name}' orders")
+        browser.click("dialog button", "Done")
         browser.wait_text(".empty", "No consumer groups")
 
     def test_share_group(self):
         """a share group shows its type and start offsets, and its settings can be changed"""
-        self.assertEqual(self.cluster.type("group", "reset", "--share", "workers", "orders").returncode, 0)
+        self.assertEqual(self.cluster.type("group", "reset", "--to=start", "--share", "workers", "orders").returncode, 0)
         self.addCleanup(self.cluster.type, "group", "delete", "workers")
         api(self.node, "groups/workers/offsets", {"topic": "orders", "offset": 100})
         browser = self.open("groups")
@@ -515,7 +532,7 @@ class Console(unittest.TestCase):
         for topic in "jobs", "jobs-failed":
             api(self.node, "topics", {"topic": topic, "partition_count": 1})
             self.addCleanup(self.cluster.type, "topic", "delete", topic)
-        for words in "reset --share senders jobs", "config --set=errors.deadletterqueue.topic.name=jobs-failed senders":
+        for words in "reset --to=start --share senders jobs", "config --set=errors.deadletterqueue.topic.name=jobs-failed senders":
             self.cluster.type("group", *words.split()).check_returncode()
         for group in "senders", "senders.redrive.jobs":
             self.addCleanup(self.cluster.type, "group", "delete", group)

@@ -287,7 +287,7 @@ class Diagnostics(unittest.TestCase):
                 "consume --group=care orders",
                 "group list",
                 "group describe care",
-                "group reset care orders-0",
+                "group reset --to=start care orders-0",
             )
         ]
         names = set(re.findall(r'"(\w+)":', json.dumps(printed)))

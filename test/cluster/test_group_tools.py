@@ -96,7 +96,7 @@ class Tools(unittest.TestCase):
         """Join a share group with the settings @options, acquire all records, and acknowledge the offsets in @outcomes."""
         self.cli("group", "config", self.name, *options)
         topic_id = self.kafka.call("metadata", topics=[{"name": self.name}])["topics"][0]["topic_id"]
-        self.cli("group", "reset", "--share", self.name, self.name)
+        self.cli("group", "reset", "--to=start", "--share", self.name, self.name)
         self.join("share")
 
         def call(api, epoch, **row):
@@ -154,7 +154,7 @@ class Tools(unittest.TestCase):
         for command, text in (
             (f"group reset --to=11 {name} {name}", "ends at offset 10"),
             (f"consume -G {name} {name}", "has committed offset 15"),
-            ("group reset --share other __offsets", "internal topic"),
+            ("group reset --to=start --share other __offsets", "internal topic"),
             (f"consume {OFFSETS}", "only Kafka clients"),
             (f"group config --set=errors.deadletterqueue.topic.name={name} other", "has errors."),
             ("group config --set=errors.deadletterqueue.topic.name=missing other", "is created with"),
@@ -185,7 +185,7 @@ class Tools(unittest.TestCase):
             self.assertIn("group_near_retention", page.read().decode())
         self.cli("topic", "alter", name, "--retention-ms=1")
         harness.wait_for("the loss", lambda: f"Up to 8 records of {name}-0 were deleted" in why())
-        self.cli(*re.search(rf"run pyralog (group reset {name} \S+)\.", why())[1].split())
+        self.cli(*re.search(rf"run pyralog (group reset --to=start {name} \S+)\.", why())[1].split())
         self.assertNotIn(name, why())
         self.assertEqual((row()["lag"], row()["lag_ms"]), (0, 0))
 
@@ -236,7 +236,7 @@ class Tools(unittest.TestCase):
         )
         self.wait_metric("group_lag_records", 7, self.name)
         self.wait_metric("share_locked_records", 7)
-        self.assertIn("has active members", self.cluster.type("group", "reset", self.name, self.name).stderr)
+        self.assertIn("has active members", self.cluster.type("group", "reset", "--to=0", self.name, self.name).stderr)
         self.assertEqual([one for one in self.read_offsets() if string(self.name) in one.key], [])
         self.cli("backup", "create", self.node.directory / "backup")
         with harness.Cluster(1, with_proxy=False) as other:

@@ -9,6 +9,7 @@
 #include "admin/users.h"
 #include "base/assert.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 
 struct acl_options {
     const struct args_found *users;
@@ -68,13 +69,15 @@ static enum pyr_err complete_rule(struct acl_options *options,
     return PYR_OK;
 }
 
-static enum pyr_err change_acls(struct client *client,
-                                const struct acl_options *options,
+static enum pyr_err change_acls(struct cli_session *session,
                                 struct access_table table,
                                 bool is_add,
                                 struct acl_list *selection,
                                 struct pyr_error *reterr)
 {
+    const struct acl_options *options = session->options;
+    FILE *out = is_add ? NULL : confirm_preview(session);
+
     for (size_t index = 0; index < options->users->operand_count; index++) {
         TRY(acl_rule_expand(&options->rule, options->users->operands[index], is_add ? NULL : &table,
                             selection, reterr));
@@ -88,7 +91,12 @@ static enum pyr_err change_acls(struct client *client,
         selection->acls[index].is_deletion = !is_add;
         TRY(is_add ? access_check_native(&selection->acls[index], reterr) : PYR_OK);
     }
-    return client_access_alter(client, selection->acls, selection->count, reterr);
+    if (out) {
+        acls_list(out, NULL, (struct access_table){selection->acls, selection->count});
+        TRY(confirm_change(session, reterr, "This removes %s.",
+                           plural(selection->count, "ACL").text));
+    }
+    return client_access_alter(session->client, selection->acls, selection->count, reterr);
 }
 
 /* Return whether @acl applies to one of the users and to one of the resources in @options. */
@@ -120,6 +128,25 @@ static void print_changes(struct acl_list selection, const char *verb)
     }
 }
 
+static void print_removal_undo(struct cli_session *session, struct acl_list removed)
+{
+    const char *program = undo_begin(session, "the removal");
+
+    for (const struct wire_access *acl = removed.acls; acl < removed.acls + removed.count; acl++) {
+        (void)printf("%s acl add --operation=%s --%s", program, acl_operation_names[acl->operation],
+                     acl_resource_names[acl->type]);
+        if (acl->type != ACL_CLUSTER) {
+            (void)printf("=%s", format_shell_word(acl->name).text);
+        }
+        if (!bytes_equal(acl->host, bytes_of_text(ACCESS_ANY))) {
+            (void)printf(" --host=%s", format_shell_word(acl->host).text);
+        }
+        (void)printf("%s%s -- %s\n", acl->pattern == ACL_LITERAL ? "" : " --prefix",
+                     acl->permission == ACL_ALLOW ? "" : " --deny",
+                     format_shell_word(acl->user).text);
+    }
+}
+
 static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct acl_options *options = session->options;
@@ -148,13 +175,16 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
         }
     }
     if (!is_list) {
-        err = change_acls(session->client, options, table, is_add, &selection, reterr);
+        err = change_acls(session, table, is_add, &selection, reterr);
     }
     if (err == PYR_OK && (is_list || session->is_json)) {
         acls_list(stdout, cli_json(session),
                   (struct access_table){selection.acls, selection.count});
     } else if (err == PYR_OK) {
         print_changes(selection, is_add ? "added" : "removed");
+        if (!is_add) {
+            print_removal_undo(session, selection);
+        }
     }
     region_clear(&region);
     return err;
@@ -168,9 +198,11 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
     .operand = "USER", .is_operand_optional = (users_min) == 0, .operands_max = ARGS_OPERANDS_MAX, \
     .values_bytes = sizeof(struct acl_options), .run = acl_run
 
-enum { CHANGE_OPTION_COUNT = 6 }; /* `acl list` does not have the first rows of the table. */
+/* `acl add` and `acl list` do not have the first rows of the table. */
+enum { REMOVE_OPTION_COUNT = 2, CHANGE_OPTION_COUNT = REMOVE_OPTION_COUNT + 6 };
 
 static const struct args_option acl_table[] = {
+    CONFIRM_ROWS,
     {"operation", "NAMES", NULL,
      "comma-separated operations: all, read, write, create, delete, alter, describe, "
      "describe-configs, alter-configs, cluster-action or idempotent-write",
@@ -212,7 +244,7 @@ const struct args_command acl_add_command = {
     .examples = LINES("pyralog acl add alice --producer --topic=orders",
                       "pyralog acl add bob --consumer --topic=orders --group=billing",
                       "pyralog acl add bob --operation=read,write --prefix --table=billing."),
-    ACL_COMMAND(0, 1),
+    ACL_COMMAND(REMOVE_OPTION_COUNT, 1),
 };
 
 const struct args_command acl_remove_command = {

@@ -12,6 +12,7 @@
 #include "base/json.h"
 #include "cli/access/user_schemas.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/common/terminal.h"
 #include "io/account.h"
 
@@ -216,6 +217,26 @@ static void print_empty_state(const struct cli_session *session,
     }
 }
 
+static enum pyr_err confirm_purge(struct cli_session *session,
+                                  const struct user_state *state,
+                                  struct pyr_error *reterr)
+{
+    const struct user_options *options = session->options;
+    FILE *out = confirm_preview(session);
+
+    if (out && state->first) {
+        user_state_print(out, NULL, state);
+    }
+    return confirm_change(
+        session, reterr,
+        "This deletes %s with their offsets, the settings of %s, and %s.%s Topics "
+        "and groups with members are kept. " NO_UNDO,
+        plural(state->counts[OWNED_GROUP], "group").text,
+        plural(state->counts[OWNED_GROUP_CONFIG], "group").text,
+        plural(state->counts[OWNED_TXN_ID], "transactional id").text,
+        options->deletes_schemas ? " It also deletes the user's schemas." : "");
+}
+
 static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct user_options *options = session->options;
@@ -227,6 +248,9 @@ static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error
     TRY(parse_account(options, session->args.operands[0], &account, reterr));
     TRY(cli_connect(session, reterr));
     enum pyr_err err = user_state_read(session->api, account, &state, reterr);
+    if (err == PYR_OK && is_purge) {
+        err = confirm_purge(session, &state, reterr);
+    }
     if (err == PYR_OK && is_purge) {
         err = user_state_purge(session->api, &state, reterr);
         action = options->deletes_schemas ? USER_SCHEMAS_DELETE : USER_SCHEMAS_KEEP;
@@ -284,9 +308,32 @@ static void note_remaining_state(struct cli_session *session, const char *user)
     user_state_release(&state);
 }
 
+static enum pyr_err confirm_user_deletion(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *name = session->args.operands[0];
+    FILE *out = confirm_preview(session);
+    struct access_table table;
+
+    if (!out) {
+        return PYR_OK;
+    }
+    TRY(users_read(session->client, &session->call, &table, reterr));
+    const struct access_table user = access_of_user(table, bytes_of_text(name));
+    if (user.count == 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found; see pyralog user list",
+                       name);
+    }
+    acls_list(out, NULL, user);
+    return confirm_change(session, reterr,
+                          "This deletes user '%s', with its password, tokens, quotas and these "
+                          "ACLs. " NO_UNDO,
+                          name);
+}
+
 static enum pyr_err run_user_delete(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
+    TRY(confirm_user_deletion(session, reterr));
     TRY(users_delete(session->client, session->args.operands[0], NULL, reterr));
     print_done(session, "deleted", "deleted", session->args.operands[0]);
     note_remaining_state(session, session->args.operands[0]);
@@ -299,6 +346,10 @@ static enum pyr_err token_run(struct cli_session *session, struct pyr_error *ret
     char token[SECRET_BYTES_MAX];
     TRY(cli_connect(session, reterr));
     if (strcmp(operands[0], "delete") == 0) {
+        TRY(confirm_change(session, reterr,
+                           "This deletes the token '%s' of user '%s', and disconnects the clients "
+                           "that use it. " NO_UNDO,
+                           operands[2], operands[1]));
         TRY(users_delete(session->client, operands[1], operands[2], reterr));
         print_done(session, "changed", "deleted the token of", operands[1]);
         return PYR_OK;
@@ -306,6 +357,9 @@ static enum pyr_err token_run(struct cli_session *session, struct pyr_error *ret
     if (strcmp(operands[0], "create") != 0) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown action '%s'; expected create or delete",
                        operands[0]);
+    }
+    if (session->args.common.is_dry_run) {
+        return err_set(reterr, PYR_ERR_INVALID, "--dry-run applies only to the action delete");
     }
     enum pyr_err err = users_create_token(session->client, operands[1], operands[2], token, reterr);
     if (err == PYR_OK && session->is_json) {
@@ -383,6 +437,8 @@ static enum pyr_err run_user_list(struct cli_session *session, struct pyr_error 
 
 static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 
+static const struct args_option user_delete_table[] = {CONFIRM_ROWS, CONNECT_ROWS("print JSON")};
+
 static const struct args_option owner_table[] = {
     {"address", NULL, NULL, "USER is the IP address of clients that do not log in", ARGS_FLAG,
      FIELD(is_address)},
@@ -398,6 +454,7 @@ static const struct args_option purge_table[] = {
      FIELD(is_account)},
     {"schemas", NULL, NULL, "also delete the schemas that the user registered, permanently",
      ARGS_FLAG, FIELD(deletes_schemas)},
+    CONFIRM_ROWS,
     CONNECT_ROWS_LONG("print JSON"),
 };
 
@@ -459,7 +516,7 @@ const struct args_command user_delete_command = {
               "certificate, which keeps what the ACLs of the user * allow. The user's groups and",
               "transactional ids remain until they expire, or until pyralog user purge."),
     .examples = LINES("pyralog user delete alice"),
-    USER_COMMAND(user_table, "USER", run_user_delete),
+    USER_COMMAND(user_delete_table, "USER", run_user_delete),
 };
 
 const struct args_command user_list_command = {
@@ -494,7 +551,7 @@ const struct args_command user_token_command = {
                    "cluster stores only its hash. NAME tells the tokens of a user apart."),
     .examples = LINES("(umask 077; pyralog user token create alice ci > ci.token)",
                       "pyralog user token delete alice ci"),
-    USER_COMMAND(user_table, "ACTION USER NAME", token_run),
+    USER_COMMAND(user_delete_table, "ACTION USER NAME", token_run),
 };
 
 const struct args_command user_state_command = {

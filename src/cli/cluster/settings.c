@@ -7,21 +7,28 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "admin/listing.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "metadata/topics.h"
 #include "wire/topic_row.h"
 
-static bool is_changed(const struct wire_cluster_setting *row,
-                       const struct wire_config_alter *alter)
+struct settings_options {
+    struct wire_config_change changes[ARGS_OPERANDS_MAX]; /* The parsed operands. */
+};
+
+/* Return the change that @alter makes to the setting @row, or NULL. */
+static const struct wire_config_change *find_change(const struct wire_cluster_setting *row,
+                                                    const struct wire_config_alter *alter)
 {
     for (uint32_t index = 0; index < alter->config_count; index++) {
         struct bytes name = alter->configs[index].name;
         if (bytes_equal(name, row->name) || bytes_equal(name, row->kafka_name)) {
-            return true;
+            return &alter->configs[index];
         }
     }
-    return false;
+    return NULL;
 }
 
 static const char *scope_of(const struct wire_cluster_setting *row)
@@ -44,6 +51,20 @@ struct topic_default {
 static bool is_retention_key(enum topic_config key)
 {
     return key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
+}
+
+bool settings_key_deletes_records(enum topic_config key)
+{
+    return is_retention_key(key) || key == TOPIC_CONFIG_CLEANUP ||
+           key == TOPIC_CONFIG_REMOTE_DELETE;
+}
+
+void settings_print_change(FILE *out, const struct wire_config_change *change, const char *old)
+{
+    bool is_unset = change->action == TOPIC_CONFIG_ACTION_DELETE;
+
+    (void)fprintf(out, "%s: from %s to %s\n", format_printable(change->name).text, PRINTABLE(old),
+                  is_unset ? "its default" : format_printable(change->value).text);
 }
 
 /* Return the row of @settings that holds the default for @key, or NULL. */
@@ -75,7 +96,7 @@ static uint32_t select_defaults(const struct wire_config_response *settings,
         }
         int64_t number = strtoll(topic_config_text(row->value).text, NULL, 10);
         bool is_limit = is_retention_key(key) && number > 0;
-        bool is_selected = alter ? is_changed(row, alter) : row->is_set || is_limit;
+        bool is_selected = alter ? find_change(row, alter) != NULL : row->is_set || is_limit;
         if (is_selected) {
             bool may_delete = is_limit || key == TOPIC_CONFIG_CLEANUP;
             ret_defaults[count++] = (struct topic_default){row, key, may_delete};
@@ -187,7 +208,7 @@ static void print_settings(struct cli_session *session,
 
     for (uint32_t index = 0; index < settings->setting_count; index++) {
         const struct wire_cluster_setting *row = &settings->settings[index];
-        if (!alter || is_changed(row, alter)) {
+        if (!alter || find_change(row, alter)) {
             LISTING_ROW(&listing, {.bytes = row->name}, {.bytes = row->kafka_name},
                         {.bytes = row->value}, {.text = row->is_set ? "cluster" : "node"},
                         {.text = scope_of(row)});
@@ -204,35 +225,108 @@ static void print_settings(struct cli_session *session,
     }
 }
 
-/* Send the request @alter, unless it is NULL, and print the settings. */
-static enum pyr_err alter_and_list(struct cli_session *session,
-                                   struct wire_message *alter,
-                                   struct pyr_error *reterr)
+/* Return whether @alter changes a default among @settings that decides which records are
+ * deleted. */
+static bool changes_deleting_default(const struct wire_config_response *settings,
+                                     const struct wire_config_alter *alter)
+{
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct wire_cluster_setting *row = find_default(settings, key);
+        if (row && settings_key_deletes_records(key) && find_change(row, alter)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum pyr_err confirm_settings(struct cli_session *session,
+                                     const struct wire_config_response *before,
+                                     const struct wire_config_alter *alter,
+                                     struct pyr_error *reterr)
+{
+    FILE *out = confirm_preview(session);
+    bool may_delete = changes_deleting_default(before, alter);
+
+    if (!may_delete && !session->args.common.is_dry_run) {
+        return PYR_OK;
+    }
+    for (uint32_t index = 0; out && index < before->setting_count; index++) {
+        const struct wire_cluster_setting *row = &before->settings[index];
+        const struct wire_config_change *change = find_change(row, alter);
+        if (change) {
+            settings_print_change(out, change, topic_config_text(row->value).text);
+        }
+    }
+    return confirm_change(session, reterr, "%s",
+                          may_delete ? "This changes every topic that has no value of its "
+                                       "own. " SETTINGS_DELETION_WARNING
+                                     : "This deletes no records.");
+}
+
+static void print_settings_undo(struct cli_session *session,
+                                const struct wire_config_response *before,
+                                const struct wire_config_alter *alter)
+{
+    const char *program = undo_begin(session, SETTINGS_UNDO_SUBJECT);
+
+    for (uint32_t index = 0; index < before->setting_count; index++) {
+        const struct wire_cluster_setting *row = &before->settings[index];
+        if (!find_change(row, alter)) {
+            continue;
+        }
+        if (row->is_set) {
+            (void)printf("%s config set %.*s=%s\n", program, (int)row->name.count,
+                         (const char *)row->name.data, format_shell_word(row->value).text);
+        } else {
+            (void)printf("%s config unset %.*s\n", program, (int)row->name.count,
+                         (const char *)row->name.data);
+        }
+    }
+}
+
+/* Print the settings, or those that @alter has changed unless it is NULL. */
+static enum pyr_err list_settings(struct cli_session *session,
+                                  const struct wire_config_alter *alter,
+                                  struct pyr_error *reterr)
 {
     struct wire_message list = {.kind = WIRE_CONFIG_LIST};
     struct client_call call = {0};
 
-    TRY(cli_connect(session, reterr));
-    if (alter) {
-        TRY(client_run(session->client, NULL, alter, NULL, reterr));
-    }
     enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
     if (err == PYR_OK) {
-        print_settings(session, &call.response.as.config_response,
-                       alter ? &alter->as.config_alter : NULL);
+        print_settings(session, &call.response.as.config_response, alter);
     }
     client_call_release(session->client, &call);
     return err;
 }
 
+/* Send @request, which changes the settings that are @before, and print the result. */
+static enum pyr_err alter_settings(struct cli_session *session,
+                                   const struct wire_config_response *before,
+                                   struct wire_message *request,
+                                   struct pyr_error *reterr)
+{
+    const struct wire_config_alter *alter = &request->as.config_alter;
+
+    TRY(confirm_settings(session, before, alter, reterr));
+    TRY(client_run(session->client, NULL, request, NULL, reterr));
+    TRY(list_settings(session, alter, reterr));
+    if (changes_deleting_default(before, alter) && !session->is_json) {
+        (void)putchar('\n');
+        print_settings_undo(session, before, alter);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err run_settings_list(struct cli_session *session, struct pyr_error *reterr)
 {
-    return alter_and_list(session, NULL, reterr);
+    TRY(cli_connect(session, reterr));
+    return list_settings(session, NULL, reterr);
 }
 
 static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct wire_config_change changes[ARGS_OPERANDS_MAX];
+    struct wire_config_change *changes = ((struct settings_options *)session->options)->changes;
     struct wire_message alter = {.kind = WIRE_CONFIG_ALTER,
                                  .as.config_alter = {.configs = changes}};
 
@@ -250,10 +344,23 @@ static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_e
         }
         alter.as.config_alter.config_count++;
     }
-    return alter_and_list(session, &alter, reterr);
+    TRY(cli_connect(session, reterr));
+    struct wire_message list = {.kind = WIRE_CONFIG_LIST};
+    struct client_call before = {0};
+    enum pyr_err err = client_run(session->client, NULL, &list, &before, reterr);
+    if (err == PYR_OK) {
+        err = alter_settings(session, &before.response.as.config_response, &alter, reterr);
+    }
+    client_call_release(session->client, &before);
+    return err;
 }
 
 static const struct args_option settings_table[] = {
+    CONNECT_ROWS("print the settings as JSON"),
+};
+
+static const struct args_option settings_alter_table[] = {
+    CONFIRM_ROWS,
     CONNECT_ROWS("print the settings as JSON"),
 };
 
@@ -277,7 +384,7 @@ const struct args_command config_set_command = {
                    "node's configuration. A topic default also changes the existing topics that",
                    "have no value of their own, so a lower retention limit deletes their records.",
                    "SETTING@NODE changes a setting for one node only."),
-    COMMON_OPTIONS(settings_table),
+    OPTIONS(settings_alter_table, struct settings_options),
     .operand = "SETTING",
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config set log.level=debug",
@@ -290,7 +397,7 @@ const struct args_command config_unset_command = {
     .summary = "return settings to each node's own configuration",
     .usage = LINES("pyralog config unset SETTING..."),
     .about = LINES("Removes the values that pyralog config set has stored in the cluster."),
-    COMMON_OPTIONS(settings_table),
+    OPTIONS(settings_alter_table, struct settings_options),
     .operand = "SETTING",
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config unset log.level"),

@@ -114,6 +114,8 @@ struct common_options {
     int64_t timeout_ns;
     bool is_json;
     bool lists_internal;
+    bool is_dry_run; /* This and `is_confirmed` are for confirm.h. */
+    bool is_confirmed;
 };
 
 /* The parts of the command line that are not in the command's own struct. */

@@ -32,7 +32,7 @@ int cli_run(const struct args_command *command, int argc, char **argv)
     }
     session.options = options;
     cli_apply_common(&session);
-    if (command->run(&session, &error) != PYR_OK) {
+    if (command->run(&session, &error) != PYR_OK && !session.has_ended_dry_run) {
         session.status = args_fail(command, &error);
     } else if (session.json.depth > 0) {
         json_finish(&session.json);
@@ -41,6 +41,7 @@ int cli_run(const struct args_command *command, int argc, char **argv)
         client_call_release(session.client, &session.call);
         client_topic_close(session.client, session.topic);
     }
+    free(session.undo_program);
     view_close(session.client, session.view);
     diagnosis_close(session.client, &session.diagnosis);
     pyr_client_close(session.api);

@@ -26,6 +26,7 @@ struct cli_session {
     uint32_t timeout_ms;        /* The timeout of one request. */
     int status;                 /* The exit status if `run` returns PYR_OK. */
     struct interrupt interrupt; /* Set by cli_catch_interrupt. */
+    bool has_ended_dry_run; /* Set by confirm_change. The error that `run` returns is no failure. */
 
     /* Makes cli_connect fail at once if the cluster has not formed yet. */
     bool fails_if_not_formed;
@@ -41,6 +42,7 @@ struct cli_session {
     struct client_call call; /* For a request whose response the command prints. */
     const struct wire_metadata_response *metadata; /* Set by cli_get_metadata; part of `call`. */
     struct client_topic *topic;                    /* Set by cli_open_topic. */
+    char *undo_program;                            /* Set by undo_begin. */
     struct view *view;                             /* Set by cli_open_view. */
     struct diagnosis diagnosis;                    /* For commands that compare two snapshots. */
 };

@@ -4,14 +4,17 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "admin/describe.h"
+#include "admin/format.h"
+#include "admin/group_reset.h"
 #include "admin/redrive.h"
 #include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/data/consume.h"
-#include "client/admin/groups.h"
 #include "metadata/group_config.h"
 #include "wire/topic_row.h"
 
@@ -172,43 +175,111 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
     return PYR_OK;
 }
 
-static enum pyr_err reset_offsets(struct cli_session *session,
-                                  const struct client_group_offsets *offsets,
-                                  struct pyr_error *reterr)
+/* Refuse early, so that the user is not asked about a change that the coordinator would refuse. */
+static enum pyr_err check_no_members(const struct cli_session *session,
+                                     const struct pyr_group *group,
+                                     struct pyr_error *reterr)
 {
-    const char *name = session->args.operands[0];
-    struct wire_message describe = {.kind = WIRE_GROUP_DESCRIBE,
-                                    .as.group_request.group = bytes_of_text(name)};
-
-    TRY(client_group_check(session->client, offsets, reterr));
-    bool is_new = client_run(session->client, NULL, &describe, NULL, reterr) == PYR_ERR_NOT_FOUND;
-    TRY(client_group_reset(session->client, name, offsets, reterr));
-    if (is_new && !offsets->is_share && !session->is_json) {
-        (void)printf("created consumer group '%s'; for a share group, delete it and add --share\n",
-                     name);
+    if (group && group->member_count > 0 && !session->args.common.is_dry_run) {
+        return err_set(reterr, PYR_ERR_CONDITION, "the group has active members; stop them first");
     }
+    return PYR_OK;
+}
+
+/* Set up @reset with the new offsets that --to selects. The caller frees the offsets in @found. */
+static enum pyr_err plan_reset(struct cli_session *session,
+                               struct group_reset *reset,
+                               struct positions *found,
+                               struct pyr_error *reterr)
+{
+    const char *to = ((const struct group_options *)session->options)->to;
+    bool is_relative = to[0] == '+' || to[0] == '-';
+    bool is_list = to[strspn(to, "0123456789")] == ':';
+    int64_t distance = 0;
+
+    if (is_relative &&
+        parse_number(to + 1, (struct parse_range){1, INT64_MAX}, &distance, NULL) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--to: invalid relative position '%s'; use a number such as +1 or -100", to);
+    }
+    TRY(positions_resolve(session, session->args.operands[1], "--to",
+                          is_relative || is_list ? "0" : to, found, reterr));
+    reset->topic = session->topic;
+    TRY(group_reset_begin(reset, found->first, found->count, reterr));
+    TRY(check_no_members(session, reset->before, reterr));
+    if (is_relative) {
+        TRY_WRAP(group_reset_shift(reset, to[0] == '-' ? -distance : distance, reterr), reterr,
+                 "--to");
+    } else if (is_list) {
+        TRY_WRAP(group_reset_to_list(reset, to, reterr), reterr, "--to");
+    } else {
+        memcpy(reset->offsets, found->offsets, found->count * sizeof *found->offsets);
+    }
+    return group_reset_check(reset, reterr);
+}
+
+static void print_reset_json(const struct group_reset *reset)
+{
+    for (uint32_t index = 0; index < reset->count; index++) {
+        struct json json = json_start(stdout);
+        json_put_format(&json, "log", "%s-%" PRIu32, client_topic_name(reset->topic),
+                        reset->partitions[index]);
+        json_put_int(&json, "offset", reset->offsets[index]);
+        json_put_int(&json, "old_offset", reset->old_offsets[index]);
+        json_finish(&json);
+    }
+}
+
+static enum pyr_err make_reset(struct cli_session *session,
+                               const struct group_reset *reset,
+                               struct pyr_error *reterr)
+{
+    FILE *out = confirm_preview(session);
+
+    if (out || !session->is_json) {
+        group_reset_list(out ? out : stdout, NULL, reset);
+        (void)fflush(stdout);
+    }
+    if (session->is_json && session->args.common.is_dry_run) {
+        print_reset_json(reset);
+    }
+    TRY(confirm_change(session, reterr, NULL));
+    TRY(group_reset_apply(reset, reterr));
+    if (session->is_json) {
+        print_reset_json(reset);
+        return PYR_OK;
+    }
+    if (!reset->before && !reset->creates_share_group) {
+        (void)printf("created consumer group '%s'; for a share group, delete it and add --share\n",
+                     PRINTABLE(reset->name));
+    } else {
+        (void)printf("reset the offsets of group '%s'\n", PRINTABLE(reset->name));
+    }
+    const char *program = undo_begin(session, "the reset");
+    group_reset_put_undo(stdout, program, reset);
     return PYR_OK;
 }
 
 static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct group_options *options = session->options;
-    struct positions to = {0};
+    struct positions found = {0};
+
+    if (!options->to) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "missing --to=POSITION, such as +1 to skip a record, or start to read "
+                       "everything again");
+    }
     TRY(cli_connect(session, reterr));
-    enum pyr_err err =
-        positions_resolve(session, session->args.operands[1], "--to", options->to, &to, reterr);
+    struct group_reset reset = {.client = session->api,
+                                .name = session->args.operands[0],
+                                .creates_share_group = options->is_share};
+    enum pyr_err err = plan_reset(session, &reset, &found, reterr);
     if (err == PYR_OK) {
-        const struct client_group_offsets offsets = {.topic = session->topic,
-                                                     .first = to.first,
-                                                     .count = to.count,
-                                                     .offsets = to.offsets,
-                                                     .is_share = options->is_share};
-        err = reset_offsets(session, &offsets, reterr);
+        err = make_reset(session, &reset, reterr);
     }
-    for (uint32_t index = 0; index < to.count && err == PYR_OK; index++) {
-        positions_print(session, &to, index, "offset", "reset to offset");
-    }
-    free(to.offsets);
+    group_reset_end(&reset);
+    free(found.offsets);
     return with_hint(session, err, reterr);
 }
 
@@ -235,17 +306,42 @@ static enum pyr_err run_group_redrive(struct cli_session *session, struct pyr_er
     return PYR_OK;
 }
 
-static enum pyr_err run_group_delete(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err delete_described_group(struct cli_session *session,
+                                           const struct pyr_group *group,
+                                           struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
-    TRY(cli_connect(session, reterr));
-    TRY(with_hint(session, pyr_group_delete(session->api, name, reterr), reterr));
+    FILE *out = confirm_preview(session);
+
+    TRY(check_no_members(session, group, reterr));
+    if (out) {
+        group_describe(out, false, name, group);
+    }
+    TRY(confirm_change(session, reterr, "This deletes the group and these offsets."));
+    TRY(pyr_group_delete(session->api, name, reterr));
     if (session->is_json) {
         json_print_one(stdout, "deleted", name);
-    } else {
-        (void)printf("deleted group '%s'\n", name);
+        return PYR_OK;
+    }
+    (void)printf("deleted group '%s'\n", name);
+    if (group->partition_count > 0) {
+        const char *program = undo_begin(session, "the deletion");
+        group_put_restore(stdout, program, name, group);
     }
     return PYR_OK;
+}
+
+static enum pyr_err run_group_delete(struct cli_session *session, struct pyr_error *reterr)
+{
+    struct pyr_group *group = NULL;
+
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = pyr_group_read(session->api, session->args.operands[0], &group, reterr);
+    if (err == PYR_OK) {
+        err = delete_described_group(session, group, reterr);
+    }
+    pyr_group_free(group);
+    return with_hint(session, err, reterr);
 }
 
 #define FIELD(name) .field = offsetof(struct group_options, name)
@@ -295,25 +391,31 @@ const struct args_command group_config_command = {
 };
 
 static const struct args_option reset_table[] = {
-    {"to", "POSITION", "start",
-     "new position: start, end, an offset, an age such as 10m, or a time", ARGS_TEXT, FIELD(to)},
+    {"to", "POSITION", NULL,
+     "new position (required): start, end, an offset, an age such as 10m, a time, a distance such "
+     "as +1 or -100, or PARTITION:OFFSET,...",
+     ARGS_TEXT, FIELD(to)},
     {"share", NULL, NULL, "if the group does not exist, create it as a share group", ARGS_FLAG,
      FIELD(is_share)},
+    CONFIRM_ROWS,
     CONNECT_ROWS("print a JSON object for each partition"),
 };
 
 const struct args_command group_reset_command = {
     .words = "pyralog group reset",
     .summary = "reset a group's offsets",
-    .usage = LINES("pyralog group reset [--to=POSITION] GROUP TOPIC[-PARTITION]"),
+    .usage = LINES("pyralog group reset --to=POSITION GROUP TOPIC[-PARTITION]"),
     .about =
         LINES("Resets a group's committed offsets for a topic or a partition. Stop its consumers",
               "first: the reset is rejected while the group has members. A share group",
-              "delivers all records from the new position on again."),
+              "delivers all records from the new position on again. The command shows the old and",
+              "new offsets first, and prints the command that undoes the reset. --to=+1 skips the",
+              "group's next record in one partition."),
     OPTIONS(reset_table, struct group_options),
     .operand = "GROUP TOPIC",
-    .examples =
-        LINES("pyralog group reset billing orders", "pyralog group reset --to=1h billing orders-0"),
+    .examples = LINES("pyralog group reset --to=+1 billing orders-3",
+                      "pyralog group reset --to=start billing orders",
+                      "pyralog group reset --dry-run --to=1h billing orders"),
     .run = reset_run,
 };
 
@@ -334,12 +436,15 @@ const struct args_command group_redrive_command = {
     .run = run_group_redrive,
 };
 
+static const struct args_option group_delete_table[] = {CONFIRM_ROWS, CONNECT_ROWS("print JSON")};
+
 const struct args_command group_delete_command = {
     .words = "pyralog group delete",
     .summary = "delete a consumer group",
     .usage = LINES("pyralog group delete GROUP"),
-    .about = LINES("Deletes a group and its committed offsets. The group must have no members."),
-    COMMON_OPTIONS(group_table),
+    .about = LINES("Deletes a group and its committed offsets. The group must have no members.",
+                   "Prints the commands that restore the offsets."),
+    COMMON_OPTIONS(group_delete_table),
     .operand = "GROUP",
     .examples = LINES("pyralog group delete billing"),
     .run = run_group_delete,

@@ -4,16 +4,19 @@
  */
 #include "admin/format.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "client/admin/topics.h"
 
 struct index_options {
     const char *index;
 };
 
-/* Copy the definitions in @old to @list, except that of the index @name. */
+/* Copy the definitions in @old to @list, except that of the index @name. *@ret_dropped points to
+ * that one, in @old. */
 static enum pyr_err copy_other_indexes(char *old,
                                        const char *name,
                                        struct strbuf *list,
+                                       const char **ret_dropped,
                                        struct pyr_error *reterr)
 {
     bool is_found = false;
@@ -23,6 +26,7 @@ static enum pyr_err copy_other_indexes(char *old,
         item += strspn(item, " ");
         if (strcspn(item, ":") == strlen(name) && strncmp(item, name, strlen(name)) == 0) {
             is_found = true;
+            *ret_dropped = item;
         } else {
             strbuf_format(list, "%s%s", list->count > 0 ? "," : "", item);
         }
@@ -30,6 +34,14 @@ static enum pyr_err copy_other_indexes(char *old,
     return is_found ? PYR_OK
                     : err_set(reterr, PYR_ERR_NOT_FOUND,
                               "the table has no index named '%s'; see pyralog kv describe", name);
+}
+
+static void print_drop_undo(struct cli_session *session, const char *definition)
+{
+    const char *program = undo_begin(session, "the removal");
+
+    (void)printf("%s kv add-index --index=%s %s\n", program, SHELL_WORD(definition),
+                 format_operand(session->args.operands[0]).text);
 }
 
 /* Read the list of indexes, edit it, and write it back. The controller responds with
@@ -43,6 +55,7 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
     struct pyr_cluster *cluster = NULL;
     char text[2 * PYR_TABLE_INDEXES_BYTES] = "";
     struct strbuf list = strbuf_of(text, sizeof text);
+    const char *dropped = "";
 
     TRY(pyr_cluster_read(session->api, change.name, &cluster, reterr));
     struct pyr_table_options table = cluster->topics[0].options.table;
@@ -52,7 +65,9 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is not a table", change.name);
     }
     if (is_drop) {
-        TRY(copy_other_indexes(table.indexes, index, &list, reterr));
+        TRY(copy_other_indexes(table.indexes, index, &list, &dropped, reterr));
+        TRY(confirm_change(session, reterr,
+                           "This removes the index '%s'. Scans that name it will fail.", index));
     } else {
         strbuf_format(&list, "%s%s%s", table.indexes, table.indexes[0] ? "," : "", index);
     }
@@ -65,6 +80,9 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
         (void)printf("The indexes of '%s' are now %s.\n", change.name, PRINTABLE(text));
     } else {
         (void)printf("'%s' now has no indexes.\n", change.name);
+    }
+    if (is_drop && !session->is_json) {
+        print_drop_undo(session, dropped);
     }
     return PYR_OK;
 }
@@ -120,6 +138,7 @@ const struct args_command kv_add_index_command = {
 static const struct args_option drop_index_table[] = {
     {"index", "NAME", NULL, "the name of the index", ARGS_TEXT,
      .field = offsetof(struct index_options, index)},
+    CONFIRM_ROWS,
     CONNECT_ROWS("print JSON"),
 };
 

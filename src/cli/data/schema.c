@@ -7,6 +7,7 @@
 
 #include "admin/listing.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/data/schemas.h"
 #include "schema/parse/check.h"
 
@@ -325,6 +326,12 @@ static enum pyr_err delete_schemas(struct schema_cli *cli, struct pyr_error *ret
                                         : remote_path("/subjects/", cli->subject, "%s", query);
     struct json_node *response = NULL;
 
+    TRY(confirm_change(
+        cli->session, reterr, "This deletes %s of '%.*s'%s",
+        cli->options->version > 0 ? "one version" : "all versions", TEXT_ARGS(cli->subject),
+        cli->options->is_permanent
+            ? " permanently, so records that use them can no longer be decoded. " NO_UNDO
+            : ". Records that use them can still be decoded."));
     TRY(remote_call(cli->remote, "DELETE", path.text, (struct bytes){0}, &response, reterr));
     if (!print_as_json(cli, response)) {
         (void)printf("deleted %s of '%.*s'%s\n",
@@ -487,6 +494,7 @@ static const struct args_option schema_delete_rows[] = {
     {"permanent", NULL, NULL,
      "remove what was deleted before for good; records that use it can no longer be decoded",
      ARGS_FLAG, FIELD(is_permanent)},
+    CONFIRM_ROWS,
     LAST_ROWS};
 SCHEMA_COMMAND(delete, delete_schemas, "SUBJECT", 1,
     .summary = "delete a subject or one of its versions",

@@ -4,10 +4,13 @@
  */
 #include <string.h>
 
+#include "admin/describe.h"
+#include "admin/format.h"
 #include "admin/transactions.h"
 #include "base/time_units.h"
 #include "cli/cluster/settings.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/common/topic_print.h"
 #include "client/admin/topics.h"
 #include "metadata/topics.h"
@@ -259,6 +262,61 @@ static void warn_about_factor(const struct client_topic_change *change,
     }
 }
 
+static bool may_delete_records(const struct client_topic_change *change)
+{
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        if (settings_key_deletes_records(topic_config_find(change->configs[index].name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum pyr_err confirm_alter(struct cli_session *session,
+                                  const struct client_topic_change *change,
+                                  struct pyr_error *reterr)
+{
+    FILE *out = confirm_preview(session);
+
+    if (!may_delete_records(change) && !session->args.common.is_dry_run) {
+        return PYR_OK;
+    }
+    for (uint32_t index = 0; out && index < change->config_count; index++) {
+        const struct wire_config_change *config = &change->configs[index];
+        enum topic_config key = topic_config_find(config->name);
+        if (key != TOPIC_CONFIG_COUNT) {
+            settings_print_change(out, config,
+                                  topic_setting_of(session->metadata->topics, key).value.text);
+        }
+    }
+    return confirm_change(session, reterr, "%s",
+                          may_delete_records(change) ? SETTINGS_DELETION_WARNING
+                                                     : "This deletes no records.");
+}
+
+static void print_alter_undo(struct cli_session *session,
+                             const struct client_topic_change *change,
+                             const struct wire_topic *before)
+{
+    const char *program = undo_begin(session, SETTINGS_UNDO_SUBJECT);
+
+    (void)printf("%s topic alter", program);
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        enum topic_config key = topic_config_find(change->configs[index].name);
+        if (key == TOPIC_CONFIG_COUNT) {
+            continue;
+        }
+        const struct topic_setting old = topic_setting_of(before, key);
+        const char *name = topic_config_info(key)->name;
+        if (old.is_set) {
+            (void)printf(" --config=%s=%s", name, SHELL_WORD(old.value.text));
+        } else {
+            (void)printf(" --reset=%s", name);
+        }
+    }
+    (void)printf(" %s\n", format_operand(change->name).text);
+}
+
 static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct topic_options *options = session->options;
@@ -276,6 +334,7 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
         take_compact(&change, session->metadata->topics);
     }
     bool is_copy = topic_is_copy(session->metadata->topics);
+    TRY(confirm_alter(session, &change, reterr));
     TRY(client_topic_alter(session->client, &change, reterr));
     if (is_copy && change.config_count > 0) {
         (void)fprintf(stderr,
@@ -284,6 +343,10 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
                       change.name);
     }
     warn_about_factor(&change, session->metadata->topics);
+    if (may_delete_records(&change) && !session->is_json) {
+        print_alter_undo(session, &change, session->metadata->topics);
+        (void)putchar('\n');
+    }
     return print_result(session, &change, reterr);
 }
 
@@ -296,14 +359,39 @@ static void warn_of_transaction(const char *name)
                   name);
 }
 
+static enum pyr_err confirm_topic_deletion(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *name = session->args.operands[0];
+
+    if (!confirm_preview(session)) {
+        return PYR_OK;
+    }
+    TRY(view_open(session->client, name, &session->view, reterr));
+    const struct tally tally = tally_of_topic(session->view, session->view->response->topics, 0);
+    return confirm_change(session, reterr,
+                          "This deletes topic '%s', with %s%s (%s) in %s. It can be restored until "
+                          "storage.delete_grace_ms has passed, unless a node is low on disk space.",
+                          name, tally.are_sums_unknown ? "at least " : "",
+                          plural((uint64_t)tally.records, "record").text,
+                          format_bytes(tally.bytes).text,
+                          plural(tally.partitions, "partition").text);
+}
+
 static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const char *name = session->args.operands[0];
+
     TRY(cli_connect(session, reterr));
-    bool has_transaction = transactions_are_open(session->client, session->args.operands[0]);
-    TRY(pyr_topic_delete(session->api, session->args.operands[0], reterr));
+    TRY(confirm_topic_deletion(session, reterr));
+    bool has_transaction = transactions_are_open(session->client, name);
+    TRY(pyr_topic_delete(session->api, name, reterr));
     print_state(session, "deleted");
+    if (!session->is_json) {
+        const char *program = undo_begin(session, "the deletion within the grace period");
+        (void)printf("%s topic restore %s\n", program, format_operand(name).text);
+    }
     if (has_transaction) {
-        warn_of_transaction(session->args.operands[0]);
+        warn_of_transaction(name);
     }
     return PYR_OK;
 }
@@ -343,7 +431,7 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
 /* clang-format on */
 
 /* `create` omits the last rows of the table, and `alter` the first ones. */
-enum { CREATE_ONLY_ROWS = 2, ALTER_ONLY_ROWS = 2 };
+enum { CREATE_ONLY_ROWS = 2, ALTER_ONLY_ROWS = 4 };
 
 static const struct args_option change_table[] = {
     {"if-not-exists", NULL, NULL,
@@ -376,6 +464,7 @@ static const struct args_option change_table[] = {
      FIELD(resets), .aliases = {"delete-config"}},
     {"no-table", NULL, NULL, "stop serving the topic as a table; its records are kept", ARGS_FLAG,
      FIELD(drops_table)},
+    CONFIRM_ROWS,
 };
 
 #define CHANGE_OPTIONS(first, omitted)                                                     \
@@ -431,7 +520,8 @@ const struct args_command topic_alter_command = {
     .run = alter_run,
 };
 
-static const struct args_option connect_table[] = {CONNECT_ROWS("print one JSON object")};
+static const struct args_option delete_table[] = {CONFIRM_ROWS,
+                                                  CONNECT_ROWS("print one JSON object")};
 
 const struct args_command topic_delete_command = {
     .words = "pyralog topic delete",
@@ -440,7 +530,7 @@ const struct args_command topic_delete_command = {
     .about =
         LINES("Deletes a topic. Its data stays on disk for storage.delete_grace_ms, during which",
               "pyralog topic restore can undo the deletion, unless a node is low on disk space."),
-    COMMON_OPTIONS(connect_table),
+    COMMON_OPTIONS(delete_table),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic delete orders"),
     .run = delete_run,

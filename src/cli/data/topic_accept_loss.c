@@ -10,6 +10,7 @@
 
 #include "admin/engine.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/data/consume.h"
 
 enum { ACCEPT_LOSS_POLL_MS = 200 };
@@ -84,6 +85,10 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
     struct positions starts = {0};
     int64_t record_count = 0;
 
+    TRY(confirm_change(session, reterr,
+                       "This drops the damaged records of %s that have no other copy; pyralog why "
+                       "lists them. " NO_UNDO,
+                       name));
     TRY(cli_catch_interrupt(session, NULL, reterr));
     TRY(cli_connect(session, reterr));
     enum pyr_err err = positions_resolve(session, name, "TOPIC", "start", &starts, reterr);
@@ -102,6 +107,7 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
 }
 
 static const struct args_option accept_loss_table[] = {
+    CONFIRM_ROWS,
     CONNECT_ROWS_LONG("print a JSON object for each loss"),
 };
 

@@ -5,15 +5,53 @@
  * A numeric offset requires a single partition; "end" and times apply to a whole topic. All offsets
  * are resolved before anything is deleted.
  */
+#include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/listing.h"
 #include "base/parse.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 #include "cli/data/consume.h"
 
 struct trim_options {
     const char *before;
 };
+
+/* Raise each of @starts to its partition's start, which never moves back, and confirm the rest. */
+static enum pyr_err confirm_trim(struct cli_session *session,
+                                 struct positions *starts,
+                                 struct pyr_error *reterr)
+{
+    static const struct listing_column columns[] = {
+        {NULL, "PARTITION", -32, CELL_TEXT},
+        {NULL, "OLD START", 13, CELL_OFFSET},
+        {NULL, "NEW START", 13, CELL_OFFSET},
+        {0},
+    };
+    FILE *out = confirm_preview(session);
+    const struct listing listing =
+        out ? listing_begin(out, NULL, NULL, columns) : (struct listing){0};
+    uint64_t count = 0;
+
+    for (uint32_t index = 0; index < starts->count; index++) {
+        uint32_t number = starts->first + index;
+        char name[LOG_NAME_BYTES_MAX];
+        int64_t start = 0;
+        TRY(client_find_offset(session->client,
+                               client_topic_partition(session->client, session->topic, number),
+                               CLIENT_POSITION_START, 0, &start, reterr));
+        starts->offsets[index] = MAX(starts->offsets[index], start);
+        count += (uint64_t)(starts->offsets[index] - start);
+        (void)snprintf(name, sizeof name, "%s-%" PRIu32, client_topic_name(session->topic), number);
+        if (out) {
+            LISTING_ROW(&listing, {.text = name}, {.number = start},
+                        {.number = starts->offsets[index]});
+        }
+    }
+    return confirm_change(session, reterr, "This deletes up to %s. " NO_UNDO,
+                          plural(count, "record").text);
+}
 
 static enum pyr_err trim(struct cli_session *session,
                          const char *before,
@@ -29,11 +67,10 @@ static enum pyr_err trim(struct cli_session *session,
                        "--before: a numeric offset requires a single partition, such as %s-0",
                        client_topic_name(session->topic));
     }
+    TRY(confirm_trim(session, starts, reterr));
     for (uint32_t index = 0; index < starts->count; index++) {
         struct client_partition *partition =
             client_topic_partition(client, session->topic, starts->first + index);
-        TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &offset, reterr));
-        starts->offsets[index] = MAX(starts->offsets[index], offset); /* Never move it back. */
         TRY(client_trim(client, partition, starts->offsets[index], reterr));
         positions_print(session, starts, index, "start", "now starts at offset");
     }
@@ -62,6 +99,7 @@ static const struct args_option trim_table[] = {
      "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, an age "
      "such as 24h, or end for all records",
      ARGS_TEXT, FIELD(before)},
+    CONFIRM_ROWS,
     CONNECT_ROWS("print a JSON object for each partition"),
 };
 

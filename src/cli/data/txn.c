@@ -6,6 +6,7 @@
 
 #include "admin/transactions.h"
 #include "cli/commands.h"
+#include "cli/common/confirm.h"
 
 struct txn_options {
     bool lists_all;
@@ -45,11 +46,27 @@ static enum pyr_err run_txn_describe(struct cli_session *session, struct pyr_err
                                 session->is_json, reterr);
 }
 
+/* Show the transaction that the command names, and confirm its @effect. */
+static enum pyr_err confirm_txn_change(struct cli_session *session,
+                                       const char *effect,
+                                       struct pyr_error *reterr)
+{
+    FILE *out = confirm_preview(session);
+
+    if (out) {
+        TRY(transaction_describe(session->client, session->args.operands[0], out, false, reterr));
+    }
+    return confirm_change(session, reterr, "%s " NO_UNDO, effect);
+}
+
 static enum pyr_err abort_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *id = session->args.operands[0];
 
     TRY(cli_connect(session, reterr));
+    TRY(confirm_txn_change(
+        session, "This discards the transaction's records and offsets, and fences its producer.",
+        reterr));
     TRY(transaction_abort(session->client, id, reterr));
     if (session->is_json) {
         json_print_one(stdout, "aborted", id);
@@ -64,6 +81,9 @@ static enum pyr_err run_txn_delete(struct cli_session *session, struct pyr_error
     const char *id = session->args.operands[0];
 
     TRY(cli_connect(session, reterr));
+    TRY(confirm_txn_change(
+        session, "This deletes the transactional id. A producer that still uses it must restart.",
+        reterr));
     TRY(transaction_delete(session->client, bytes_of_text(id), false, reterr));
     if (session->is_json) {
         json_print_one(stdout, "deleted", id);
@@ -103,6 +123,8 @@ const struct args_command txn_describe_command = {
     .run = run_txn_describe,
 };
 
+static const struct args_option txn_change_table[] = {CONFIRM_ROWS, CONNECT_ROWS("print JSON")};
+
 const struct args_command txn_abort_command = {
     .words = "pyralog txn abort",
     .summary = "abort an open transaction",
@@ -111,7 +133,7 @@ const struct args_command txn_abort_command = {
         LINES("Aborts the ongoing transaction of the producer whose transactional.id is ID.",
               "Its records and offsets are discarded, and the producer is fenced. A job that",
               "would commit the transaction after a restore, as in Flink, loses those records."),
-    COMMON_OPTIONS(txn_table),
+    COMMON_OPTIONS(txn_change_table),
     .operand = "ID",
     .examples = LINES("pyralog txn abort billing-1"),
     .run = abort_run,
@@ -123,7 +145,7 @@ const struct args_command txn_delete_command = {
     .usage = LINES("pyralog txn delete ID"),
     .about = LINES("Deletes the transactional id ID now, instead of after seven idle days. It must",
                    "have no ongoing transaction. A producer that still uses it must restart."),
-    COMMON_OPTIONS(txn_table),
+    COMMON_OPTIONS(txn_change_table),
     .operand = "ID",
     .examples = LINES("pyralog txn delete billing-1"),
     .run = run_txn_delete,

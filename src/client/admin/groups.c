@@ -229,12 +229,17 @@ static bool is_share_group(struct client *client, struct bytes name)
     return is_share;
 }
 
+static uint32_t target_partition(const struct client_group_offsets *targets, uint32_t index)
+{
+    return targets->partitions ? targets->partitions[index] : targets->first + index;
+}
+
 enum pyr_err client_group_check(struct client *client,
                                 const struct client_group_offsets *targets,
                                 struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < targets->count; index++) {
-        uint32_t number = targets->first + index;
+        uint32_t number = target_partition(targets, index);
         int64_t end = 0;
         TRY(client_find_offset(client, client_topic_partition(client, targets->topic, number),
                                client_position_for(CLIENT_POSITION_END, true), 0, &end, reterr));
@@ -258,7 +263,7 @@ enum pyr_err client_group_reset(struct client *client,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
     for (uint32_t index = 0; index < targets->count; index++) {
-        uint32_t number = targets->first + index;
+        uint32_t number = target_partition(targets, index);
         struct log_id log =
             client_partition_log(client, client_topic_partition(client, targets->topic, number));
         rows[index].partition = (int32_t)number;
@@ -270,6 +275,9 @@ enum pyr_err client_group_reset(struct client *client,
                                    .as.offsets = {.group = bytes_of_text(name),
                                                   .offsets = rows,
                                                   .offset_count = targets->count}};
+    if (targets->is_logged) {
+        message.as.offsets.generation = WIRE_GENERATION_RESET;
+    }
     enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
     if (err == PYR_ERR_CONDITION && !targets->is_share &&
         is_share_group(client, message.as.offsets.group)) {
@@ -291,7 +299,8 @@ static enum pyr_err group_reset(struct pyr_client *client,
 {
     struct client *core = client->client;
     bool is_all = partition == PYR_PARTITION_ALL;
-    struct client_group_offsets targets = {.first = is_all ? 0 : (uint32_t)partition};
+    struct client_group_offsets targets = {.first = is_all ? 0 : (uint32_t)partition,
+                                           .is_logged = true};
     struct client_partition *log = NULL;
     int64_t *offsets = NULL;
 

@@ -12,13 +12,15 @@
 
 #include "client/consumer/group_member.h"
 
-/* New offsets for @count consecutive partitions of a topic, starting at partition @first. */
+/* New offsets for `count` partitions of a topic. */
 struct client_group_offsets {
     struct client_topic *topic;
+    const uint32_t *partitions; /* Their numbers; NULL if they are consecutive from `first` on. */
     uint32_t first;
     uint32_t count;
     const int64_t *offsets;
-    bool is_share; /* If the group does not exist, create it as a share group. */
+    bool is_share;  /* If the group does not exist, create it as a share group. */
+    bool is_logged; /* The coordinator logs the old and the new offsets. */
 };
 
 /** Atomically reset the committed offsets of group @name to @targets. Errors are those of

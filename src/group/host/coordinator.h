@@ -102,6 +102,12 @@ bool groups_report_lag(struct broker_shard *broker,
                        struct group_shard *shard,
                        struct stats_rows *rows);
 
+/* -- reset_log.c -- */
+
+/** If @op resets offsets or deletes a group, log the stored offsets. Call this before the batch of
+ * @op is applied. */
+void groups_log_replaced_offsets(const struct groups *groups, const struct group_op *op);
+
 /* -- coordinator.c -- */
 
 /** Return how long an idle group is kept. */

@@ -214,6 +214,9 @@ static bool append_for(struct groups *groups,
         groups->growth_bytes += batch->added_bytes;
         groups->growth_end = op->response.proposal.offset_end;
     }
+    if (status == STATUS_OK) {
+        groups_log_replaced_offsets(groups, op);
+    }
     if (status == STATUS_OK && op->op.kind == OP_GROUP_DELETE) {
         groups->barrier_end = op->response.proposal.offset_end;
     }

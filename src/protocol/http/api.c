@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "admin/describe.h"
+#include "admin/group_reset.h"
 #include "admin/health/diagnosis.h"
 #include "admin/http_auth.h"
 #include "admin/redrive.h"
@@ -14,6 +15,7 @@
 #include "base/json.h"
 #include "client/admin/topics.h"
 #include "client/api.h"
+#include "client/consumer/internal.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
@@ -436,29 +438,109 @@ static enum pyr_err get_group(struct http_request *request, struct pyr_error *re
     return PYR_OK;
 }
 
-static enum pyr_err reset_group(struct http_request *request, struct pyr_error *reterr)
+/* The body of a request to reset a group's offsets. */
+struct reset_request {
+    const char *topic;
+    int32_t partition; /* PYR_PARTITION_ALL if none was given. */
+    struct position position;
+    int64_t shift; /* Unless 0, it replaces `position`. */
+    bool is_dry_run;
+};
+
+static enum pyr_err parse_reset(cJSON *body, struct reset_request *args, struct pyr_error *reterr)
 {
     static const char *const ends[] = {"start", "end"};
-    cJSON *body = request->state;
-    const char *group = request->args[0];
-    const char *topic = body_take_text(body, "topic", reterr);
-    int32_t partition =
+    const struct parse_range distances = {-BODY_NATURAL.max, BODY_NATURAL.max};
+    bool has_shift = cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(body, "shift"));
+
+    args->topic = body_take_text(body, "topic", reterr);
+    args->partition =
         (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
+    args->is_dry_run = cJSON_IsTrue(body_take(body, "dry_run", cJSON_True | cJSON_False, reterr));
     int64_t to = body_take_choice(body, "to", ends, 2, reterr);
     int64_t offset = body_take_int(body, "offset", BODY_NATURAL, reterr);
     int64_t time_ms = body_take_int(body, "time", BODY_NATURAL, reterr);
+    int64_t shift = body_take_int(body, "shift", distances, reterr);
     TRY(body_finish(body, reterr));
-    if ((to >= 0) + (offset >= 0) + (time_ms >= 0) != 1) {
+    if ((to >= 0) + (offset >= 0) + (time_ms >= 0) + has_shift != 1 || shift == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "give exactly one of the fields to, offset and time");
+                       "give exactly one of the fields to, offset, time and shift, which must not "
+                       "be 0");
     }
-    if (time_ms >= 0) {
-        TRY(pyr_group_reset_time(request->client, group, topic, partition, time_ms, reterr));
+    if (to >= 0) {
+        offset = to == 0 ? PYR_READ_FIRST : PYR_READ_END;
+    }
+    args->position =
+        (struct position){.offset = offset, .is_time = time_ms >= 0, .timestamp_ms = time_ms};
+    args->shift = has_shift ? shift : 0;
+    return PYR_OK;
+}
+
+/* Add the commands that undo @reset or, if it is NULL, the deletion of @group to @json. */
+static void put_group_undo(struct json *json,
+                           const struct group_reset *reset,
+                           const char *name,
+                           const struct pyr_group *group)
+{
+    char *text = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&text, &bytes);
+
+    if (!out) {
+        return;
+    }
+    if (reset) {
+        group_reset_put_undo(out, "pyralog", reset);
     } else {
-        offset = to < 0 ? offset : to == 0 ? PYR_READ_FIRST : PYR_READ_END;
-        TRY(pyr_group_reset(request->client, group, topic, partition, offset, reterr));
+        group_put_restore(out, "pyralog", name, group);
     }
-    return get_group(request, reterr);
+    if (fclose(out) == 0) {
+        json_put_text(json, "undo", text);
+    }
+    free(text);
+}
+
+static enum pyr_err run_reset(struct http_request *request,
+                              const struct reset_request *args,
+                              struct group_reset *reset,
+                              struct pyr_error *reterr)
+{
+    bool is_all = args->partition == PYR_PARTITION_ALL;
+    uint32_t first = is_all ? 0 : (uint32_t)args->partition;
+    struct client_partition *partition = NULL;
+    struct pyr_group *after = NULL;
+
+    TRY(api_partition_open(request->client, args->topic, first, &reset->topic, &partition, reterr));
+    uint32_t count = is_all ? client_topic_partitions(request->client->client, reset->topic) : 1;
+    TRY(group_reset_begin(reset, first, count, reterr));
+    TRY(args->shift != 0 ? group_reset_shift(reset, args->shift, reterr)
+                         : group_reset_to(reset, &args->position, reterr));
+    TRY(group_reset_check(reset, reterr));
+    if (!args->is_dry_run) {
+        TRY(group_reset_apply(reset, reterr));
+        TRY(pyr_group_read(request->client, reset->name, &after, reterr));
+    }
+    struct json json = json_start(request->out);
+    if (after) {
+        group_put_json(&json, reset->name, after);
+    }
+    group_reset_list(NULL, &json, reset);
+    put_group_undo(&json, reset, reset->name, NULL);
+    json_finish(&json);
+    pyr_group_free(after);
+    return PYR_OK;
+}
+
+static enum pyr_err reset_group(struct http_request *request, struct pyr_error *reterr)
+{
+    struct group_reset reset = {.client = request->client, .name = request->args[0]};
+    struct reset_request args = {0};
+
+    TRY(parse_reset(request->state, &args, reterr));
+    enum pyr_err err = run_reset(request, &args, &reset, reterr);
+    group_reset_end(&reset);
+    client_topic_close(request->client->client, reset.topic);
+    return err;
 }
 
 static enum pyr_err redrive_group(struct http_request *request, struct pyr_error *reterr)
@@ -478,8 +560,16 @@ static enum pyr_err redrive_group(struct http_request *request, struct pyr_error
 
 static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)
 {
-    json_print_one(request->out, "deleted", request->args[0]);
-    return pyr_group_delete(request->client, request->args[0], reterr);
+    const char *name = request->args[0];
+    struct pyr_group *group = NULL;
+
+    TRY(pyr_group_read(request->client, name, &group, reterr));
+    struct json json = json_start(request->out);
+    json_put_text(&json, "deleted", name);
+    put_group_undo(&json, NULL, name, group);
+    json_finish(&json);
+    pyr_group_free(group);
+    return pyr_group_delete(request->client, name, reterr);
 }
 
 /* -- Transactions -- */
