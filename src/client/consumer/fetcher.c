@@ -310,6 +310,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     struct client_call *fetch = &reader->fetch;
     const struct wire_fetch_response *response = &fetch->response.as.fetch_response;
     ASSERT(!reader->is_fetching);
+    ASSERT(!reader->is_obsolete); /* RDR-1 */
 
     if (fetch->response.kind == WIRE_FETCH_RESPONSE) {
         reader->committed = response->offset_committed;
@@ -398,7 +399,7 @@ static enum pyr_err batches_fill(struct client_reader *reader,
 
 void client_reader_prefetch(struct client_reader *reader)
 {
-    if (!reader->is_fetching || reader->is_resolving || reader->frame) {
+    if (!reader->is_fetching || reader->is_obsolete || reader->is_resolving || reader->frame) {
         return;
     }
     (void)pthread_mutex_lock(&reader->lock);
