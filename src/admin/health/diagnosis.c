@@ -131,9 +131,11 @@ static enum pyr_err confirm_findings(struct client *client,
         /* Confirm a missing replica with another snapshot, because a replica also seems to be
          * missing if its topic is deleted during a snapshot. */
         bool is_missing = findings_contain(findings, RULE_REPLICA_MISSING);
+        if (is_final && (!is_missing || was_missing)) {
+            return PYR_OK;
+        }
         /* In a hurried snapshot, a healthy node could seem to be down. */
-        bool has_time = client_wait_ms(client, VIEW_NODE_MS) == VIEW_NODE_MS;
-        if (!has_time || (is_final && (!is_missing || was_missing))) {
+        if (client_wait_ms(client, VIEW_NODE_MS) < VIEW_NODE_MS) {
             return PYR_OK;
         }
         was_missing = is_missing;
