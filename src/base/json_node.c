@@ -452,8 +452,15 @@ bool json_real(const struct json_node *node, double *ret_value)
     if (json_is(node, JSON_NUMBER) && node->text.count < sizeof text) {
         memcpy(text, node->text.data, node->text.count);
         text[node->text.count] = '\0';
-        *ret_value = strtod(text, NULL);
-    } else if (json_text_is(node, "NaN")) {
+        char *end = NULL;
+        *ret_value = strtod(text, &end);
+        if (*end == '.') { /* The application has set a locale with a decimal comma. */
+            *end = ',';
+            *ret_value = strtod(text, &end);
+        }
+        return *end == '\0';
+    }
+    if (json_text_is(node, "NaN")) {
         *ret_value = (double)NAN;
     } else if (json_text_is(node, "Infinity") || json_text_is(node, "-Infinity")) {
         *ret_value = (double)(node->text.data[0] == '-' ? -INFINITY : INFINITY);
