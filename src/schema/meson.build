@@ -2,7 +2,7 @@
 # The subdirectories are in different layers (README.md), so each is a library. src/meson.build adds those above the node.
 schema_codec_lib = static_library('schema_codec',
   'codec/avro_decode.c', 'codec/avro_encode.c', 'codec/codec.c', 'codec/json_tree.c', 'codec/keys.c', 'codec/layout.c',
-  'codec/logical.c', 'codec/outbuf.c', 'codec/protobuf_decode.c', 'codec/protobuf_encode.c',
+  'codec/logical.c', 'codec/outbuf.c', 'codec/protobuf_decode.c', 'codec/protobuf_encode.c', 'codec/sink.c',
   implicit_include_directories: false, dependencies: [io_dep, record_dep, dep_math], kwargs: module)
 schema_codec_dep = declare_dependency(link_with: schema_codec_lib, dependencies: [io_dep, record_dep, dep_math])
 

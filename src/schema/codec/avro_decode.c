@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Avro's binary encoding to JSON. Every value consumes input or writes output, so the limit of the
- * output also bounds the time.
+ * Decodes Avro's binary encoding. Every value is an event, so a sink that limits its output also
+ * bounds the time.
  */
 #include <inttypes.h>
 
@@ -14,13 +14,13 @@
 /* A record, array or map that has not ended. */
 struct avro_level {
     const struct layout_type *type;
-    uint64_t count; /* The fields or items so far. */
+    uint64_t count; /* The fields so far. */
     uint64_t left;  /* The items that remain in the current block. */
 };
 
 struct avro_decoder {
     struct bytes rest;
-    struct outbuf *out;
+    struct sink *sink;
     struct pyr_error *error;
     uint32_t depth;
     struct avro_level levels[CODEC_DEPTH_MAX];
@@ -82,107 +82,116 @@ static enum pyr_err take_choice(struct avro_decoder *decoder,
     return PYR_OK;
 }
 
-/* Return false if @value is no time that can be shown. */
-static bool put_avro_time(struct outbuf *out, const struct layout_type *type, int64_t value)
+static enum pyr_err put_avro_event(struct avro_decoder *decoder, const struct event *event)
 {
-    ASSERT(type->scale <= SECOND_DIGITS_MAX); /* REG-4 */
-
-    int64_t per_second = logical_power_of_ten(type->scale);
-    int64_t fraction = ((value % per_second) + per_second) % per_second;
-    struct instant instant = {
-        (value / per_second) - (value % per_second < 0),
-        (uint32_t)(fraction * logical_power_of_ten(SECOND_DIGITS_MAX - type->scale))};
-
-    if (type->logical == LOGICAL_DATE && __builtin_mul_overflow(value, 86400, &instant.seconds)) {
-        return false;
-    }
-    return logical_put_time(out, type->logical, instant, type->scale);
+    return decoder->sink->put(decoder->sink, event, decoder->error);
 }
 
-static enum pyr_err decode_avro_integer(struct avro_decoder *decoder,
-                                        const struct layout_type *type)
+static enum pyr_err decode_avro_integer(struct avro_decoder *decoder, struct event *event)
 {
-    int64_t value = 0;
-
-    TRY(take_long(decoder, &value));
-    if (type->kind == KIND_INT && value != (int32_t)value) {
+    TRY(take_long(decoder, &event->integer));
+    if (event->type->kind == KIND_INT && event->integer != (int32_t)event->integer) {
         return refuse_data(decoder, "an int has more than 32 bits");
     }
-    if (!logical_is_time(type->logical) || !put_avro_time(decoder->out, type, value)) {
-        outbuf_put_int(decoder->out, value);
+    if (event->kind == EVENT_TIME) {
+        event->instant = logical_instant_of(event->type, event->integer);
     }
-    return PYR_OK;
+    return put_avro_event(decoder, event);
 }
 
-static enum pyr_err decode_avro_bytes(struct avro_decoder *decoder, const struct layout_type *type)
+static enum pyr_err put_avro_duration(struct avro_decoder *decoder, const struct event *event)
 {
-    struct outbuf *out = decoder->out;
-    struct bytes value = {0};
-    char uuid[40];
+    TRY(put_avro_event(decoder, event));
+    for (size_t index = 0; index < COUNT_OF(event_duration_fields); index++) {
+        const struct event field = {.kind = EVENT_INTEGER,
+                                    .name = bytes_of_text(event_duration_fields[index]),
+                                    .integer =
+                                        get_le32(event->bytes.data + (index * sizeof(uint32_t)))};
+        TRY(put_avro_event(decoder, &field));
+    }
+    return sink_put_end(decoder->sink, EVENT_RECORD_END, decoder->error);
+}
 
-    TRY(type->kind == KIND_FIXED ? take_fixed(decoder, type->bytes, &value)
-                                 : take_bytes(decoder, &value));
-    if (type->kind == KIND_STRING) {
-        outbuf_put_string(out, value);
-    } else if (type->logical == LOGICAL_UUID && value.count == UUID_BYTES) {
-        struct strbuf text = strbuf_of(uuid, sizeof uuid);
-        logical_put_uuid(&text, value.data);
-        outbuf_put_string(out, bytes_of_text(uuid));
-    } else if (type->logical == LOGICAL_DURATION && value.count == 12) {
-        outbuf_format(out, "{\"months\":%u,\"days\":%u,\"milliseconds\":%u}", get_le32(value.data),
-                      get_le32(value.data + 4), get_le32(value.data + 8));
-    } else if (type->logical != LOGICAL_DECIMAL) {
-        outbuf_put_base64(out, value);
-    } else if (!logical_put_decimal(out, value, (int32_t)type->scale)) {
+static enum pyr_err put_avro_uuid(struct avro_decoder *decoder, struct event event)
+{
+    char uuid[40];
+    struct strbuf text = strbuf_of(uuid, sizeof uuid);
+
+    logical_put_uuid(&text, event.bytes.data);
+    event.bytes = bytes_of_text(uuid);
+    return put_avro_event(decoder, &event);
+}
+
+static enum pyr_err decode_avro_bytes(struct avro_decoder *decoder, struct event *event)
+{
+    const struct layout_type *type = event->type;
+
+    TRY(type->kind == KIND_FIXED ? take_fixed(decoder, type->bytes, &event->bytes)
+                                 : take_bytes(decoder, &event->bytes));
+    if (event->kind == EVENT_RECORD) {
+        return put_avro_duration(decoder, event);
+    }
+    if (event->kind == EVENT_STRING && type->kind == KIND_FIXED) {
+        return put_avro_uuid(decoder, *event);
+    }
+    if (event->kind == EVENT_DECIMAL && event->bytes.count > DECIMAL_BYTES_MAX) {
         return refuse_data(decoder, "a decimal has too many digits");
     }
-    return PYR_OK;
+    event->integer = type->scale;
+    return put_avro_event(decoder, event);
 }
 
 /* -- Structure -- */
 
-/* Decode a scalar, or begin a level. */
-static enum pyr_err begin_avro_value(struct avro_decoder *decoder, const struct layout_type *type)
+/* Decode a scalar, or begin a level. @name is that of the value's field, or null. */
+static enum pyr_err begin_avro_value(struct avro_decoder *decoder,
+                                     const struct layout_type *type,
+                                     struct bytes name)
 {
     const struct layout_member *member = NULL;
+    struct event event = {.name = name};
     struct bytes value = {0};
 
     if (type->kind == KIND_UNION) {
         TRY(take_choice(decoder, type, &member));
+        event.union_type = type;
         type = member->type;
     }
+    event.kind = event_kind_of(type);
+    event.type = type;
     switch ((uint32_t)type->kind) {
     case KIND_NULL:
-        outbuf_put_text(decoder->out, "null");
-        return PYR_OK;
+        break;
     case KIND_BOOLEAN:
         TRY(take_fixed(decoder, 1, &value));
-        outbuf_put_text(decoder->out, value.data[0] ? "true" : "false");
-        return value.data[0] <= 1 ? PYR_OK : refuse_data(decoder, "a boolean is neither 0 nor 1");
+        if (value.data[0] > 1) {
+            return refuse_data(decoder, "a boolean is neither 0 nor 1");
+        }
+        event.integer = value.data[0];
+        break;
     case KIND_INT:
     case KIND_LONG:
-        return decode_avro_integer(decoder, type);
+        return decode_avro_integer(decoder, &event);
     case KIND_FLOAT:
     case KIND_DOUBLE:
         TRY(take_fixed(decoder, type->kind == KIND_FLOAT ? 4 : 8, &value));
-        codec_put_real(decoder->out, type->kind,
-                       value.count == 4 ? get_le32(value.data) : get_le64(value.data));
-        return PYR_OK;
+        event.real = event_real_of(type->kind,
+                                   value.count == 4 ? get_le32(value.data) : get_le64(value.data));
+        break;
     case KIND_BYTES:
     case KIND_STRING:
     case KIND_FIXED:
-        return decode_avro_bytes(decoder, type);
+        return decode_avro_bytes(decoder, &event);
     case KIND_ENUM:
         TRY(take_choice(decoder, type, &member));
-        outbuf_put_string(decoder->out, member->name);
-        return PYR_OK;
+        event.bytes = member->name;
+        break;
     default:
         ASSERT(type->kind == KIND_RECORD || type->kind == KIND_ARRAY || type->kind == KIND_MAP);
         TRY(codec_check_depth(decoder->depth, decoder->error));
         decoder->levels[decoder->depth++] = (struct avro_level){.type = type};
-        outbuf_put_byte(decoder->out, type->kind == KIND_ARRAY ? '[' : '{');
-        return PYR_OK;
     }
+    return put_avro_event(decoder, &event);
 }
 
 /* Read the number of items in the next block, which is 0 after the last one. */
@@ -203,34 +212,30 @@ static enum pyr_err advance_avro_level(struct avro_decoder *decoder)
 
     struct avro_level *level = &decoder->levels[decoder->depth - 1];
     const struct layout_type *type = level->type;
-    struct outbuf *out = decoder->out;
-    struct bytes key = {0};
 
-    if (type->kind != KIND_RECORD && level->left == 0) {
+    if (type->kind == KIND_RECORD) {
+        if (level->count == type->member_count) {
+            decoder->depth--;
+            return sink_put_end(decoder->sink, EVENT_RECORD_END, decoder->error);
+        }
+        const struct layout_member *field = &type->members[level->count++];
+        return begin_avro_value(decoder, field->type, field->name);
+    }
+    if (level->left == 0) {
         TRY(take_block(decoder, level));
     }
-    if (type->kind == KIND_RECORD ? level->count == type->member_count : level->left == 0) {
-        outbuf_put_byte(out, type->kind == KIND_ARRAY ? ']' : '}');
+    if (level->left == 0) {
         decoder->depth--;
-        return PYR_OK;
-    }
-    if (level->count++ > 0) {
-        outbuf_put_byte(out, ',');
-    }
-    if (type->kind == KIND_RECORD) {
-        const struct layout_member *field = &type->members[level->count - 1];
-        outbuf_put_byte(out, '"');
-        outbuf_put(out, field->name);
-        outbuf_put_text(out, "\":");
-        return begin_avro_value(decoder, field->type);
+        return sink_put_end(decoder->sink, type->kind == KIND_MAP ? EVENT_MAP_END : EVENT_LIST_END,
+                            decoder->error);
     }
     level->left--;
     if (type->kind == KIND_MAP) {
-        TRY(take_bytes(decoder, &key));
-        outbuf_put_string(out, key);
-        outbuf_put_byte(out, ':');
+        struct event key = {.kind = EVENT_STRING, .is_key = true};
+        TRY(take_bytes(decoder, &key.bytes));
+        TRY(put_avro_event(decoder, &key));
     }
-    return begin_avro_value(decoder, type->item);
+    return begin_avro_value(decoder, type->item, (struct bytes){0});
 }
 
 /* Name the innermost field in the error. */
@@ -248,17 +253,17 @@ static void blame_avro_field(const struct avro_decoder *decoder)
 
 enum pyr_err avro_decode(const struct layout_type *type,
                          struct bytes data,
-                         struct outbuf *out,
+                         struct sink *sink,
                          struct pyr_error *reterr)
 {
     struct avro_decoder decoder; /* Zeroing the levels would take longer than a small record. */
 
     decoder.rest = data;
-    decoder.out = out;
+    decoder.sink = sink;
     decoder.error = reterr;
     decoder.depth = 0;
-    enum pyr_err err = begin_avro_value(&decoder, type);
-    while (err == PYR_OK && decoder.depth > 0 && !out->has_failed) {
+    enum pyr_err err = begin_avro_value(&decoder, type, (struct bytes){0});
+    while (err == PYR_OK && decoder.depth > 0) {
         err = advance_avro_level(&decoder);
     }
     if (err != PYR_OK) {

@@ -13,18 +13,6 @@ enum { TREE_FACTOR = 4 };
 
 /* -- Scalars -- */
 
-void codec_put_real(struct outbuf *out, enum layout_kind kind, uint64_t bits)
-{
-    uint32_t low_bits = (uint32_t)bits;
-    float narrow = 0;
-    double wide = 0;
-    ASSERT(kind == KIND_FLOAT || kind == KIND_DOUBLE);
-
-    memcpy(&narrow, &low_bits, sizeof narrow);
-    memcpy(&wide, &bits, sizeof wide);
-    outbuf_put_real(out, kind == KIND_FLOAT ? (double)narrow : wide, kind == KIND_FLOAT);
-}
-
 enum pyr_err codec_encode_real(struct outbuf *out,
                                enum layout_kind kind,
                                const struct json_node *value,
@@ -248,23 +236,36 @@ static enum pyr_err copy_json(struct bytes data, struct outbuf *out, struct pyr_
     return check_space(out, err, reterr);
 }
 
+enum pyr_err codec_read(const struct layout *layout,
+                        struct bytes data,
+                        struct codec_steps *steps,
+                        struct sink *sink,
+                        struct pyr_error *reterr)
+{
+    ASSERT(layout->format != SCHEMA_JSON);
+
+    if (layout->format == SCHEMA_AVRO) {
+        return avro_decode(layout->root, data, sink, reterr);
+    }
+    const struct layout_type *message = take_position(layout->root, &data);
+    if (!message) {
+        return err_set(reterr, PYR_ERR_INVALID, "the data names no message type of the schema");
+    }
+    return protobuf_decode(message, data, steps, sink, reterr);
+}
+
 enum pyr_err codec_decode(const struct layout *layout,
                           struct bytes data,
                           struct codec_steps *steps,
                           struct outbuf *out,
                           struct pyr_error *reterr)
 {
+    struct json_sink json = json_sink_of(out);
+
     if (layout->format == SCHEMA_JSON) {
         return copy_json(data, out, reterr);
     }
-    if (layout->format == SCHEMA_AVRO) {
-        return check_space(out, avro_decode(layout->root, data, out, reterr), reterr);
-    }
-    const struct layout_type *message = take_position(layout->root, &data);
-    if (!message) {
-        return err_set(reterr, PYR_ERR_INVALID, "the data names no message type of the schema");
-    }
-    return check_space(out, protobuf_decode(message, data, steps, out, reterr), reterr);
+    return check_space(out, codec_read(layout, data, steps, &json.sink, reterr), reterr);
 }
 
 static enum pyr_err encode_tree(const struct layout *layout,

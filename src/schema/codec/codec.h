@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "schema/codec/layout.h"
+#include "schema/codec/sink.h"
 
 /* How deeply records, arrays and maps may be nested in one value. */
 enum { CODEC_DEPTH_MAX = 100 };
@@ -35,6 +35,14 @@ MUST_CHECK enum pyr_err codec_decode(const struct layout *layout,
                                      struct codec_steps *steps,
                                      struct outbuf *out,
                                      struct pyr_error *reterr);
+
+/** Like codec_decode, but send the value to @sink, which must limit the number of events. The
+ * format of @layout is Avro or Protobuf. */
+MUST_CHECK enum pyr_err codec_read(const struct layout *layout,
+                                   struct bytes data,
+                                   struct codec_steps *steps,
+                                   struct sink *sink,
+                                   struct pyr_error *reterr);
 
 /** Append the untrusted @json to @out in the format of @layout. @message names a Protobuf message
  * type; if it is empty, the first one is used. The errors are those of codec_decode. */
@@ -88,9 +96,6 @@ static inline enum pyr_err codec_check_depth(uint32_t depth, struct pyr_error *r
     return PYR_ERR_INVALID;
 }
 
-/** Append the float or double of @kind whose bits are @bits, as JSON. */
-void codec_put_real(struct outbuf *out, enum layout_kind kind, uint64_t bits);
-
 /** Append @value as a float or double of @kind, which both formats encode alike. */
 MUST_CHECK enum pyr_err codec_encode_real(struct outbuf *out,
                                           enum layout_kind kind,
@@ -106,7 +111,7 @@ MUST_CHECK enum pyr_err codec_integer(enum layout_kind kind,
 /** Decode Avro. */
 MUST_CHECK enum pyr_err avro_decode(const struct layout_type *type,
                                     struct bytes data,
-                                    struct outbuf *out,
+                                    struct sink *sink,
                                     struct pyr_error *reterr);
 
 /** Encode Avro. */
@@ -120,7 +125,7 @@ MUST_CHECK enum pyr_err avro_encode(const struct layout_type *type,
 MUST_CHECK enum pyr_err protobuf_decode(const struct layout_type *type,
                                         struct bytes data,
                                         struct codec_steps *steps,
-                                        struct outbuf *out,
+                                        struct sink *sink,
                                         struct pyr_error *reterr);
 
 /** Encode a Protobuf message of @type, without its position. */

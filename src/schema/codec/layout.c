@@ -204,6 +204,9 @@ static bool is_valid_member(const struct layout_type *type, uint32_t index)
     if (type->kind == KIND_ENUM || !member->type) {
         return type->kind == KIND_ENUM;
     }
+    if ((type->kind == KIND_RECORD || type->kind == KIND_MESSAGE) && !member->name.data) {
+        return false;
+    }
     if (type->kind == KIND_MESSAGE) {
         bool holds_scalar =
             type->logical == LOGICAL_WRAPPER || (type->logical == LOGICAL_MAP_ENTRY && index == 0);

@@ -3,6 +3,8 @@
 
 #include <ctype.h>
 
+#include "base/assert.h"
+
 enum {
     DAY_SECONDS = 86400,
     ERA_DAYS = 146097,   /* The calendar repeats after 400 years. */
@@ -59,6 +61,31 @@ static void put_three_parts(struct outbuf *out, const int64_t *parts, size_t dig
     }
 }
 
+struct instant logical_instant_of(const struct layout_type *type, int64_t value)
+{
+    ASSERT(type->scale <= SECOND_DIGITS_MAX); /* REG-4 */
+
+    int64_t per_second = logical_power_of_ten(type->scale);
+    int64_t fraction = ((value % per_second) + per_second) % per_second;
+    struct instant instant = {
+        (value / per_second) - (value % per_second < 0),
+        (uint32_t)(fraction * logical_power_of_ten(SECOND_DIGITS_MAX - type->scale))};
+
+    if (type->logical == LOGICAL_DATE &&
+        __builtin_mul_overflow(value, DAY_SECONDS, &instant.seconds)) {
+        instant.seconds = INT64_MAX;
+    }
+    return instant;
+}
+
+bool logical_is_in_range(enum layout_logical logical, int64_t seconds)
+{
+    if (logical == LOGICAL_TIME) {
+        return seconds >= 0 && seconds < DAY_SECONDS;
+    }
+    return seconds >= FIRST_SECOND && seconds <= LAST_SECOND;
+}
+
 bool logical_put_time(struct outbuf *out,
                       enum layout_logical logical,
                       struct instant instant,
@@ -66,8 +93,7 @@ bool logical_put_time(struct outbuf *out,
 {
     bool has_date = logical != LOGICAL_TIME;
 
-    if (instant.seconds < (has_date ? FIRST_SECOND : 0) ||
-        instant.seconds > (has_date ? LAST_SECOND : DAY_SECONDS - 1)) {
+    if (!logical_is_in_range(logical, instant.seconds)) {
         return false;
     }
     int64_t second = (instant.seconds - FIRST_SECOND) % DAY_SECONDS;
@@ -252,17 +278,15 @@ static uint8_t take_digit(struct bytes_mut *number)
     return (uint8_t)remainder;
 }
 
-bool logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scale)
+void logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scale)
 {
     uint8_t data[DECIMAL_BYTES_MAX];
     uint8_t digits[3 * DECIMAL_BYTES_MAX];
     struct bytes_mut number = {data, unscaled.count};
     size_t decimals = scale >= 0 && scale <= DECIMAL_DIGITS_MAX ? (size_t)scale : 0;
     size_t count = 0;
+    ASSERT(unscaled.count <= sizeof data);
 
-    if (unscaled.count > sizeof data) {
-        return false;
-    }
     if (unscaled.count > 0 && *(uint8_t *)memcpy(data, unscaled.data, unscaled.count) >= 0x80) {
         negate(data, number.count);
         outbuf_put_byte(out, '-');
@@ -278,7 +302,6 @@ bool logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scal
         outbuf_put_byte(out, 'e');
         outbuf_put_int(out, -(int64_t)scale);
     }
-    return true;
 }
 
 /* The significant digits of a number, which is divided by 10^scale. */

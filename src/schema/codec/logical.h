@@ -30,8 +30,14 @@ static inline bool logical_is_time(enum layout_logical logical)
 /** Return 10 to the power of @exponent, which is at most 18. */
 int64_t logical_power_of_ten(uint32_t exponent);
 
-/** Append @instant as a JSON string, with @digits after the seconds. Return false instead if it is
- * outside the years 0 to 9999, or outside the day for LOGICAL_TIME. */
+/** Return the time that the Avro number @value of @type stands for. */
+struct instant logical_instant_of(const struct layout_type *type, int64_t value);
+
+/** Return whether @seconds is within the years 0 to 9999, or within the day for LOGICAL_TIME. */
+bool logical_is_in_range(enum layout_logical logical, int64_t seconds);
+
+/** Append @instant as a JSON string, with @digits after the seconds. Return false instead unless
+ * logical_is_in_range. */
 bool logical_put_time(struct outbuf *out,
                       enum layout_logical logical,
                       struct instant instant,
@@ -49,8 +55,8 @@ bool logical_parse_iso_time(struct bytes text, struct instant *ret_instant);
 /** Append the date of @seconds, or nothing if it is outside the years 0 to 9999. */
 void logical_format_date(struct strbuf *text, int64_t seconds);
 
-/** Append @unscaled / 10^@scale as a JSON number. Return false if @unscaled has too many bytes. */
-bool logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scale);
+/** Append @unscaled / 10^@scale as a JSON number. @unscaled has at most DECIMAL_BYTES_MAX. */
+void logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scale);
 
 /** Parse the number @text into as few bytes as possible. With a negative @scale, keep the scale
  * that it has. Return false if that would lose a digit, or need more than @precision of them. */

@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Protobuf's binary encoding to JSON.
+ * Decodes Protobuf's binary encoding.
  *
- * The fields of a message are written in the order of their numbers. Serializers use that order
+ * The fields of a message are decoded in the order of their numbers. Serializers use that order
  * too, so one pass usually finds them all. In any other message, each field takes its own pass.
  */
+#include <inttypes.h>
+
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "schema/codec/codec.h"
 #include "schema/codec/logical.h"
 
@@ -26,11 +29,10 @@ struct message_level {
     uint32_t field;      /* The number of fields that have begun. */
     bool is_sorted;
     bool is_repeating; /* The last of them is repeated, and has not ended. */
-    bool needs_comma;
 };
 
 struct protobuf_decoder {
-    struct outbuf *out;
+    struct sink *sink;
     struct pyr_error *error;
     struct codec_steps *steps;
     uint32_t depth;
@@ -142,27 +144,30 @@ static struct occurrence find_last(struct protobuf_decoder *decoder,
 
 /* -- Scalars -- */
 
-static void put_protobuf_integer(struct protobuf_decoder *decoder,
-                                 const struct layout_type *type,
-                                 uint64_t bits)
+static enum pyr_err put_protobuf_event(struct protobuf_decoder *decoder, const struct event *event)
 {
+    return decoder->sink->put(decoder->sink, event, decoder->error);
+}
+
+static void convert_integer(struct protobuf_decoder *decoder, uint64_t bits, struct event *event)
+{
+    const struct layout_type *type = event->type;
     const struct layout_kind_info *info = &layout_kinds[type->kind];
 
     bits = info->bits == 32 ? (uint32_t)bits : bits;
     bits = info->is_zigzag ? (bits >> 1) ^ (0 - (bits & 1)) : bits;
-    int64_t value = info->bits == 32 ? (int32_t)bits : (int64_t)bits;
-    for (uint32_t index = 0; type->kind == KIND_ENUM && index < type->member_count; index++) {
+    event->integer = info->bits == 32 && info->is_signed ? (int32_t)bits : (int64_t)bits;
+    if (type->kind != KIND_ENUM) {
+        return;
+    }
+    for (uint32_t index = 0; index < type->member_count; index++) {
         decoder->steps->left -= index % 16 == 0;
-        if (type->members[index].number == value) {
-            outbuf_put_string(decoder->out, type->members[index].name);
+        if (type->members[index].number == event->integer) {
+            event->bytes = type->members[index].name;
             return;
         }
     }
-    if (info->is_signed) {
-        outbuf_put_int(decoder->out, value);
-    } else {
-        outbuf_put_digits(decoder->out, bits, 1);
-    }
+    event->kind = EVENT_INTEGER;
 }
 
 static enum pyr_err check_wire(const struct protobuf_decoder *decoder,
@@ -176,97 +181,125 @@ static enum pyr_err check_wire(const struct protobuf_decoder *decoder,
     return PYR_OK;
 }
 
-static enum pyr_err put_protobuf_scalar(struct protobuf_decoder *decoder,
-                                        const struct layout_type *type,
-                                        struct occurrence found)
+/* Make @event the scalar of @type that @found holds. */
+static enum pyr_err convert_scalar(struct protobuf_decoder *decoder,
+                                   const struct layout_type *type,
+                                   struct occurrence found,
+                                   struct event *event)
 {
     TRY(check_wire(decoder, type, &found));
+    event->kind = event_kind_of(type);
+    event->type = type;
     if (layout_kinds[type->kind].bits > 0) {
-        put_protobuf_integer(decoder, type, found.bits);
+        convert_integer(decoder, found.bits, event);
     } else if (type->kind == KIND_BOOLEAN) {
-        outbuf_put_text(decoder->out, found.bits ? "true" : "false");
+        event->integer = found.bits != 0;
     } else if (type->kind == KIND_FLOAT || type->kind == KIND_DOUBLE) {
-        codec_put_real(decoder->out, type->kind, found.bits);
+        event->real = event_real_of(type->kind, found.bits);
     } else {
-        (type->kind == KIND_STRING ? outbuf_put_string : outbuf_put_base64)(decoder->out,
-                                                                            found.bytes);
+        event->kind = type->kind == KIND_STRING ? EVENT_STRING : EVENT_BYTES;
+        event->bytes = found.bytes;
     }
     return PYR_OK;
 }
 
 /* -- Well-known types -- */
 
-/* Append a Timestamp or a Duration. Return false if it is out of range. */
-static bool put_protobuf_time(struct protobuf_decoder *decoder,
-                              struct message_level *level,
-                              enum layout_logical logical)
+/* Convert a Timestamp or a Duration. Return false if it is out of range. */
+static bool convert_time(struct protobuf_decoder *decoder,
+                         struct message_level *level,
+                         struct event *event)
 {
+    const int64_t ns_per_second = (int64_t)NS_PER_S;
     int64_t seconds = (int64_t)find_last(decoder, level, 1).bits;
-    int64_t signed_ns = (int32_t)find_last(decoder, level, 2).bits;
-    uint32_t ns = (uint32_t)(signed_ns < 0 ? -signed_ns : signed_ns);
-    uint32_t digits = ns == 0 ? 0 : ns % 1000000 == 0 ? 3 : ns % 1000 == 0 ? 6 : 9;
+    int64_t ns = (int32_t)find_last(decoder, level, 2).bits;
+    bool has_mixed_signs = (seconds > 0 && ns < 0) || (seconds < 0 && ns > 0);
 
-    if (ns >= 1000000000 || (seconds > 0 && signed_ns < 0)) {
+    if (ns >= ns_per_second || ns <= -ns_per_second || seconds == INT64_MIN) {
         return false;
     }
-    if (logical == LOGICAL_TIMESTAMP) {
-        return signed_ns >= 0 &&
-               logical_put_time(decoder->out, logical, (struct instant){seconds, ns}, digits);
+    event->instant = ns < 0 ? (struct instant){seconds - 1, (uint32_t)(ns + ns_per_second)}
+                            : (struct instant){seconds, (uint32_t)ns};
+    if (event->kind == EVENT_TIME) {
+        return ns >= 0 && logical_is_in_range(LOGICAL_TIMESTAMP, seconds);
     }
-    if (seconds < 0 && signed_ns > 0) {
-        return false;
-    }
-    outbuf_put_text(decoder->out, seconds == 0 && signed_ns < 0 ? "\"-" : "\"");
-    outbuf_put_int(decoder->out, seconds);
-    if (digits > 0) {
-        outbuf_put_byte(decoder->out, '.');
-        outbuf_put_digits(decoder->out,
-                          ns / (uint64_t)logical_power_of_ten(SECOND_DIGITS_MAX - digits), digits);
-    }
-    outbuf_put_text(decoder->out, "s\"");
-    return true;
+    return !has_mixed_signs;
 }
 
-/* Append a message that JSON shows as a scalar. Return false if it must be shown as it is. */
-static bool put_well_known(struct protobuf_decoder *decoder,
-                           const struct layout_type *type,
-                           struct message_level level)
+/* Convert a message that stands for a scalar. Return false if it must stay a message. */
+static bool convert_well_known(struct protobuf_decoder *decoder,
+                               struct message_level level,
+                               struct event *event)
 {
-    if (type->logical == LOGICAL_TIMESTAMP || type->logical == LOGICAL_DURATION) {
-        return put_protobuf_time(decoder, &level, type->logical);
+    const struct layout_type *type = event->type;
+
+    if (event->kind == EVENT_TIME || event->kind == EVENT_DURATION) {
+        return convert_time(decoder, &level, event);
     }
-    if (type->logical == LOGICAL_WRAPPER) {
-        return put_protobuf_scalar(decoder, type->members[0].type, find_last(decoder, &level, 1)) ==
+    if (event->kind == EVENT_DECIMAL) {
+        event->bytes = find_last(decoder, &level, 1).bytes;
+        event->integer = (int32_t)find_last(decoder, &level, 3).bits;
+        return event->bytes.count <= DECIMAL_BYTES_MAX;
+    }
+    return type->logical == LOGICAL_WRAPPER &&
+           convert_scalar(decoder, type->members[0].type, find_last(decoder, &level, 1), event) ==
                PYR_OK;
-    }
-    if (type->logical == LOGICAL_DECIMAL) {
-        const struct bytes unscaled = find_last(decoder, &level, 1).bytes;
-        return logical_put_decimal(decoder->out, unscaled,
-                                   (int32_t)find_last(decoder, &level, 3).bits);
-    }
-    return false;
 }
 
 /* -- Structure -- */
 
-/* Decode a scalar, or begin a level. If the field has no occurrence, its value is the default. */
+/* Fail if the well-formed message @data has a field that @type lacks. */
+static enum pyr_err check_fields_known(struct protobuf_decoder *decoder,
+                                       const struct layout_type *type,
+                                       struct bytes data)
+{
+    struct occurrence found = {0};
+    uint32_t index = 0;
+
+    for (uint64_t previous = 0; take_occurrence(&data, &found); previous = found.number) {
+        if (found.number < previous) {
+            TRY(codec_step(decoder->steps, index, decoder->error));
+            index = 0;
+        }
+        while (index < type->member_count && (uint64_t)type->members[index].number < found.number) {
+            index++;
+        }
+        if (index == type->member_count || (uint64_t)type->members[index].number != found.number) {
+            return err_set(decoder->error, PYR_ERR_INVALID,
+                           "the data has a field %" PRIu64 ", which the message %.*s lacks",
+                           found.number, TEXT_ARGS(type->name));
+        }
+    }
+    return PYR_OK;
+}
+
+/* Decode a scalar, or begin a level. If the field has no occurrence, its value is the default.
+ * @name is that of the value's field, or null. */
 static enum pyr_err begin_protobuf_value(struct protobuf_decoder *decoder,
                                          const struct layout_type *type,
-                                         struct occurrence found)
+                                         struct occurrence found,
+                                         struct bytes name)
 {
+    struct event event = {.type = type, .name = name};
+
     if (type->kind != KIND_MESSAGE) {
-        return put_protobuf_scalar(decoder, type, found);
+        TRY(convert_scalar(decoder, type, found, &event));
+        return put_protobuf_event(decoder, &event);
     }
     TRY(check_wire(decoder, type, &found));
     TRY(codec_check_depth(decoder->depth, decoder->error));
     struct message_level *level = &decoder->levels[decoder->depth];
     TRY(open_message(decoder, found.bytes, level));
-    if (!put_well_known(decoder, type, *level)) {
+    if (decoder->sink->refuses_unknown_fields) {
+        TRY(check_fields_known(decoder, type, found.bytes));
+    }
+    event.kind = event_kind_of(type);
+    if (!convert_well_known(decoder, *level, &event)) {
+        event.kind = EVENT_RECORD;
         level->type = type;
         decoder->depth++;
-        outbuf_put_byte(decoder->out, '{');
     }
-    return PYR_OK;
+    return put_protobuf_event(decoder, &event);
 }
 
 static enum pyr_err begin_map_entry(struct protobuf_decoder *decoder,
@@ -275,27 +308,15 @@ static enum pyr_err begin_map_entry(struct protobuf_decoder *decoder,
 {
     const struct layout_member *key = &type->members[0];
     const struct layout_member *value = &type->members[1];
-    bool is_quoted = key->type->kind == KIND_STRING || key->type->kind == KIND_BYTES;
+    struct event event = {.is_key = true};
     struct message_level entry;
 
     TRY(check_wire(decoder, type, &found));
     TRY(open_message(decoder, found.bytes, &entry));
-    size_t start = decoder->out->count;
-    TRY(put_protobuf_scalar(decoder, key->type, find_last(decoder, &entry, key->number)));
-    if (!is_quoted && decoder->out->count > start && decoder->out->data[start] != '"') {
-        outbuf_insert(decoder->out, start, bytes_of_text("\""));
-        outbuf_put_byte(decoder->out, '"');
-    }
-    outbuf_put_byte(decoder->out, ':');
-    return begin_protobuf_value(decoder, value->type, find_last(decoder, &entry, value->number));
-}
-
-static void put_separator(struct protobuf_decoder *decoder, struct message_level *level)
-{
-    if (level->needs_comma) {
-        outbuf_put_byte(decoder->out, ',');
-    }
-    level->needs_comma = true;
+    TRY(convert_scalar(decoder, key->type, find_last(decoder, &entry, key->number), &event));
+    TRY(put_protobuf_event(decoder, &event));
+    return begin_protobuf_value(decoder, value->type, find_last(decoder, &entry, value->number),
+                                (struct bytes){0});
 }
 
 /* Begin the next item of the repeated @field, or end the field. */
@@ -312,69 +333,67 @@ static enum pyr_err advance_repeated(struct protobuf_decoder *decoder,
             return err_set(decoder->error, PYR_ERR_INVALID, "a packed list is malformed");
         }
     } else if (!find_next(decoder, level, field->number, &found)) {
-        outbuf_put_byte(decoder->out, is_map ? '}' : ']');
         level->is_repeating = false;
-        level->needs_comma = true;
-        return PYR_OK;
+        return sink_put_end(decoder->sink, is_map ? EVENT_MAP_END : EVENT_LIST_END, decoder->error);
     } else if (found.wire == PROTOBUF_BYTES && wire != PROTOBUF_BYTES) {
         level->packed = found.bytes;
         return PYR_OK;
     }
-    put_separator(decoder, level);
-    return (is_map ? begin_map_entry : begin_protobuf_value)(decoder, field->type, found);
+    if (is_map) {
+        return begin_map_entry(decoder, field->type, found);
+    }
+    return begin_protobuf_value(decoder, field->type, found, (struct bytes){0});
 }
 
 /* Begin the next field of @level, or end that level. A field that can be unset is left out then. */
 static enum pyr_err advance_message(struct protobuf_decoder *decoder, struct message_level *level)
 {
     if (level->field == level->type->member_count) {
-        outbuf_put_byte(decoder->out, '}');
         decoder->depth--;
-        return PYR_OK;
+        return sink_put_end(decoder->sink, EVENT_RECORD_END, decoder->error);
     }
     const struct layout_member *field = &level->type->members[level->field++];
-    struct occurrence found = {0};
     if (field->label != LABEL_REPEATED) {
-        found = find_last(decoder, level, field->number);
+        const struct occurrence found = find_last(decoder, level, field->number);
         if (found.number == 0 && (field->label != LABEL_NONE || field->oneof.count > 0 ||
                                   field->type->kind == KIND_MESSAGE)) {
             return PYR_OK;
         }
+        return begin_protobuf_value(decoder, field->type, found, field->name);
     }
-    put_separator(decoder, level);
-    outbuf_put_byte(decoder->out, '"');
-    outbuf_put(decoder->out, field->name);
-    outbuf_put_text(decoder->out, "\":");
-    if (field->label != LABEL_REPEATED) {
-        return begin_protobuf_value(decoder, field->type, found);
-    }
-    outbuf_put_byte(decoder->out, field->type->logical == LOGICAL_MAP_ENTRY ? '{' : '[');
+    bool is_map = field->type->logical == LOGICAL_MAP_ENTRY;
     level->rest = level->is_sorted ? level->rest : level->data;
     level->is_repeating = true;
-    level->needs_comma = false;
-    return PYR_OK;
+    return put_protobuf_event(decoder, &(struct event){.kind = is_map ? EVENT_MAP : EVENT_LIST,
+                                                       .type = field->type,
+                                                       .name = field->name});
 }
 
 enum pyr_err protobuf_decode(const struct layout_type *type,
                              struct bytes data,
                              struct codec_steps *steps,
-                             struct outbuf *out,
+                             struct sink *sink,
                              struct pyr_error *reterr)
 {
     struct protobuf_decoder decoder; /* Zeroing the levels would take longer than a small record. */
 
-    decoder.out = out;
+    decoder.sink = sink;
     decoder.error = reterr;
     decoder.steps = steps;
     decoder.depth = 0;
-    TRY(begin_protobuf_value(&decoder, type, (struct occurrence){.bytes = data}));
-    while (decoder.depth > 0 && !out->has_failed) {
+    TRY(begin_protobuf_value(&decoder, type, (struct occurrence){.bytes = data},
+                             (struct bytes){0}));
+    while (decoder.depth > 0) {
         struct message_level *level = &decoder.levels[decoder.depth - 1];
         const struct layout_member *fields = level->type->members;
         TRY(codec_step(steps, 1, reterr));
-        TRY_WRAP(level->is_repeating ? advance_repeated(&decoder, level, &fields[level->field - 1])
-                                     : advance_message(&decoder, level),
-                 reterr, "field '%.*s'", TEXT_ARGS(fields[level->field - 1].name));
+        enum pyr_err err = level->is_repeating
+                               ? advance_repeated(&decoder, level, &fields[level->field - 1])
+                               : advance_message(&decoder, level);
+        if (err != PYR_OK && level->field > 0) {
+            err_wrap(reterr, "field '%.*s'", TEXT_ARGS(fields[level->field - 1].name));
+        }
+        TRY(err);
     }
     return PYR_OK;
 }
