@@ -36,7 +36,7 @@ import itertools
 from cluster import forward, system_calls
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
-from common.programs import FORWARD, LINKS, LOAD, PYTHON, SQL, TAIL, TCP
+from common.programs import ARROW, FORWARD, LINKS, LOAD, PYTHON, SQL, TAIL, TCP
 from peers.disks import Cell
 from tables.sql import QUERIES
 
@@ -427,6 +427,7 @@ for load in ("singly", "in batches", "in batches in key order"):
     for figure, times in (("get, warm", 1), ("get, cold", 1), (MIX, 1), ("scan", 0.7)):
         ROWS += table("E6", f"four times the memory limit, loaded {load}", figure, STORES | SQLITE, peer_rocksdb_kv=times)
 ROWS += [entry("E7", f"from Python, {name}", PYTHON, "ratio<=0.333", program_case="tables", figure=name) for name in ("get", "scanned row")]
+ROWS += [entry("A1", "Avro orders into Arrow, from Python", ARROW, "ratio>=5", program_case="orders", figure="Avro")]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 ROWS += [
     entry("L20", f"client CPU, {action} {records}", "peer_client_cpu", "ratio<=0.5", program_case=f"{action} {records}", nodes=1)

@@ -14,6 +14,7 @@
  *   pyralog/consumer.h  consuming from topics
  *   pyralog/group.h     inspecting and managing consumer groups
  *   pyralog/sql.h       SQL queries on tables and topics
+ *   pyralog/arrow.h     reading topics and tables as Arrow record batches
  *   pyralog/profile.h   profiling the application and the library
  *
  * The headers are C99 and can be included from C++. Handles are opaque. Every function that can
@@ -32,13 +33,15 @@
  * pass to the library has no init function, start from zeros, as a designated initializer does.
  * Stable structs without `reserved`, such as pyr_record and pyr_error, are frozen.
  *
- * The administration of topics, replicas and groups, SQL and profiling are unstable, and their
- * headers say so. They can change in any minor release. The loader refuses to start a program that
- * uses them with the library of another minor release; recompile the program, or link statically.
+ * The administration of topics, replicas and groups, SQL, Arrow and profiling are unstable, and
+ * their headers say so. They can change in any minor release. The loader refuses to start a program
+ * that uses them with the library of another minor release; recompile the program, or link
+ * statically.
  */
 #ifndef PYRALOG_H
 #define PYRALOG_H
 
+#include <pyralog/arrow.h>
 #include <pyralog/base.h>
 #include <pyralog/client.h>
 #include <pyralog/consumer.h>

@@ -11,14 +11,14 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import forward, instructions, links, system_calls, tail
+from cluster import forward, instructions, links, system_calls, tail, to_arrow
 from compat.programs import RELEASES, build_commit
 from tables import from_python, sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve()
 LOAD, TCP, SQL, TAIL, LINKS, FORWARD = "pyralog-load", "plain TCP", "pyralog sql", "tail", "links", "forward"
-PYTHON = "from Python"
+PYTHON, ARROW = "from Python", "read_arrow"
 SECONDS, SECONDS_MAX = 2, 600
 
 
@@ -57,7 +57,7 @@ def execute(words, seconds_max=None, environment=None):
 
 def build(names):
     """Build pyralog, pyralog-load and the programs @names. Return the names of those that this machine cannot build."""
-    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD, PYTHON}
+    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD, PYTHON, ARROW}
 
     def unknown():
         targets = {line.split(":")[0] for line in execute(["ninja", "-C", BUILD, "-t", "targets", "all"]).splitlines()}
@@ -85,6 +85,8 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
     if name == PYTHON:
         old_build = build_commit(RELEASES["0.4.0"], "release").parents[2]
         return list(from_python.run(execute, {ROOT: BUILD, old_build.parent: old_build}, options.dir))
+    if name == ARROW:
+        return list(to_arrow.run(execute, BUILD, options.dir))
     if name == TAIL:
         return tail.run(options.dir, seconds)
     if name == instructions.PROGRAM:

@@ -3,7 +3,7 @@
 # export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, stats_lib, replication_lib, wal_lib, segment_lib, partition_lib,
   kv_lib, embed_lib, wire_lib, security_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib, trace_lib, sql_lib,
-  assign_lib, schema_codec_lib, schema_client_lib]
+  assign_lib, schema_codec_lib, schema_client_lib, arrow_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib, dep_ssl]
 library_flags = ['-pthread', '-lm']
 if dep_zstd.found()
@@ -44,7 +44,7 @@ pyralog_dep = declare_dependency(link_with: pyralog_shared,
   include_directories: include_directories('../../include'))
 
 install_headers('../../include/pyralog.h')
-public_headers = files('../../include/pyralog/base.h', '../../include/pyralog/client.h',
+public_headers = files('../../include/pyralog/arrow.h', '../../include/pyralog/base.h', '../../include/pyralog/client.h',
   '../../include/pyralog/consumer.h', '../../include/pyralog/group.h', '../../include/pyralog/kv.h',
   '../../include/pyralog/log.h', '../../include/pyralog/producer.h', '../../include/pyralog/profile.h',
   '../../include/pyralog/sql.h')

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fuzzes the parsers and comparisons of schemas, and the codecs (REG-4).
+ * Fuzzes the parsers and comparisons of schemas, the codecs (REG-4), and Arrow's columns.
  *
  * The first byte selects the format. The lines that follow are a schema, another schema, and JSON.
  * The rest is data. If the first byte has its high bit set, the first line is a stored layout,
@@ -8,6 +8,8 @@
  *
  * A schema must be able to read its own data, and what it prints must compile to the same text.
  */
+#include "arrow/export.h"
+#include "arrow/learner.h"
 #include "fuzz/fuzz.h"
 #include "fuzz/helpers.h"
 #include "schema/codec/codec.h"
@@ -62,6 +64,54 @@ static struct json_node *check_pair(struct region *region,
     return err == PYR_OK ? result : NULL;
 }
 
+static void build_rows(const struct layout *layout,
+                       const struct columns *columns,
+                       struct bytes data)
+{
+    struct arrow_builder builder;
+    struct ArrowArray batch;
+    struct pyr_error error = {.code = PYR_OK};
+
+    ASSERT(arrow_builder_init(&builder, columns->region.io, columns, NULL) == PYR_OK);
+    for (int row = 0; row < 3; row++) {
+        arrow_builder_add_row(&builder);
+        enum pyr_err err = codec_read(layout, data, &(struct codec_steps){CODEC_STEPS_BASE},
+                                      arrow_builder_sink(&builder, columns->first), &error);
+        fuzz_check_error(err, &error);
+        ASSERT(!strstr(error.message, "has no column"));
+        if (err != PYR_OK || row == 1) {
+            ASSERT(arrow_builder_clear_row(&builder, NULL) == PYR_OK);
+        }
+    }
+    ASSERT(export_batch(&builder, &batch, NULL) == PYR_OK);
+    batch.release(&batch);
+    arrow_builder_free(&builder);
+}
+
+/* Find the columns for all types of @layout and for the valid @data, and fill them. */
+static void try_arrow(const struct layout *layout, struct io *io, struct bytes data)
+{
+    struct columns columns = {.region = {.io = io, .bytes_max = MEMORY_BYTES}};
+    struct column *value = columns_add(&columns, "value", (struct column_type){0});
+    bool is_avro = layout->format == SCHEMA_AVRO;
+    struct learner learner;
+    ASSERT(value);
+
+    enum pyr_err err = PYR_OK;
+    for (uint32_t index = 0; err == PYR_OK && index < (is_avro ? 1 : layout->root->member_count);
+         index++) {
+        err = columns_add_type(&columns, value,
+                               is_avro ? layout->root : layout->root->members[index].type, NULL);
+    }
+    learner_init(&learner, &columns, value);
+    ASSERT(codec_read(layout, data, &(struct codec_steps){CODEC_STEPS_BASE}, &learner.sink, NULL) ==
+           PYR_OK);
+    if (err == PYR_OK && columns_freeze(&columns, value, NULL) == PYR_OK) {
+        build_rows(layout, &columns, data);
+    }
+    region_clear(&columns.region);
+}
+
 /* Decode @data, and check that the result is JSON. */
 static void try_decoding(const struct layout *layout,
                          struct region *region,
@@ -76,6 +126,7 @@ static void try_decoding(const struct layout *layout,
 
     fuzz_check_error(err, &error);
     if (err == PYR_OK && layout->format != SCHEMA_JSON) {
+        try_arrow(layout, region->io, data);
         err = json_tree_parse(outbuf_bytes(&out), region, &tree, &error);
         ASSERT(err == PYR_OK || !is_trusted || region->has_failed ||
                strstr(error.message, "nested"));

@@ -22,7 +22,7 @@ fuzz_targets = {
     link_args: '-Wl,--wrap=worker_call_run'),
   'replica': [partition_dep, sim_dep],
   's3': [objstore_dep, sim_dep],
-  'schema': [schema_parse_dep, schema_protobuf_dep, sim_dep],
+  'schema': [arrow_dep, schema_parse_dep, schema_protobuf_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,

@@ -7,9 +7,11 @@ foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'rskafka', 'sentry']
+foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'rskafka', 'sentry', 'spark']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
+test('arrow_readers', python, args: files('arrow_readers.py'), depends: [program_pyralog, pyralog_static, protobuf_parser],
+  protocol: 'tap', suite: 'interop')
 test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages], suite: 'interop', kwargs: interop_test)
 foreach name, helpers : {
   'porcupine': [program_sim, program_table_client, program_check_history],

@@ -30,6 +30,7 @@ foreach directory : [
   'client',
   'embed',
   'sql',
+  'arrow',
   'server',
   'admin',
   'cli',

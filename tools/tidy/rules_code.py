@@ -69,6 +69,7 @@ BOUND = [
             "cli",
             "load",
             "client",
+            "src/arrow/export.c",
             "src/transport/socket_dial.c",
             "src/security/tls_memory.c",
         },

@@ -53,6 +53,7 @@ MAY_INCLUDE = {
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
     "sql": ["base", "wire", "io", "trace", "client", "kv", *_DECODING],
+    "arrow": ["base", "io", "client", *_DECODING],
     # Server. Its HTTP API is a client of the cluster.
     "protocol": _FEATURES + ["transport"],
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],

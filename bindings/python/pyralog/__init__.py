@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pyralog for Python. Open a `Store` for embedded logs and tables, or a `Client` for a cluster."""
 
+from ._arrow import ArrowSource
 from ._client import Client, Consumer, Producer, Setting
 from ._index import Index
 from ._log import Log, Reader
@@ -37,6 +38,7 @@ from .errors import (
 __all__ = [
     "END",
     "FIRST",
+    "ArrowSource",
     "Client",
     "Consumer",
     "Entry",

@@ -6,13 +6,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from ._arrow import ArrowSource, Errors, Position, arrow_options, set_range
 from ._handle import Resource, call
 from ._index import Index, index_to_setting
 from ._native import ffi, lib
 from ._options import Option, encode_name, make_options
-from ._records import FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, record_from_c, records_to_c
+from ._records import FIRST, Data, Headers, Receipt, Record, encode, gap_error, receipt_from_c, record_from_c, records_to_c
 from ._table import Table
-from .errors import GapError
 
 
 class Producer(Resource):
@@ -111,22 +111,11 @@ class Consumer(Resource):
         batch = ffi.new("struct pyr_batch *")
         while call(lib.pyr_consumer_poll, consumer, timeout_ms, batch, allow=lib.PYR_ERR_TIMEOUT):
             if batch.gap != lib.PYR_GAP_NONE:
-                raise _gap_error(batch)
+                raise gap_error(batch)
             if batch.record_count:
                 return record_from_c(batch.records[0], ffi.string(batch.topic).decode(), batch.partition)
             timeout_ms = 0  # The batch only reported the end of a partition. Another one may have records.
         return None
-
-
-def _gap_error(batch: Any) -> GapError:
-    topic, is_lost = ffi.string(batch.topic).decode(), batch.gap == lib.PYR_GAP_LOST
-    error = GapError(
-        f"{topic}-{batch.partition}: records from offset {batch.gap_first} were "
-        f"{'lost' if is_lost else 'deleted'}; the next poll continues at offset {batch.offset_next}"
-    )
-    error.topic, error.partition, error.is_lost = topic, batch.partition, is_lost
-    error.offset, error.offset_next = batch.gap_first, batch.offset_next
-    return error
 
 
 @dataclass(frozen=True)
@@ -228,6 +217,40 @@ class Client(Resource):
     def consumer(self, **options: Option) -> Consumer:
         """Open a consumer without partitions. `options` are the fields of struct pyr_consumer_options."""
         return Consumer(self, options)
+
+    def read_arrow(
+        self,
+        topic: str,
+        *,
+        start: Position | None = None,
+        end: Position | None = None,
+        partitions: Iterable[int] | None = None,
+        raw: bool = False,
+        errors: Errors = "raise",
+        skip_deleted: bool = False,
+        scan_types: bool = False,
+        batch_rows: int = 65536,
+    ) -> ArrowSource:
+        """Return the records of `topic` from `start` up to but excluding `end`, for pyarrow, DuckDB, Polars or pandas.
+
+        A position is a datetime with a time zone, an offset, or a mapping from partitions to offsets. The default is all records that exist now.
+        `raw` returns keys and values as bytes. `scan_types` reads all records to find the columns, even if the registry has the topic's schemas.
+
+        A record that cannot be decoded, or does not fit the columns, raises InvalidError. With errors="keep", it is returned as bytes instead,
+        and the column `_error` has the reason. Deleted records raise GapError, or only cause a warning with `skip_deleted`.
+        """
+        keep: list[object] = []
+        options = arrow_options(raw, errors, scan_types, batch_rows, keep)
+        set_range(options, start, end, partitions, lambda: self._count_partitions(topic), keep)
+        return ArrowSource(self, lib.pyr_arrow_open_topic, [encode_name(topic), options], keep, skip_deleted=skip_deleted)
+
+    def _count_partitions(self, topic: str) -> int:
+        cluster = ffi.new("struct pyr_cluster **")
+        self._handle.call(lib.pyr_cluster_read, encode_name(topic), cluster)
+        try:
+            return int(cluster[0].topics[0].options.partitions)
+        finally:
+            lib.pyr_cluster_free(cluster[0])
 
     def table(self, name: str, *, level: str = "leader") -> Table:
         """Connect to a served table. The read level is "leader", "quorum" or "local"."""

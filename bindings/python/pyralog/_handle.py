@@ -59,7 +59,7 @@ class Handle:
     """Owns one C handle. It never refers to a Resource, so that it cannot keep one alive."""
 
     def __init__(self, kind: str, parent: "Handle | None", is_shared: bool, flush: Any, keep: object) -> None:
-        self._kind, self._parent, self._is_shared, self._flush = kind, parent, is_shared, flush
+        self.kind, self._parent, self._is_shared, self._flush = kind, parent, is_shared, flush
         self._keep = keep  # Memory that the C handle points to.
         self._slot = ffi.new(f"struct pyr_{kind} **")
         self._process = _process
@@ -86,14 +86,14 @@ class Handle:
     def run(self, body: Callable[..., T], *arguments: Any) -> T:
         """Return body(pointer, *arguments). The handle stays valid meanwhile, so `body` can copy the library's memory."""
         if _process is not self._process:
-            raise ForkedError(f"the {self._kind} was opened before fork(); open another one in the child process")
+            raise ForkedError(f"the {self.kind} was opened before fork(); open another one in the child process")
         token = object()
         try:
             self._calls[token] = threading.get_ident()
             if self.is_closed or (self._parent and self._parent.is_closed):
-                raise ClosedError(f"the {self._kind} is closed")
+                raise ClosedError(f"the {self.kind} is closed")
             if not self._is_shared and len(self._calls) > 1:
-                raise BusyError(f"another call on this {self._kind} is running; use it from one thread at a time")
+                raise BusyError(f"another call on this {self.kind} is running; use it from one thread at a time")
             return body(self._slot[0], *arguments)
         finally:
             self._calls.pop(token, None)
@@ -156,7 +156,7 @@ class Handle:
         # A call adds its child before it ends, so the calls must be checked before the children.
         if not self.is_closed or self._calls or self._children:
             return
-        free = lib.pyr_kv_txn_abort if self._kind == "kv_txn" else getattr(lib, f"pyr_{self._kind}_close")
+        free = lib.pyr_kv_txn_abort if self.kind == "kv_txn" else getattr(lib, f"pyr_{self.kind}_close")
         thread, is_mine = threading.get_ident(), False
         try:
             # There is no function call between the test and the assignments, so no other code runs there.

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ._native import ffi, lib
+from .errors import GapError
 
 FIRST: Final[int] = lib.PYR_READ_FIRST
 """Start reading at the oldest record."""
@@ -103,3 +104,16 @@ def receipt_from_c(receipt: Any) -> Receipt:
     return Receipt(
         receipt.offset, receipt.offset_end, receipt.partition, receipt.epoch, receipt.replicas_in_memory, receipt.replicas_durable
     )
+
+
+def gap_error(batch: Any, message: str = "") -> GapError:
+    """Return the error for the gap in the struct pyr_batch `batch`. The default message is a consumer's."""
+    topic, is_lost = ffi.string(batch.topic).decode(), batch.gap == lib.PYR_GAP_LOST
+    error = GapError(
+        message
+        or f"{topic}-{batch.partition}: records from offset {batch.gap_first} were "
+        f"{'lost' if is_lost else 'deleted'}; the next poll continues at offset {batch.offset_next}"
+    )
+    error.topic, error.partition, error.is_lost = topic, batch.partition, is_lost
+    error.offset, error.offset_next = batch.gap_first, batch.offset_next
+    return error

@@ -7,6 +7,7 @@ from collections.abc import Callable, ItemsView, Iterator, Mapping, MutableMappi
 from dataclasses import dataclass
 from typing import Any
 
+from ._arrow import ArrowSource, Errors, arrow_options
 from ._handle import Resource, T, call
 from ._index import Index, index_from_c, indexes_to_c
 from ._log import Reader
@@ -322,6 +323,26 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         if index is not None:
             key_range.index, _ = to_c(encode_name(index) + b"\0", keep)
         return Scan(self, key_range, keep)
+
+    def read_arrow(
+        self,
+        prefix: Data = b"",
+        *,
+        first: Data = b"",
+        end: Data = b"",
+        raw: bool = False,
+        errors: Errors = "raise",
+        scan_types: bool = False,
+        batch_rows: int = 65536,
+    ) -> ArrowSource:
+        """Return the entries that scan() returns for these bounds, for pyarrow, DuckDB, Polars or pandas. See Client.read_arrow."""
+        keep: list[object] = []
+        options = arrow_options(raw, errors, scan_types, batch_rows, keep)
+        options.keys = key_range = _range_to_c(prefix, first, end, keep)
+        keep.append(key_range)
+        parent = self._parent
+        client = parent._handle.run(lambda pointer: pointer) if parent and parent._handle.kind == "client" else ffi.NULL
+        return ArrowSource(self, lib.pyr_arrow_open_table, [encode_name(self._name), client, options], keep)
 
     @property
     def indexes(self) -> list[Index]:
