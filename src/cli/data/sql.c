@@ -388,7 +388,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     struct pyr_sql_value parameters[ARGS_LIST_MAX];
     struct pyr_sql_statement *statement = NULL;
     struct output *output = &shell->output;
-    struct pyr_sql_result result;
+    struct pyr_sql_result result = {.column_count = 0};
     TRY(shell->client ? PYR_OK : sql_store_load(&shell->store, shell->sql, text, reterr));
     uint64_t start_ns = kernel_now_mono_ns(NULL);
 
