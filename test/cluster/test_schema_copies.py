@@ -161,6 +161,7 @@ class SchemaCopies(unittest.TestCase):
             forwarder.finish()
         self.check_values(center)
 
+    @harness.nightly
     def test_migrate_and_restore(self):
         """schema copies: both ways to migrate a registry keep each value, and so does a backup"""
         for words in *self.migrations(), ("backup", "restore", self.backup):
