@@ -70,6 +70,11 @@ class Handle:
         self.is_closed = False
         self.close_listeners: set[Callable[[], None]] = set()  # The closing thread calls them.
 
+    @property
+    def pointer(self) -> Any:
+        """The C handle. Only pass it to a call on one of its descendants, which keeps it valid."""
+        return self._slot[0]
+
     def open(self, function: Any, *arguments: Any) -> None:
         """Call `function` with the parent's pointer, if there is a parent, and take the handle that it returns."""
         if self._parent is None:

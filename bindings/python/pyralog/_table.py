@@ -340,8 +340,9 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         options = arrow_options(raw, errors, scan_types, batch_rows, keep)
         options.keys = key_range = _range_to_c(prefix, first, end, keep)
         keep.append(key_range)
-        parent = self._parent
-        client = parent._handle.run(lambda pointer: pointer) if parent and parent._handle.kind == "client" else ffi.NULL
+        client = ffi.NULL
+        if self._parent is not None and self._parent._handle.kind == "client":
+            client = self._parent._handle.pointer  # The client outlives its tables and their children.
         return ArrowSource(self, lib.pyr_arrow_open_table, [encode_name(self._name), client, options], keep)
 
     @property

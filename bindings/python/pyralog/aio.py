@@ -139,7 +139,8 @@ class Producer(_AsyncResource):
     ) -> Receipt:
         """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
         record, number = Record(encode(value), encode(key), headers, timestamp_ms), next(_delivery_numbers)
-        future = _deliveries[number] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
+        _deliveries[number] = future
         try:
             await self._start(record, partition, lib.on_delivered, ffi.cast("void *", number))
             return await self._poll_until(future)
