@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Upgrade a cluster under load, roll it back, and upgrade it again.
 
-With OLD, that commit is the old program, and this build (PYRALOG_BUILD) is the new one. Without it, this build is the old program,
+With RELEASE, that version is the old program, and this build (PYRALOG_BUILD) is the new one. Without it, this build is the old program,
 and the new one is an imitation of the next version.
 """
 
@@ -12,6 +12,7 @@ import json
 import re
 import subprocess
 import sys
+import tempfile
 import threading
 from pathlib import Path
 
@@ -24,16 +25,17 @@ import wire  # noqa: E402
 
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
 PARTITIONS = 3
+TIERED = ["--config=remote.storage.enable=true", "--config=segment.bytes=1048576", "--config=local.retention.bytes=1"]
 
 
 class Scenario:
-    def __init__(self, cluster, old, new):
-        self.cluster, self.old, self.new = cluster, old, new
+    def __init__(self, cluster, store, old, new):
+        self.cluster, self.store, self.old, self.new = cluster, store, old, new
         self.is_over, self.step_count = threading.Event(), 0
 
-    def run_old(self, *words, check=True):
+    def run_old(self, *words, check=True, lines=""):
         """Run a command with the old program as the client."""
-        done = subprocess.run([self.old, *self.cluster.command(*words)[1:]], capture_output=True, text=True, check=False)
+        done = subprocess.run([self.old, *self.cluster.command(*words)[1:]], input=lines, capture_output=True, text=True, check=False)
         assert done.returncode == 0 or not check, f"{words}: {done.stderr}"
         return done
 
@@ -73,6 +75,22 @@ class Scenario:
                     committed.append(number)
         return committed
 
+    def evolve_schema(self):
+        """Add a field to the schema of a topic that requires one, and write a record with it."""
+        fields = [{"name": f"field{number}", "type": "int", "default": 0} for number in range(self.step_count + 1)]
+        with tempfile.NamedTemporaryFile("w", suffix=".avsc") as schema:
+            json.dump({"type": "record", "name": "Reading", "fields": fields}, schema)
+            schema.flush()
+            self.run_old("schema", "register", "readings-value", schema.name)
+        self.run_old("produce", "--value-schema=latest", "readings", lines=json.dumps({f"field{self.step_count}": 1}))
+
+    def check_schemas(self):
+        readings = [json.loads(line) for line in self.cluster.type("consume", "readings").stdout.splitlines()]
+        assert [list(reading.values()) for reading in readings] == [[0] * step + [1] for step in range(self.step_count)], readings
+
+    def count_objects(self):
+        return sum(path.is_file() for path in self.store.rglob("*"))
+
     def has_producer_ids(self, number):
         try:
             with self.cluster.connect(number) as client:
@@ -93,6 +111,7 @@ class Scenario:
                 producer.produce(f"auto-{self.step_count}-{node.number}", b"value")
                 producer.flush()
             assert self.run_old("consume", f"auto-{self.step_count}-{node.number}").stdout == "value\n"
+        self.evolve_schema()
         with rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "billing"}) as consumer:
             assert self.step_count == 0 or consumer.committed(("orders", 0)) == {("orders", 0): self.step_count}
             self.step_count += 1
@@ -111,31 +130,33 @@ class Scenario:
         assert node.process.wait(harness.STOP_SECONDS_MAX) != 0 and "written by a newer version" in node.log_tail()
 
     def change_versions(self):
-        """Upgrade, roll back and upgrade again, and then raise the feature level. Return whether the new program has a higher one."""
+        """Upgrade, roll back and upgrade again, and then raise the feature level."""
         before = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
         for program in self.new, self.old, self.new:
             for number in self.cluster.nodes:
                 self.replace(number, program)
                 if number < len(self.cluster.nodes):
                     self.check_level_stays(before)
+            count = self.count_objects()
+            harness.wait_for("this version uploads segments too", lambda: self.count_objects() > count)
         after = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
-        assert after["level"] == after["level_max"] >= before["level"], after
-        return after["level"] > before["level"]
+        assert after["level"] == after["level_max"] > before["level"], after
 
     def read_numbers(self, topic, partition):
         return [int(word) for word in self.cluster.type("consume", f"-p{partition}", topic).stdout.split()]
 
-    def run(self, must_raise_level):
+    def run(self):
         for node in self.cluster.nodes.values():
             node.launch(self.old)
         self.cluster.wait_ready()
-        self.run_old("topic", "create", "orders", f"--partitions={PARTITIONS}")
+        self.run_old("topic", "create", "orders", f"--partitions={PARTITIONS}", *TIERED)
+        self.run_old("topic", "create", "readings", "--partitions=1", "--config=confluent.value.schema.validation=true")
         self.run_old("topic", "create", "payments", f"--partitions={PARTITIONS}")
         self.run_old("kv", "create", "users")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             records, keys, payments = pool.submit(self.produce), pool.submit(self.put), pool.submit(self.transact)
             try:
-                has_raised_level = self.change_versions()
+                self.change_versions()
             finally:
                 self.is_over.set()
         for number in range(PARTITIONS):
@@ -149,25 +170,28 @@ class Scenario:
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
         for node in self.cluster.nodes.values():
             assert "frame_refused" not in node.log.read_text(), f"node {node.number} did not understand a message"
-        assert has_raised_level or not must_raise_level, "the feature level has not risen"
-        if has_raised_level:
-            self.check_no_rollback()
+        self.check_schemas()
+        self.check_no_rollback()
         print(f"1..1\nok 1 - rolling upgrade with {records.result()} records, {keys.result()} keys and {len(payments.result())} commits")
 
 
 def main(arguments):
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", nargs="?", metavar="OLD", help="a commit whose feature level this version still supports")
+    parser.add_argument(
+        "release", nargs="?", metavar="RELEASE", help="a version whose feature level this one still supports, such as 0.4.0"
+    )
     options = parser.parse_args(arguments)
-    if options.old:
-        old, new = programs.build_commit(options.old), harness.program()
+    if options.release:
+        commit = programs.RELEASES[options.release]
+        old, new = programs.build_commit(commit), harness.program()
         if not old:
-            print(f"1..1\nok 1 - rolling upgrade # SKIP commit {options.old} is not in this clone; fetch the full git history")
-            return
+            sys.exit(f"this clone lacks commit {commit} of version {options.release}; fetch the full git history")
     else:
         old, new = harness.program(), programs.build_next(wire.TABLES.version + 1)
-    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
-        Scenario(cluster, old, new).run(must_raise_level=not options.old)
+    with tempfile.TemporaryDirectory() as store:
+        settings = SETTINGS | {"storage.remote.url": store, "storage.remote.upload_interval_ms": 100}
+        with harness.Cluster(3, settings, with_proxy=False) as cluster:
+            Scenario(cluster, Path(store), old, new).run()
 
 
 if __name__ == "__main__":

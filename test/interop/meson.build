@@ -40,8 +40,8 @@ test('forward_kafka', python, args: files('forward.py'), kwargs: exclusive_test)
 foreach name : ['old_cluster', 'rolling_upgrade']
   test(name, python, args: files('../compat' / name + '.py'), kwargs: exclusive_test + {'suite': 'upgrade'})
 endforeach
-foreach version, commit : {'0_4_0': '67c3ce56b'}
-  test('rolling_upgrade_from_' + version, python, args: [files('../compat/rolling_upgrade.py'), commit],
+foreach version : ['0.4.0']
+  test('rolling_upgrade_from_' + version.underscorify(), python, args: [files('../compat/rolling_upgrade.py'), version],
     kwargs: exclusive_test + {'suite': 'upgrade'})
 endforeach
 test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--topics=orders,news,payments', '--pause-ms=5'],
