@@ -121,6 +121,11 @@ static void topic_update(struct client *client,
     if (is_complete && (is_newer || is_authoritative)) {
         topic->partitioner = partitioner_of(row);
     }
+    /* The pause between refreshes is meant for retries, and must not delay opening the next
+     * topic. */
+    if (is_complete && !topic->is_known) {
+        client->refresh_ns = 0;
+    }
     topic->is_known = is_complete;
     topic->is_missing = false;
 }
@@ -193,6 +198,7 @@ static void refresh_done(struct client_call *call)
 
     client_lock(client);
     ASSERT(client->is_refreshing);
+    client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     if (call->error.code == PYR_OK) {
         metadata_apply(client, call);
     } else {
@@ -206,7 +212,6 @@ static void refresh_done(struct client_call *call)
     /* Release the response before the next refresh reuses the call. */
     client_call_release(client, call);
     client->is_refreshing = false;
-    client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     topics_notify(client);
     client_unlock(client);
 }
@@ -471,15 +476,6 @@ static enum pyr_err topic_await(struct client *client,
     return PYR_OK;
 }
 
-/* Allow the next metadata refresh at once, if the last one served to open a topic after @since_ns.
- * The pause between refreshes is meant for retries, and must not delay opening the next topic. */
-static void refresh_allow_next(struct client *client, uint64_t since_ns)
-{
-    if (client->last_refresh_ns >= since_ns) {
-        client->refresh_ns = 0;
-    }
-}
-
 enum pyr_err client_topics_open(struct client *client,
                                 const char *const *names,
                                 uint32_t count,
@@ -510,9 +506,6 @@ enum pyr_err client_topics_open(struct client *client,
     }
     while (err != PYR_OK && held > 0) {
         topic_release(client, ret_topics[--held]);
-    }
-    if (err == PYR_OK) {
-        refresh_allow_next(client, since_ns);
     }
     client_unlock(client);
     return err;
@@ -555,9 +548,7 @@ enum pyr_err client_topic_poll(struct client *client,
 {
     client_lock(client);
     enum pyr_err err = topic_check(client, topic, wait, true, reterr);
-    if (err == PYR_OK && wait->is_over) {
-        refresh_allow_next(client, wait->since_ns);
-    } else if (err == PYR_OK) {
+    if (err == PYR_OK && !wait->is_over) {
         timer->awaits_metadata = true;
         timer_schedule(client, timer, wait->deadline_ns);
     }
