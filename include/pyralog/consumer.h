@@ -59,9 +59,9 @@ enum pyr_gap {
     /* The missing offsets are below the log start offset, which has advanced through retention,
      * explicit deletion, or compaction (which copies live records to the end of the log). */
     PYR_GAP_DELETED = 1,
-    /* The log never had these records, or lost them when a quorum of replicas failed. The consumer
-     * has rewound to gap_first. Any records that it read at or after that offset are gone, and
-     * their offsets may be reused. */
+    /* The log never had these records, lost them when a quorum of replicas failed, or belongs to a
+     * topic that was deleted and created again. The consumer has rewound to gap_first. Any records
+     * that it read at or after that offset are gone, and their offsets may be reused. */
     PYR_GAP_LOST = 2,
 };
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Producers and consumers, and the examples of the README."""
 
+import contextlib
 import re
 import subprocess
 import sys
@@ -35,6 +36,30 @@ def test_topic_setting(client, name, row, recwarn):
     client.configure_topic(name, {row.name: row.value})
     assert client.topic_settings(name)[row.name].value == row.value
     client.delete_topic(name)
+
+
+def test_consumer_and_watch_notice_a_recreated_topic(client, name):
+    def fill(count):
+        client.create_table(name, partitions=1)
+        with client.table(name) as table:
+            for number in range(count):
+                table[str(number)] = str(count)
+
+    fill(3)
+    consumer, watch = client.consumer(), client.table(name).watch(timeout=SECONDS_MAX)
+    consumer.subscribe(name, group=name)
+    assert [consumer.poll(SECONDS_MAX).value for _ in range(3)] == [b"3"] * 3
+    client.delete_topic(name)
+    fill(5)
+
+    with pytest.raises(pyralog.GapError):
+        for _ in range(100):
+            with contextlib.suppress(pyralog.NotFoundError):
+                assert consumer.poll(SECONDS_MAX) is None
+    assert [consumer.poll(SECONDS_MAX).offset for _ in range(5)] == list(range(5))
+    for _ in range(10):
+        with pytest.raises(pyralog.NotFoundError):
+            next(watch)
 
 
 def test_produce_and_consume(client, name):

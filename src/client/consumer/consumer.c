@@ -162,8 +162,29 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
     }
     TRY(client_topic_open_nowait(consumer->client->client, name, &source.topic, reterr));
     source.partition = client_topic_partition(consumer->client->client, source.topic, number);
+    source.log = client_partition_log(consumer->client->client, source.partition);
     consumer->sources[consumer->source_count++] = source;
     return PYR_OK;
+}
+
+bool source_is_recreated(const struct pyr_consumer *consumer, const struct source *source)
+{
+    struct log_id log = client_partition_log(consumer->client->client, source->partition);
+
+    return !log_id_equal(&log, &source->log);
+}
+
+void source_restart(struct pyr_consumer *consumer, struct source *source)
+{
+    if (source_is_recreated(consumer, source)) {
+        source->log = client_partition_log(consumer->client->client, source->partition);
+        source->offset_last_commit = -1;
+        source->offset_committed = -1;
+        source->offset_end = -1;
+    }
+    source->offset_returned = -1;
+    source->offset_processed = -1;
+    source->offset_to_commit = -1;
 }
 
 /* Seek the already assigned partition @source to the position @place. */
@@ -175,9 +196,7 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     int64_t offset = 0;
 
     source->position = *place;
-    source->offset_returned = -1;
-    source->offset_processed = -1;
-    source->offset_to_commit = -1;
+    source_restart(consumer, source);
     source->is_started = false;
     if (!source->reader) {
         return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */

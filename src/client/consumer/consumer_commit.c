@@ -36,7 +36,8 @@ static uint32_t rows_fill(struct pyr_consumer *consumer, struct client_commit_of
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
         if (source->assignment && source->offset_to_commit >= 0 &&
-            source->offset_to_commit != source->offset_last_commit) {
+            source->offset_to_commit != source->offset_last_commit &&
+            !source_is_recreated(consumer, source)) {
             rows[count++] = (struct client_commit_offset){
                 .assignment = source->assignment,
                 .offset = source->offset_to_commit,

@@ -663,6 +663,11 @@ int32_t client_reader_epoch_before(const struct client_reader *reader, int64_t o
     return is_read ? epoch_history_epoch_before(&reader->history, offset) : 0;
 }
 
+const struct log_id *client_reader_log(const struct client_reader *reader)
+{
+    return &reader->log;
+}
+
 int64_t client_reader_start(const struct client_reader *reader)
 {
     return reader->start;

@@ -184,6 +184,9 @@ int64_t client_reader_offset(const struct client_reader *reader);
  * that record recently. */
 int32_t client_reader_epoch_before(const struct client_reader *reader, int64_t offset);
 
+/** Return the log that @reader last fetched from. It changes if the topic is created again. */
+const struct log_id *client_reader_log(const struct client_reader *reader);
+
 /** Return the log start offset from the last response, or -1. */
 int64_t client_reader_start(const struct client_reader *reader);
 

@@ -24,6 +24,7 @@ struct source {
     struct client_topic *topic;
     uint32_t number;
     struct client_partition *partition;
+    struct log_id log; /* The log that the offsets below refer to. */
     struct position position;
     /* True once the start offset has been looked up and, if required, committed. */
     bool is_started;
@@ -128,6 +129,12 @@ MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
                                    uint32_t number,
                                    const struct position *position,
                                    struct pyr_error *reterr);
+
+/** Return whether the topic of @source was deleted and created again since its position was set. */
+bool source_is_recreated(const struct pyr_consumer *consumer, const struct source *source);
+
+/** Forget the offsets of @source that were not committed yet, because its position has jumped. */
+void source_restart(struct pyr_consumer *consumer, struct source *source);
 
 /** Open the reader of @source. Its first read resolves the start position. */
 MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,

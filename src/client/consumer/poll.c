@@ -199,6 +199,17 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     return PYR_OK;
 }
 
+/* Start again at offset 0 of a topic that was deleted and created again, and say so in @batch. */
+static void recreation_handle(struct pyr_consumer *consumer,
+                              struct source *source,
+                              struct pyr_batch *batch)
+{
+    source_restart(consumer, source);
+    client_reader_seek(source->reader, 0);
+    batch->gap = PYR_GAP_LOST;
+    batch->gap_first = 0;
+}
+
 /* Return whether @source has reached the last known end of the records that it may read. */
 static bool source_is_at_end(const struct source *source)
 {
@@ -231,7 +242,7 @@ static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
         return PYR_OK;
     }
     TRY(client_reader_resolve(source->reader, 0, reterr));
-    if (source->assignment && is_relative) {
+    if (source->assignment && is_relative && !source_is_recreated(consumer, source)) {
         TRY(consumer_group_commit_start_offset(consumer, source));
     }
     source->is_started = true;
@@ -264,7 +275,11 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     if (client_reader_offset(source->reader) != offset) {
         source->is_end_reported = false;
     }
-    if (err == PYR_OK) {
+    bool reads_another_log = !log_id_equal(client_reader_log(source->reader), &source->log);
+    if (reads_another_log && source_is_recreated(consumer, source)) {
+        recreation_handle(consumer, source, &batch);
+        err = PYR_OK;
+    } else if (err == PYR_OK) {
         batch.records = consumer->records;
         batch.record_count = records_collect(consumer, source, &view);
     } else if (err == PYR_ERR_OUT_OF_RANGE) {

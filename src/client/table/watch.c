@@ -412,6 +412,9 @@ static enum pyr_err batch_poll(struct served_watch *watch,
     struct pyr_batch *batch = &watch->batch;
     struct client_call unused;
 
+    /* Fail for good if the table was deleted and created again. The consumer would continue in the
+     * new topic, whose offsets are unrelated. */
+    TRY(served_call_init(watch->table, 0, &unused, reterr));
     if (batch->gap != PYR_GAP_NONE) {
         return err_set(
             reterr, PYR_ERR_OUT_OF_RANGE,
@@ -419,14 +422,10 @@ static enum pyr_err batch_poll(struct served_watch *watch,
             ": that version is not in the log; read the table again, and watch from there",
             batch->topic, watch->positions[batch->partition], batch->partition);
     }
-    TRY(api_check_fork(watch->table->client, reterr));
     batch_finish(watch);
     TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
-    /* Fail if the table was deleted and created again. The consumer looks its topic up by name, so
-     * it would silently continue in the new topic, whose offsets are unrelated. */
-    enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
-    watch->returned = err == PYR_OK ? 0 : batch->record_count;
-    return err;
+    watch->returned = 0;
+    return PYR_OK;
 }
 
 enum pyr_err served_watch_next(struct served_watch *watch,
