@@ -330,7 +330,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_leave_within(struct pyr_consume
                                                               struct pyr_error *reterr);
 
 /**
- * Commit the offsets of all records returned so far. Blocks.
+ * Commit the offsets of all records returned so far. Blocks. After a seek, nothing is committed for
+ * that partition until a poll has returned from it.
  *
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
  * poll handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown. PYR_ERR_INVALID: the
@@ -339,22 +340,27 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_leave_within(struct pyr_consume
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
                                                         struct pyr_error *reterr);
 
-/** Commit like pyr_consumer_commit, waiting up to @timeout_ms (negative: forever). PYR_ERR_TIMEOUT:
- * the outcome is not known yet; to learn it, call again. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_within(struct pyr_consumer *consumer,
-                                                               int64_t timeout_ms,
-                                                               struct pyr_error *reterr);
-
-/** Like pyr_consumer_descriptor, but the descriptor becomes readable when a commit that returned
- * PYR_ERR_TIMEOUT should be called again. Watch it only while waiting for such a commit. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
-                                                                   int *ret_fd,
-                                                                   struct pyr_error *reterr);
-
 /** Commit like pyr_consumer_commit, without waiting for the result. If it fails, the next commit
  * covers the same offsets, and a poll reports a permanent error. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
                                                               struct pyr_error *reterr);
+
+/**
+ * Wait up to @timeout_ms (negative: forever) for the commits that were started, and return their
+ * result. It commits no further records, so the program may poll between two calls.
+ *
+ * PYR_ERR_TIMEOUT: a commit is still in flight. PYR_ERR_IO: no node has answered it in time. Other
+ * errors are those of pyr_consumer_commit.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
+                                                             int64_t timeout_ms,
+                                                             struct pyr_error *reterr);
+
+/** Like pyr_consumer_descriptor, but for pyr_consumer_commit_wait. Watch it only while that
+ * function returns PYR_ERR_TIMEOUT. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
+                                                                   int *ret_fd,
+                                                                   struct pyr_error *reterr);
 
 /**
  * Commit @offset for @partition of @topic and wait for the result. @offset is the next record that
@@ -372,13 +378,12 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset(struct pyr_consum
                                                                int64_t offset,
                                                                struct pyr_error *reterr);
 
-/** Commit like pyr_consumer_commit_offset, waiting like pyr_consumer_commit_within. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset_within(struct pyr_consumer *consumer,
-                                                                      const char *topic,
-                                                                      uint32_t partition,
-                                                                      int64_t offset,
-                                                                      int64_t timeout_ms,
-                                                                      struct pyr_error *reterr);
+/** Commit like pyr_consumer_commit_offset, without waiting; see pyr_consumer_commit_start. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
+                                                                     const char *topic,
+                                                                     uint32_t partition,
+                                                                     int64_t offset,
+                                                                     struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

@@ -234,11 +234,17 @@ static void poll_restless(void)
     poll_member(&loop.restless, 0);
 }
 
-static void commit(void)
+static void check_commit(void)
 {
-    bool is_pending = pyr_consumer_commit_within(loop.steady.consumer, 0, NULL) == PYR_ERR_TIMEOUT;
+    bool is_pending = pyr_consumer_commit_wait(loop.steady.consumer, 0, NULL) == PYR_ERR_TIMEOUT;
 
     loop.fds[FD_COMMIT].fd = is_pending ? loop.commit_fd : -1;
+}
+
+static void commit(void)
+{
+    REQUIRE(pyr_consumer_commit_start(loop.steady.consumer, NULL) == PYR_OK);
+    check_commit();
 }
 
 static void leave_restless(void)
@@ -276,7 +282,7 @@ static int turn(int timeout_ms)
                             [FD_WATCH] = {"the watch", poll_watch},
                             [FD_STEADY] = {"the steady member", poll_steady},
                             [FD_RESTLESS] = {"the restless member", poll_restless},
-                            [FD_COMMIT] = {"a commit", commit}};
+                            [FD_COMMIT] = {"a commit", check_commit}};
 
     int count = poll(loop.fds, FD_COUNT, timeout_ms);
     for (int index = 0; index < FD_COUNT; index++) {

@@ -245,9 +245,10 @@ class Consumer(_AsyncResource):
         return await self.poll()
 
     async def commit(self) -> None:
-        """Commit the group's offsets for all records that were returned so far. It keeps trying while commits time out."""
+        """Commit the group's offsets for all records that were returned so far."""
+        self._handle.call(lib.pyr_consumer_commit_start)
         async with self._commit_lock:
-            await self._commit_descriptor.finish(lib.pyr_consumer_commit_within)
+            await self._commit_descriptor.finish(lib.pyr_consumer_commit_wait)
 
     async def aclose(self) -> None:
         """Leave the group and close. If this is canceled, the group notices only when the session expires."""

@@ -68,6 +68,22 @@ async def test_canceled_polls_lose_nothing_and_a_commit_runs_beside_a_poll(clien
         assert (await successor.poll()).offset == 300
 
 
+@in_loop
+async def test_commit_leaves_out_what_is_polled_while_it_runs(client, name):
+    client.create_topic(name, partitions=1)
+    client.producer(name).append_batch(["processed", "in progress"])
+    async with aio.Consumer(client) as consumer:
+        consumer.subscribe(name, group=name, commit_ms=0)
+        await consumer.poll()
+        commit = asyncio.create_task(consumer.commit())
+        await asyncio.sleep(0)
+        await consumer.poll()
+        await commit
+    async with aio.Consumer(client) as successor:
+        successor.subscribe(name, group=name)
+        assert (await successor.poll()).value == b"in progress"
+
+
 @pytest.mark.parametrize("is_served", [False, True])
 @in_loop
 async def test_watch_wakes_for_a_change_and_an_expiry(client, store, name, is_served):

@@ -14,18 +14,11 @@
 #include "client/consumer/internal.h"
 #include "io/io.h"
 
-bool consumer_mark_processed(struct pyr_consumer *consumer)
+void consumer_mark_processed(struct pyr_consumer *consumer)
 {
-    bool has_changed = false;
-
     for (uint32_t index = 0; index < consumer->source_count; index++) {
-        struct source *source = &consumer->sources[index];
-        if (source->assignment && source->offset_to_commit != source->offset_processed) {
-            source->offset_to_commit = source->offset_processed;
-            has_changed = true;
-        }
+        consumer->sources[index].offset_to_commit = consumer->sources[index].offset_processed;
     }
-    return has_changed;
 }
 
 /* Store the offsets that the next commit must include in @rows, and return their number. */
@@ -74,7 +67,7 @@ static void commit_finish(struct pyr_consumer *consumer)
     /* The next commit makes up for a transient error, and the next step revokes a lost
      * assignment. */
     bool is_transient = err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY;
-    if (!is_transient && err != PYR_ERR_CONDITION && !membership->is_commit_awaited) {
+    if (!is_transient && err != PYR_ERR_CONDITION) {
         membership->commit_error = membership->commit_result;
     }
 }
@@ -82,7 +75,7 @@ static void commit_finish(struct pyr_consumer *consumer)
 static enum pyr_err commit_begin(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     struct membership *membership = consumer->membership;
-    uint32_t timeout_ms = membership->is_commit_awaited ? 0 : CONSUMER_BACKGROUND_COMMIT_MS;
+    uint32_t timeout_ms = membership->is_commit_blocking ? 0 : CONSUMER_BACKGROUND_COMMIT_MS;
 
     struct client_commit_offset *rows = calloc(consumer->source_count + 1, sizeof *rows);
     if (!rows) {
@@ -110,8 +103,7 @@ bool consumer_commits_advance(struct pyr_consumer *consumer)
     }
     if (membership->is_commit_wanted && !membership->is_committing) {
         membership->is_commit_wanted = false;
-        result->code = commit_begin(consumer, result);
-        if (result->code != PYR_OK) {
+        if (commit_begin(consumer, result) != PYR_OK) {
             commit_finish(consumer);
         }
     }
@@ -136,29 +128,52 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
 
 /* -- Commits that the application asks for -- */
 
-/* Commit the marked offsets, and wait up to @timeout_ms for the result. Unless an offset
- * @has_changed, this continues the wait of an earlier call that has timed out. */
-static enum pyr_err commit_await(struct pyr_consumer *consumer,
-                                 bool has_changed,
-                                 int64_t timeout_ms,
-                                 struct pyr_error *reterr)
+static enum pyr_err check_membership(const struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    struct membership *membership = consumer->membership;
-    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
+    TRY(api_check_fork(consumer->client, reterr));
 
-    if (has_changed || !membership->is_commit_awaited) {
-        membership->is_commit_wanted = true;
-        membership->is_commit_awaited = true;
+    if (!consumer->membership) {
+        return err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
     }
+    return PYR_OK;
+}
+
+/* Commit the marked offsets. An earlier failure no longer counts, because this commit repeats those
+ * offsets. */
+static void commit_request(struct pyr_consumer *consumer)
+{
+    (void)consumer_commits_advance(consumer);
+    consumer->membership->commit_result.code = PYR_OK;
+    consumer->membership->is_commit_wanted = true;
+    (void)consumer_commits_advance(consumer);
+}
+
+/* Wait for all commits that were asked for. Return false if @timeout_ms passes first. */
+static bool commits_wait(struct pyr_consumer *consumer, int64_t timeout_ms)
+{
+    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
     uint64_t seen = consumer_event_count(consumer);
+
     while (!consumer_commits_advance(consumer)) {
         if (!consumer_wait(consumer, &consumer->commit_notifier, seen, IO_TIME_NEVER,
                            deadline_ns)) {
-            return err_set(reterr, PYR_ERR_TIMEOUT, "the commit has not finished yet");
+            return false;
         }
         seen = consumer_event_count(consumer);
     }
-    membership->is_commit_awaited = false;
+    consumer->membership->commit_error.code = PYR_OK; /* The caller reports it, not a poll. */
+    return true;
+}
+
+/* Commit the marked offsets with the client's timeout, and return the result. */
+static enum pyr_err commit_blocking(struct pyr_consumer *consumer, struct pyr_error *reterr)
+{
+    struct membership *membership = consumer->membership;
+
+    membership->is_commit_blocking = true;
+    commit_request(consumer);
+    (void)commits_wait(consumer, -1);
+    membership->is_commit_blocking = false;
 
     if (membership->commit_result.code != PYR_OK && reterr) {
         *reterr = membership->commit_result;
@@ -166,50 +181,62 @@ static enum pyr_err commit_await(struct pyr_consumer *consumer,
     return membership->commit_result.code;
 }
 
-/* Check that @consumer can commit, and count all returned records as processed. */
-static enum pyr_err commit_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
+enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    TRY(api_check_fork(consumer->client, reterr));
+    const struct pyr_error *result = &consumer->membership->commit_result;
 
-    if (!consumer->membership) {
-        return err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
+    if (result->code == PYR_OK) {
+        return PYR_OK;
     }
+    return err_set(reterr, result->code == PYR_ERR_TIMEOUT ? PYR_ERR_IO : result->code,
+                   "the last commit has failed: %s", result->message);
+}
+
+enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
+                                      int64_t timeout_ms,
+                                      struct pyr_error *reterr)
+{
+    TRY(check_membership(consumer, reterr));
+
+    if (!commits_wait(consumer, timeout_ms)) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "the commit has not finished yet");
+    }
+    return consumer_commit_result(consumer, reterr);
+}
+
+/* Make the next commit include all records that were returned. */
+static enum pyr_err mark_returned(struct pyr_consumer *consumer, struct pyr_error *reterr)
+{
+    TRY(check_membership(consumer, reterr));
+
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         consumer->sources[index].offset_processed = consumer->sources[index].offset_returned;
     }
+    consumer_mark_processed(consumer);
     return PYR_OK;
 }
 
 enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    TRY(commit_prepare(consumer, reterr));
+    TRY(mark_returned(consumer, reterr));
 
-    (void)consumer_mark_processed(consumer);
-    consumer->membership->is_commit_wanted = true;
-    (void)consumer_commits_advance(consumer);
+    commit_request(consumer);
     return PYR_OK;
-}
-
-enum pyr_err pyr_consumer_commit_within(struct pyr_consumer *consumer,
-                                        int64_t timeout_ms,
-                                        struct pyr_error *reterr)
-{
-    TRY(commit_prepare(consumer, reterr));
-
-    return commit_await(consumer, consumer_mark_processed(consumer), timeout_ms, reterr);
 }
 
 enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    return pyr_consumer_commit_within(consumer, -1, reterr);
+    TRY(mark_returned(consumer, reterr));
+
+    return commit_blocking(consumer, reterr);
 }
 
-enum pyr_err pyr_consumer_commit_offset_within(struct pyr_consumer *consumer,
-                                               const char *topic,
-                                               uint32_t partition,
-                                               int64_t offset,
-                                               int64_t timeout_ms,
-                                               struct pyr_error *reterr)
+/* Make the next commit include @offset for @partition of @topic. */
+static enum pyr_err mark_offset(struct pyr_consumer *consumer,
+                                const char *topic,
+                                uint32_t partition,
+                                int64_t offset,
+                                struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
     TRY(api_check_topic(topic, reterr));
@@ -226,9 +253,8 @@ enum pyr_err pyr_consumer_commit_offset_within(struct pyr_consumer *consumer,
         struct source *source = &consumer->sources[index];
         if (source->assignment && source->number == partition &&
             strcmp(client_topic_name(source->topic), topic) == 0) {
-            bool has_changed = source->offset_to_commit != offset;
             source->offset_to_commit = offset;
-            return commit_await(consumer, has_changed, timeout_ms, reterr);
+            return PYR_OK;
         }
     }
     return err_set(reterr, PYR_ERR_CONDITION,
@@ -242,5 +268,19 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                                         int64_t offset,
                                         struct pyr_error *reterr)
 {
-    return pyr_consumer_commit_offset_within(consumer, topic, partition, offset, -1, reterr);
+    TRY(mark_offset(consumer, topic, partition, offset, reterr));
+
+    return commit_blocking(consumer, reterr);
+}
+
+enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
+                                              const char *topic,
+                                              uint32_t partition,
+                                              int64_t offset,
+                                              struct pyr_error *reterr)
+{
+    TRY(mark_offset(consumer, topic, partition, offset, reterr));
+
+    commit_request(consumer);
+    return PYR_OK;
 }

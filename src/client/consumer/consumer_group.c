@@ -52,7 +52,7 @@ static void revocation_begin(struct pyr_consumer *consumer, bool is_lost)
         return;
     }
     if (membership->options.commit_ms > 0) {
-        (void)consumer_mark_processed(consumer);
+        consumer_mark_processed(consumer);
     }
     /* If this commit fails, the partitions' next owner rereads some records. */
     membership->is_commit_wanted = true;
@@ -124,7 +124,7 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer, struct pyr_error
     uint64_t now_ns = io_now_mono_ns(consumer->client->io);
     if (membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
-        (void)consumer_mark_processed(consumer);
+        consumer_mark_processed(consumer);
         membership->is_commit_wanted = true;
     }
     (void)consumer_commits_advance(consumer);
@@ -245,13 +245,7 @@ enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
         seen = consumer_event_count(consumer);
     }
 
-    enum pyr_err err = membership->commit_result.code;
-    if (err != PYR_OK) {
-        /* PYR_ERR_TIMEOUT would ask the caller to call again. */
-        err = err_set(reterr, err == PYR_ERR_TIMEOUT ? PYR_ERR_IO : err,
-                      "the consumer has left its group, but its last commit failed: %s",
-                      membership->commit_result.message);
-    }
+    enum pyr_err err = consumer_commit_result(consumer, reterr);
     consumer_group_close(consumer);
     consumer_notify(consumer);
     return err;

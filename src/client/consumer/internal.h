@@ -54,10 +54,10 @@ struct membership {
     bool is_revoking; /* The revoked partitions wait for their last commit. */
     bool is_leaving;
 
-    uint64_t commit_ns;     /* Time of the next auto-commit. */
-    bool is_commit_wanted;  /* Each source's offset_to_commit is to be committed when possible. */
-    bool is_committing;     /* A commit was started, and its result is not handled yet. */
-    bool is_commit_awaited; /* The application has asked for the result, and not received it. */
+    uint64_t commit_ns;      /* Time of the next auto-commit. */
+    bool is_commit_wanted;   /* Each source's offset_to_commit is to be committed when possible. */
+    bool is_committing;      /* A commit was started, and its result is not handled yet. */
+    bool is_commit_blocking; /* The application waits in a blocking commit. */
     struct pyr_error commit_result; /* The result of the last commit that ended. */
     struct pyr_error commit_error;  /* A permanent error that the next poll reports. */
 };
@@ -160,8 +160,13 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
 /** Return when the next consumer_group_step is due, or IO_TIME_NEVER outside a group. */
 uint64_t consumer_group_due_ns(struct pyr_consumer *consumer);
 
-/** Make the next commit include all processed records. Return whether that changes an offset. */
-bool consumer_mark_processed(struct pyr_consumer *consumer);
+/** Make the next commit include all processed records. */
+void consumer_mark_processed(struct pyr_consumer *consumer);
+
+/** Return the result of the last commit that has ended. A timeout becomes PYR_ERR_IO, because
+ * PYR_ERR_TIMEOUT would tell the application to keep waiting. */
+MUST_CHECK enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer,
+                                               struct pyr_error *reterr);
 
 /** Handle the result of the last commit, and start the next one if it is wanted. Return whether no
  * commit is in flight afterward. */
