@@ -137,12 +137,12 @@ class Handle:
             except (ClosedError, ForkedError):
                 pass
 
-    def close(self) -> None:
-        """Close this handle and its descendants, and wait for the calls of other threads to end."""
+    def close(self, *, wait: bool = True) -> None:
+        """Close this handle and its descendants, and `wait` for the calls of other threads to end."""
         if _process is not self._process:
             return  # The handle belongs to the parent process.
         self._mark_closed()
-        while not self._is_freed and not self._is_used_by(threading.get_ident()):
+        while wait and not self._is_freed and not self._is_used_by(threading.get_ident()):
             time.sleep(0.001)
             self._mark_closed()
 

@@ -94,7 +94,7 @@ class _AsyncResource:
         return self._handle.is_closed
 
     async def aclose(self) -> None:
-        self._handle.close()
+        self._handle.close(wait=False)
 
     async def __aenter__(self) -> Self:
         return self
@@ -170,13 +170,16 @@ class Producer(_AsyncResource):
         finally:
             with suppress(ClosedError):
                 self._handle.run(lib.pyr_producer_cancel)
-            self._handle.close()
+            self._handle.close(wait=False)
 
     async def _start(self, record: Record, partition: int | None, callback: Any, context: Any) -> None:
         keep: list[object] = []
         arguments = lib.PYR_PARTITION_ANY if partition is None else partition, records_to_c([record], keep), callback, context
         async with self._lock:
             await self._descriptor.take_turns()
+            if not self._poller and not self._handle.run(lib.pyr_producer_partitions):
+                with suppress(Error):  # An attempt to open may have failed long ago. This starts another.
+                    self._handle.call(lib.pyr_producer_poll, 0)
             while not self._handle.call(lib.pyr_producer_start, *arguments, allow=lib.PYR_ERR_BUSY):
                 await self._next_poll()
 
@@ -224,11 +227,14 @@ class Consumer(_AsyncResource):
         self._descriptor = _Descriptor(self._handle, lib.pyr_consumer_descriptor)
         self._commit_descriptor = _Descriptor(self._handle, lib.pyr_consumer_commit_descriptor)
         self._commit_lock = asyncio.Lock()
+        self._assignment: asyncio.Future[None] | None = None  # The thread of an assign() that may still run.
         self._is_closing = False
 
     async def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
-        """Read one partition, or all, from `offset`. This waits on a thread, and no other task may use the consumer meanwhile."""
-        await asyncio.to_thread(self._consumer.assign, topic, partition, offset)
+        """Read one partition, or all, from `offset`. No other task may use the consumer meanwhile."""
+        await self._finish_assignment()
+        self._assignment = asyncio.ensure_future(asyncio.to_thread(self._consumer.assign, topic, partition, offset))
+        await asyncio.shield(self._assignment)
 
     def subscribe(self, *topics: str, group: str, **options: Option) -> None:
         """Start to join `group`. `options` are the fields of struct pyr_group_options. A poll reports a missing topic."""
@@ -236,6 +242,7 @@ class Consumer(_AsyncResource):
 
     async def poll(self) -> Record:
         """Wait for the next record. Raises GapError once for missing records. After any error, the next poll tries again."""
+        await self._finish_assignment()
         return await self._descriptor.retry(self._try_poll)
 
     def __aiter__(self) -> Self:
@@ -254,10 +261,16 @@ class Consumer(_AsyncResource):
         """Leave the group and close. If this is canceled, the group notices only when the session expires."""
         self._is_closing = True
         try:
+            await self._finish_assignment()
             with suppress(ClosedError):
                 await self._descriptor.finish(lib.pyr_consumer_leave_within)
         finally:
-            self._handle.close()
+            self._handle.close(wait=False)
+
+    async def _finish_assignment(self) -> None:
+        """Wait for the thread of an assign() that was canceled."""
+        if self._assignment and not self._assignment.done():
+            await asyncio.wait([self._assignment])
 
     def _try_poll(self) -> Record | None:
         if self._is_closing:

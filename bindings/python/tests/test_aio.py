@@ -44,6 +44,10 @@ async def test_missing_topic_is_raised(client, name):
         with pytest.raises(pyralog.NotFoundError):
             await consumer.poll()
 
+        await asyncio.sleep(0.3)  # Another attempt of the producer fails meanwhile.
+        client.create_topic(name)
+        await producer.append("kept")
+
 
 @in_loop
 async def test_canceled_polls_lose_nothing_and_a_commit_runs_beside_a_poll(client, name):
@@ -129,10 +133,19 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             cluster.pause(1)
             unanswered = asyncio.create_task(producer.append("second"))
             await asyncio.sleep(0)
-            for wait in (consumer.commit, consumer.poll, producer.flush, consumer.aclose, producer.aclose):
+            loner = aio.Consumer(client)
+            for wait in (
+                functools.partial(loner.assign, name),
+                loner.aclose,
+                consumer.commit,
+                consumer.poll,
+                producer.flush,
+                consumer.aclose,
+                producer.aclose,
+            ):
                 with pytest.raises(TimeoutError):
                     await asyncio.wait_for(wait(), 0.05)
             assert producer.closed and consumer.closed
             with pytest.raises(pyralog.TimedOutError):
                 await unanswered
-        cluster.resume(1)
+            cluster.resume(1)
