@@ -64,10 +64,11 @@ struct pyr_kv_index {
  * Options for pyr_kv_open. Call pyr_kv_options_init before setting any field.
  *
  * With is_cache, a full table evicts its oldest keys, except those that were read since they were
- * written or last considered for eviction. A cache cannot have indexes, and a value is limited to
- * 1/32 of the cache's memory. Memory that a reader has pinned cannot be reused:
- * a write waits up to one second for it and then fails. A cache that is reopened with a lower
- * memory limit may start empty.
+ * written or last considered for eviction. A cache cannot have indexes, and the keys and values of
+ * one write or transaction are limited to 1/32 of the cache's memory. Memory that a reader has
+ * pinned cannot be reused: a write waits up to one second for it and then fails. A cache that is
+ * reopened with too little memory keeps only its most recently written keys. A table that was last
+ * opened without is_cache cannot be opened with it (PYR_ERR_INVALID).
  */
 struct pyr_kv_options {
     enum pyr_sync sync;        /* Sync policy, as for a log. */

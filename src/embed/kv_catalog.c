@@ -18,10 +18,11 @@ static const uint8_t definition_magic[4] = {'P', 'I', 'D', 'X'};
 
 enum {
     DEFINITION_VERSION = 1,
-    DEFINITION_HEADER_BYTES = 12, /* Magic, checksum, version and number of indexes. */
+    DEFINITION_HEADER_BYTES = 12, /* Magic, checksum, version, number of indexes and flags. */
     DEFINITION_CHECKED_AT = 8,
     DEFINITION_INDEX_BYTES = 16, /* Kind, bytes and first. The name and the field follow. */
     DEFINITION_BYTES_MAX = 16 * MIB,
+    DEFINITION_NOT_CACHE = 1, /* A flag. */
 };
 
 /* -- Definitions -- */
@@ -36,10 +37,11 @@ static const char *field_of(const struct pyr_kv_index *index)
     return index->field ? index->field : "";
 }
 
-/* Return the file for the @count @indexes, or an empty one if memory runs out. */
+/* Return the contents of a definition's file, which are empty if memory runs out. */
 static struct bytes_mut encode_definition(struct io *io,
                                           const struct pyr_kv_index *indexes,
-                                          size_t count)
+                                          size_t count,
+                                          bool is_cache)
 {
     size_t bytes = DEFINITION_HEADER_BYTES;
     ASSERT(count <= KV_FIELDS_MAX);
@@ -62,7 +64,8 @@ static struct bytes_mut encode_definition(struct io *io,
     }
     memcpy(data, definition_magic, sizeof definition_magic);
     put_le16(data + 8, DEFINITION_VERSION);
-    put_le16(data + 10, (uint16_t)count);
+    data[10] = (uint8_t)count;
+    data[11] = is_cache ? 0 : DEFINITION_NOT_CACHE;
     put_le32(data + 4, definition_checksum((struct bytes){data, bytes}));
     return (struct bytes_mut){data, bytes};
 }
@@ -94,8 +97,9 @@ static enum pyr_err decode_definition(struct kv_definition *definition)
         return PYR_ERR_VERSION;
     }
 
+    definition->is_not_cache = (file.data[11] & DEFINITION_NOT_CACHE) != 0;
     struct bytes rest = bytes_after(file, DEFINITION_HEADER_BYTES);
-    while (definition->index_count < get_le16(file.data + 10)) {
+    while (definition->index_count < file.data[10]) {
         if (definition->index_count == KV_FIELDS_MAX || rest.count < DEFINITION_INDEX_BYTES) {
             return PYR_ERR_CORRUPT;
         }
@@ -135,8 +139,8 @@ static enum pyr_err load_definition(struct kv_definition *definition,
     enum pyr_err err = definition->file.data ? decode_definition(definition) : PYR_OK;
     if (err != PYR_OK) {
         return err_set(reterr, err,
-                       "'%.100s/" SEGMENT_INDEXES_FILE_NAME "' is %s; pass the table's indexes in "
-                       "the options, or delete that file",
+                       "'%.100s/" SEGMENT_INDEXES_FILE_NAME "' is %s; delete that file, and "
+                       "pass the table's indexes in the options",
                        dir, err == PYR_ERR_VERSION ? "from a later version" : "damaged");
     }
     return PYR_OK;
@@ -157,6 +161,21 @@ enum pyr_err kv_definition_apply(struct kv_definition *definition,
     return PYR_OK;
 }
 
+enum pyr_err kv_definition_check_cache(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    struct kv_definition definition = {0};
+
+    enum pyr_err err = load_definition(&definition, io, dir, reterr);
+    if (err == PYR_OK && (definition.is_not_cache || definition.index_count > 0)) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "the table is not a cache, and is_cache would evict its keys and drop its "
+                      "indexes; to convert it, delete '%.100s/" SEGMENT_INDEXES_FILE_NAME "'",
+                      dir);
+    }
+    kv_definition_free(&definition, io);
+    return err;
+}
+
 void kv_definition_free(struct kv_definition *definition, struct io *io)
 {
     io_free(io, definition->file.data);
@@ -167,9 +186,10 @@ enum pyr_err kv_definition_save(struct io *io,
                                 const char *dir,
                                 const struct pyr_kv_index *indexes,
                                 size_t count,
+                                bool is_cache,
                                 struct pyr_error *reterr)
 {
-    struct bytes_mut file = encode_definition(io, indexes, count);
+    struct bytes_mut file = encode_definition(io, indexes, count, is_cache);
     struct bytes_mut old = {0};
     enum pyr_err err = PYR_OK;
 
@@ -196,7 +216,8 @@ enum pyr_err kv_definition_copy(struct io *io,
 
     enum pyr_err err = load_definition(&definition, io, from, reterr);
     if (err == PYR_OK && definition.file.data) {
-        err = kv_definition_save(io, to, definition.indexes, definition.index_count, reterr);
+        err = kv_definition_save(io, to, definition.indexes, definition.index_count,
+                                 !definition.is_not_cache, reterr);
     }
     kv_definition_free(&definition, io);
     return err;

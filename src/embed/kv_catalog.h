@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The definition of an embedded table: the file "table.indexes" in its log's directory. It marks
- * the log as a table, and lists its secondary indexes. Since it is in that directory, it is
- * deleted and restored with the log. docs/reference/formats/table.md has the format.
+ * the log as a table, says whether it is a cache, and lists its secondary indexes. Since it is in
+ * that directory, it is deleted and restored with the log. docs/reference/formats/table.md has the
+ * format.
  */
 #pragma once
 
@@ -16,6 +17,7 @@
 struct kv_definition {
     struct pyr_kv_index indexes[KV_FIELDS_MAX]; /* Their strings point into `file`. */
     size_t index_count;
+    bool is_not_cache; /* False for a cache, and if there is no file, as in version 0.4.0. */
     struct bytes_mut file;
 };
 
@@ -28,15 +30,22 @@ MUST_CHECK enum pyr_err kv_definition_apply(struct kv_definition *definition,
                                             struct pyr_kv_options *options,
                                             struct pyr_error *reterr);
 
+/** Return PYR_ERR_INVALID if the table in @dir was last opened without is_cache. Other errors are
+ * as for kv_definition_apply. */
+MUST_CHECK enum pyr_err kv_definition_check_cache(struct io *io,
+                                                  const char *dir,
+                                                  struct pyr_error *reterr);
+
 /** Free the contents of @definition. */
 void kv_definition_free(struct kv_definition *definition, struct io *io);
 
-/** Durably save the @count valid @indexes as the definition of the table in @dir, unless it has
- * that definition already. */
+/** Durably save the @count valid @indexes and @is_cache as the definition of the table in @dir,
+ * unless it has that definition already. */
 MUST_CHECK enum pyr_err kv_definition_save(struct io *io,
                                            const char *dir,
                                            const struct pyr_kv_index *indexes,
                                            size_t count,
+                                           bool is_cache,
                                            struct pyr_error *reterr);
 
 /** If the log in @from is a table, give the log in @to the same definition. */

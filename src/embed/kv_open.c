@@ -50,13 +50,11 @@ static enum pyr_err replay_log(struct pyr_kv *kv,
     return kv_engine_end_load(&kv->engine, reterr);
 }
 
-/* Build the table from its snapshot and the tail of the log, or else from the whole log. */
-static enum pyr_err load_table(struct pyr_kv *kv,
-                               const struct pyr_kv_options *effective,
-                               struct pyr_error *reterr)
+static struct kv_table_options table_options_of(const struct pyr_kv *kv,
+                                                const struct pyr_kv_options *effective)
 {
     struct pyr_store *store = kv->log->store;
-    const struct kv_table_options options = {
+    return (struct kv_table_options){
         .io = store->io,
         .seed = io_random_seed(store->io),
         .bytes_max = effective->memory_max_size,
@@ -67,29 +65,57 @@ static enum pyr_err load_table(struct pyr_kv *kv,
         .name = kv->log->partition->name,
         .log = kv->log->partition->id,
     };
-    store_lock(store);
-    kv->offset_start = kv->log->partition->offset_start;
-    store_unlock(store);
-    kv->is_complete = true;
-    if (kv_load_snapshot(kv, &options, effective)) {
-        return replay_log(kv, kv->snapshot_version, false, reterr);
-    }
+}
+
+/* Build the table from the records of the log from kv->offset_start on. */
+static enum pyr_err load_from_log(struct pyr_kv *kv,
+                                  const struct pyr_kv_options *effective,
+                                  struct pyr_error *reterr)
+{
+    const struct kv_table_options options = table_options_of(kv, effective);
     TRY(kv_engine_init(&kv->engine, &options, effective->indexes, effective->index_count, reterr));
     kv_bulk_load_begin(&kv->engine);
     return replay_log(kv, kv->offset_start, true, reterr);
 }
 
-/* Empty a table that is used as a cache, because its contents exceed the memory limit that it was
- * reopened with. Its log's records are deleted too, so that the log still matches the table. */
-static enum pyr_err empty_cache(struct pyr_kv *kv,
-                                const struct pyr_kv_options *effective,
-                                struct pyr_error *reterr)
+/* Build the table from its snapshot and the tail of the log, or else from the whole log. */
+static enum pyr_err load_table(struct pyr_kv *kv,
+                               const struct pyr_kv_options *effective,
+                               struct pyr_error *reterr)
 {
-    kv_engine_deinit(&kv->engine);
+    const struct kv_table_options options = table_options_of(kv, effective);
+    store_lock(kv->log->store);
+    kv->offset_start = kv->log->partition->offset_start;
+    store_unlock(kv->log->store);
+    kv->is_complete = true;
+    if (kv_load_snapshot(kv, &options, effective)) {
+        return replay_log(kv, kv->snapshot_version, false, reterr);
+    }
+    return load_from_log(kv, effective, reterr);
+}
+
+/* Load the newest keys of a cache whose contents exceed the memory limit that it was reopened with.
+ * Each attempt skips the oldest quarter of the remaining offsets, and ends as soon as the cache is
+ * far too full. The skipped records are deleted only after a successful attempt, so that the log
+ * matches the table again. */
+static enum pyr_err load_newest_keys(struct pyr_kv *kv,
+                                     const struct pyr_kv_options *effective,
+                                     struct pyr_error *reterr)
+{
     struct pyr_log_stat stat;
     pyr_log_stat(kv->log, &stat);
-    TRY(pyr_log_delete_before(kv->log, stat.offset_committed, reterr));
-    return load_table(kv, effective, reterr);
+    kv->snapshot_version = 0;
+    kv->snapshot_bytes = 0;
+
+    enum pyr_err err = PYR_ERR_NO_MEMORY;
+    while (err == PYR_ERR_NO_MEMORY && kv->offset_start < stat.offset_committed) {
+        kv_engine_deinit(&kv->engine);
+        kv->bytes_since_snapshot = 0;
+        kv->offset_start += (stat.offset_committed - kv->offset_start + 3) / 4;
+        err = load_from_log(kv, effective, reterr);
+    }
+    TRY(err);
+    return pyr_log_delete_before(kv->log, kv->offset_start, reterr);
 }
 
 /* Load the table with the indexes that @given lists, or else with those that it had. */
@@ -103,18 +129,22 @@ static enum pyr_err load_defined_table(struct pyr_kv *kv,
     char dir[PATH_BYTES_MAX];
 
     dir_path(&kv->log->store->dir, kv->log->partition->name, dir);
+    if (options.is_cache) {
+        TRY(kv_definition_check_cache(io, dir, reterr));
+    }
     enum pyr_err err = kv_definition_apply(&definition, io, dir, &options, reterr);
     if (err == PYR_OK) {
         err = load_table(kv, &options, reterr);
     }
     if (err == PYR_ERR_NO_MEMORY && options.is_cache) {
-        err = empty_cache(kv, &options, reterr);
+        err = load_newest_keys(kv, &options, reterr);
     }
     kv_definition_free(&definition, io);
     TRY(err);
 
     /* A table must open on a full disk. A later open then saves its definition. */
-    err = kv_definition_save(io, dir, kv->engine.definitions, kv->engine.index_count, reterr);
+    err = kv_definition_save(io, dir, kv->engine.definitions, kv->engine.index_count,
+                             options.is_cache, reterr);
     return err == PYR_ERR_DISK_FULL ? PYR_OK : err;
 }
 

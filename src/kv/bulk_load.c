@@ -219,11 +219,6 @@ static bool load_rows(struct kv_engine *engine, const struct load_row *rows, siz
     return true;
 }
 
-static enum pyr_err report_full(struct pyr_error *reterr)
-{
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "the table is full, or the system is out of memory");
-}
-
 void kv_bulk_load_begin(struct kv_engine *engine)
 {
     struct kv_table *table = engine->table;
@@ -265,7 +260,7 @@ enum pyr_err kv_bulk_load(struct kv_engine *engine,
     }
     has_memory = has_memory && load_rows(engine, rows, count);
     TRY(kv_replay_end(&replay, offset_end, reterr));
-    return has_memory ? PYR_OK : report_full(reterr);
+    return has_memory ? PYR_OK : kv_table_fail_full(table, reterr);
 }
 
 enum pyr_err kv_bulk_load_finish(struct kv_engine *engine,
@@ -278,7 +273,7 @@ enum pyr_err kv_bulk_load_finish(struct kv_engine *engine,
     kv_epochs_collect(&table->epochs, true);
     if (table->is_order_deferred) {
         if (!build_order(table)) {
-            return report_full(reterr);
+            return kv_table_fail_full(table, reterr);
         }
         table->is_order_deferred = false;
         table->is_ordered = true;

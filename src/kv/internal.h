@@ -163,6 +163,10 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
                                      struct kv_entry *older,
                                      bool use_reserve);
 
+/** Report that the primary @table is full, with its size and limit, and name a snapshot that keeps
+ * old values in it. Returns PYR_ERR_NO_MEMORY. */
+enum pyr_err kv_table_fail_full(const struct kv_table *table, struct pyr_error *reterr);
+
 /** Count @entry as added to @table (@sign is 1) or as removed from it (@sign is -1). */
 void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, int sign);
 

@@ -337,8 +337,7 @@ static struct kv_entry *stage(struct kv_table *table, const struct kv_change *ch
     return entry;
 }
 
-/* Report that the primary @table is full, and name a snapshot that keeps old values in it. */
-static enum pyr_err fail_full(const struct kv_table *table, struct pyr_error *reterr)
+enum pyr_err kv_table_fail_full(const struct kv_table *table, struct pyr_error *reterr)
 {
     uint64_t bytes = kv_pool_total_bytes(&table->pool);
     int64_t visible_end = kv_table_visible_end(table);
@@ -374,7 +373,7 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     }
     if (!entry) {
         primary_of(table)->defragment.is_urgent = true;
-        return fail_full(primary_of(table), reterr);
+        return kv_table_fail_full(primary_of(table), reterr);
     }
     table->staged++;
     *ret_entry = entry;
@@ -581,7 +580,7 @@ enum pyr_err kv_table_end_load(struct kv_table *table, struct pyr_error *reterr)
 {
     table->pool.loaded_bytes = kv_pool_total_bytes(&table->pool);
     if (table->data_bytes > table->pool.bytes_max) { /* KV-21 */
-        return fail_full(table, reterr);
+        return kv_table_fail_full(table, reterr);
     }
     return PYR_OK;
 }

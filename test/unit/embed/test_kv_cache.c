@@ -103,7 +103,7 @@ TEST(kv_cache, evicts_cold_keys_to_stay_within_its_limit)
     close_cache(&fixture);
 }
 
-TEST(kv_cache, rejects_large_values_and_restarts_empty_with_less_memory)
+TEST(kv_cache, rejects_large_values_and_keeps_the_newest_keys_in_less_memory)
 {
     struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
     open_cache(&fixture, 4 * CACHE_BYTES);
@@ -119,12 +119,13 @@ TEST(kv_cache, rejects_large_values_and_restarts_empty_with_less_memory)
 
     open_cache(&fixture, CACHE_BYTES);
     pyr_kv_stat(fixture.kv, &stat);
-    CHECK_INT(stat.keys, 0);
+    CHECK(stat.keys * VALUE_BYTES > CACHE_BYTES / 2);
+    CHECK(has_key(&fixture, COLD - 1) && !has_key(&fixture, 1));
     put(&fixture, 1);
     CHECK(has_key(&fixture, 1));
     close_cache(&fixture);
     open_cache(&fixture, CACHE_BYTES);
-    CHECK(has_key(&fixture, 1));
+    CHECK(has_key(&fixture, 1) && has_key(&fixture, COLD - 1) && !has_key(&fixture, 2));
 
     const struct pyr_kv_index index = {.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     struct pyr_kv_options options;
@@ -135,6 +136,41 @@ TEST(kv_cache, rejects_large_values_and_restarts_empty_with_less_memory)
     struct pyr_kv *other = NULL;
     CHECK_ERR(pyr_kv_open(fixture.store, "other", &options, &other, &fixture.error),
               PYR_ERR_UNSUPPORTED, fixture.error);
+    close_cache(&fixture);
+}
+
+TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
+{
+    const struct pyr_kv_index index = {.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
+    const char *dir = case_dir();
+    struct fixture fixture = {.store = embed_open_store(dir)};
+    struct pyr_kv_options cache;
+    pyr_kv_options_init(&cache);
+    cache.is_cache = true;
+
+    for (size_t index_count = 0; index_count < 2; index_count++) {
+        struct pyr_kv_options options;
+        pyr_kv_options_init(&options);
+        options.indexes = &index;
+        options.index_count = index_count;
+        CHECK_INT(pyr_kv_open(fixture.store, "table", &options, &fixture.kv, NULL), PYR_OK);
+        put(&fixture, 1);
+        pyr_kv_close(fixture.kv);
+        CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, NULL), PYR_ERR_INVALID);
+
+        struct pyr_kv_info info;
+        struct pyr_kv_stat stat;
+        CHECK_INT(pyr_kv_open(fixture.store, "table", NULL, &fixture.kv, NULL), PYR_OK);
+        pyr_kv_describe(fixture.kv, &info);
+        pyr_kv_stat(fixture.kv, &stat);
+        CHECK_INT(info.index_count, index_count);
+        CHECK_INT(stat.keys, 1);
+        pyr_kv_close(fixture.kv);
+    }
+
+    /* Version 0.4.0 wrote no definition. */
+    CHECK_INT(remove(embed_path(dir, "table-0/table.indexes")), 0);
+    CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, NULL), PYR_OK);
     close_cache(&fixture);
 }
 

@@ -94,7 +94,10 @@ TEST(kv_full, reopens_with_the_same_options)
         pyr_kv_close(table.kv);
 
         table.options.memory_max_size /= 8;
-        CHECK_INT(pyr_kv_open(store, name, &table.options, &table.kv, NULL), PYR_ERR_NO_MEMORY);
+        struct pyr_error error;
+        CHECK_ERR(pyr_kv_open(store, name, &table.options, &table.kv, &error), PYR_ERR_NO_MEMORY,
+                  error);
+        CHECK(strstr(error.message, " bytes"));
     }
     pyr_store_close(store);
 }
