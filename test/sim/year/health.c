@@ -81,6 +81,11 @@ REPLACE(uint64_t, client_deadline_ns, UNUSED_CLIENT, uint32_t timeout_ms)
     return cluster_sim_now_ns(year.cluster) + (timeout_ms * NS_PER_MS);
 }
 
+REPLACE(uint32_t, client_wait_ms, UNUSED_CLIENT, uint32_t timeout_ms)
+{
+    return timeout_ms;
+}
+
 REPLACE(uint32_t, client_request_timeout_ms, const UNUSED_CLIENT)
 {
     return VIEW_NODE_MS;

@@ -2,7 +2,7 @@
 # health.c replaces these functions.
 year_link_args = []
 foreach name : ['client_call_release', 'client_call_sync_all', 'client_deadline_ns', 'client_get_metadata', 'client_io',
-    'client_refusal_of', 'client_request_timeout_ms', 'client_topic_open', 'clock_nanosleep']
+    'client_refusal_of', 'client_request_timeout_ms', 'client_topic_open', 'client_wait_ms', 'clock_nanosleep']
   year_link_args += '-Wl,--wrap=' + name
 endforeach
 

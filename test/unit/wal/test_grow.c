@@ -287,8 +287,11 @@ TEST(growth, writes_no_zeros_for_large_flushes)
     struct disk_scheduler disk;
     struct wal_case c;
     start_paced(&c, &disk);
-    while (c.wal->average_flush_bytes < WAL_UNZEROED_FLUSH_BYTES || c.wal->is_preparing) {
+    while (c.wal->average_flush_bytes < WAL_UNZEROED_FLUSH_BYTES) {
         wal_case_wait(&c, wal_case_append(&c, "load", 256 * KIB));
+    }
+    while (c.wal->is_preparing) {
+        wal_case_poll(&c, DISK_WAIT_NS_MAX);
     }
     uint64_t step_count = c.wal->counters.growth_steps;
 
