@@ -16,7 +16,7 @@ from decimal import Decimal
 from pathlib import Path
 
 TOPIC, PARTITIONS, BATCH, BATCHES, ROUNDS = "orders", 3, 1000, 300, 3
-RECORDS = BATCH * BATCHES
+RECORDS, FIGURE = BATCH * BATCHES, "Avro"
 LINE = {"type": "record", "name": "Line", "fields": [{"name": "item", "type": "string"}, {"name": "count", "type": "int"}]}
 FIELDS = {
     "id": "long",
@@ -90,7 +90,7 @@ def run(execute, build, directory):
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
         environment = {"PYTHONPATH": arrow_readers.build_package(Path(scratch)), "PYRALOG_PROGRAM": os.fspath(build / "src/cli/pyralog")}
         ours, theirs = map(statistics.median, zip(*json.loads(execute([sys.executable, __file__], None, environment))))
-    yield {"case": "Avro", "value": ours, "unit": "records/s", "against": "confluent-kafka", "against_value": theirs}
+    yield {"case": FIGURE, "value": ours, "unit": "records/s", "against": "confluent-kafka", "against_value": theirs}
 
 
 if __name__ == "__main__":

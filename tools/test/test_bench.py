@@ -26,7 +26,8 @@ def figure(value, unit="records/s", **more):
 
 def source_of(program):
     """Return the source of @program, including the cases that it shares with other programs."""
-    source = next((ROOT / "bench").rglob(f"{program}.c")).read_text(encoding="utf-8")
+    peers = (ROOT / "bench" / "peers").glob(f"{program.removeprefix('peer_')}.c")
+    source = [*(ROOT / "bench").rglob(f"{program}.c"), *peers][0].read_text(encoding="utf-8")
     shared = (ROOT / "bench" / "tables").glob("contender*.c") if "contender_main" in source else ()
     return source + "".join(path.read_text(encoding="utf-8") for path in shared)
 
@@ -128,6 +129,9 @@ class TestBench(unittest.TestCase):
             return
         if program == bench.programs.PYTHON:
             self.assertIn(figure_name, bench.programs.from_python.FIGURES)
+            return
+        if program == bench.programs.ARROW:
+            self.assertEqual(figure_name, bench.programs.to_arrow.FIGURE)
             return
         if program == bench.programs.TAIL:
             self.assertIn(figure_name, bench.programs.tail.PERCENTILES)
