@@ -123,6 +123,14 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind on topic {{ $labels.topic }}"
           description: "Run `pyralog group describe {{ $labels.group }}`. Start or add consumers before retention deletes unread records."
 
+      - alert: PyralogConsumerStuck
+        expr: max by (job, group, topic) (pyralog_group_stuck_seconds) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has been stuck on topic {{ $labels.topic }} for {{ $value | humanizeDuration }}"
+          description: "Its consumers do not move an offset although records wait. `pyralog why {{ $labels.group }}` shows the record."
+
       - alert: PyralogShareGroupBlocked
         expr: sum by (job, instance) (pyralog_share_full_partitions) > 0
         for: 10m

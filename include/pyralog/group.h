@@ -93,6 +93,9 @@ struct pyr_group_partition {
     int64_t deleted; /* Offsets that were deleted before the group had read them. */
     /* How much of retention.ms or retention.bytes the oldest unread record has used up. */
     uint32_t retention_percent;
+    /* For how long the group's consumers have not moved the offset although a record waits. It is 0
+     * until the group counts as stuck, which takes at least two minutes. */
+    int64_t stuck_ms;
 };
 
 /* The description of a group. */

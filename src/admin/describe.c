@@ -299,23 +299,23 @@ static const char *group_state_name(enum pyr_group_type type, enum pyr_group_sta
 struct listing groups_begin(FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
-        {"group", "GROUP", -40, CELL_TEXT},
-        {"state", "STATE", -12, CELL_TEXT},
-        {"lag", NULL, 0, CELL_OPTIONAL},
-        {"members", "MEMBERS", 8, CELL_NUMBER},
-        {"type", " TYPE", -10, CELL_TEXT},
-        {"owner", "OWNER", 0, CELL_TEXT},
-        {0},
+        {"group", "GROUP", -40, CELL_TEXT},     {"state", "STATE", -12, CELL_TEXT},
+        {"lag", NULL, 0, CELL_OPTIONAL},        {"stuck_ms", NULL, 0, CELL_OPTIONAL},
+        {"members", "MEMBERS", 8, CELL_NUMBER}, {"type", " TYPE", -10, CELL_TEXT},
+        {"owner", "OWNER", 0, CELL_TEXT},       {0},
     };
     return listing_begin(out, json, "groups", columns);
 }
 
-void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag)
+void group_put_entry(struct listing listing,
+                     const struct pyr_group_entry *group,
+                     int64_t lag,
+                     int64_t stuck_ms)
 {
     LISTING_ROW(&listing, {.text = group->name},
                 {.text = group_state_name(group->type, group->state)}, {.number = lag},
-                {.number = group->member_count}, {.text = group_type_name(group->type)},
-                {.text = group->owner});
+                {.number = stuck_ms > 0 ? stuck_ms : -1}, {.number = group->member_count},
+                {.text = group_type_name(group->type)}, {.text = group->owner});
 }
 
 static void list_members(FILE *out, struct json *json, const struct pyr_group *group)
@@ -334,6 +334,46 @@ static void list_members(FILE *out, struct json *json, const struct pyr_group *g
     listing_end(&listing);
 }
 
+/* Return whether a consumer is more likely to be held up by the partition @one than by @other. A
+ * consumer that is stuck on one record stops reading its other partitions too, but their records
+ * are newer. */
+static bool waits_longer(const struct pyr_group_partition *one,
+                         const struct pyr_group_partition *other)
+{
+    if ((one->stuck_ms > 0) != (other->stuck_ms > 0)) {
+        return one->stuck_ms > 0;
+    }
+    return one->lag_ms != other->lag_ms ? one->lag_ms > other->lag_ms : one < other;
+}
+
+const struct pyr_group_partition *group_next_waiting(const struct pyr_group *group,
+                                                     const struct pyr_group_partition *previous)
+{
+    const struct pyr_group_partition *next = NULL;
+
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        bool is_waiting = row->stuck_ms > 0 || (row->lag > 0 && row->lag_ms != 0);
+        bool is_later = !previous || waits_longer(previous, row);
+        if (is_waiting && is_later && (!next || waits_longer(row, next))) {
+            next = row;
+        }
+    }
+    return next;
+}
+
+int64_t group_stuck_ms(const struct pyr_group *group, const char *topic)
+{
+    int64_t stuck_ms = 0;
+
+    for (size_t index = 0; index < group->partition_count; index++) {
+        if (!topic || strcmp(group->partitions[index].topic, topic) == 0) {
+            stuck_ms = MAX(group->partitions[index].stuck_ms, stuck_ms);
+        }
+    }
+    return stuck_ms;
+}
+
 static void list_offsets(FILE *out, struct json *json, const struct pyr_group *group)
 {
     enum { SHOWN_MAX = 16 };
@@ -347,6 +387,7 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         {"end", "END OFFSET", 13, CELL_OFFSET},
         {"lag", "LAG", 11, CELL_COUNT},
         {"lag_ms", "TIME LAG", 12, CELL_NUMBER},
+        {"stuck_ms", group_stuck_ms(group, NULL) > 0 ? "STUCK FOR" : NULL, 12, CELL_OPTIONAL},
         {"member", NULL, 0, CELL_TEXT},
         {"locked", is_share ? "LOCKED" : NULL, 7, CELL_OPTIONAL},
         {"pending_dead_letters", is_share ? "PENDING DEAD LETTERS" : NULL, 21, CELL_OPTIONAL},
@@ -365,9 +406,12 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         }
         strbuf_format(&text, "%s", row->assignee_count > SHOWN_MAX ? ",..." : "");
         const struct formatted age = format_span((uint64_t)MAX(row->lag_ms, 0));
+        const struct formatted stuck = format_span((uint64_t)row->stuck_ms);
         LISTING_ROW(&listing, {.text = log}, {.text = row->topic}, {.number = row->partition},
                     {.number = row->offset}, {.number = row->offset_end}, {.number = row->lag},
                     {.number = row->lag_ms, .text = row->lag_ms > 0 ? age.text : NULL},
+                    {.number = row->stuck_ms > 0 ? row->stuck_ms : -1,
+                     .text = row->stuck_ms > 0 ? stuck.text : NULL},
                     {.text = row->member ? row->member->id : ""}, {.number = row->locked},
                     {.number = row->dead_letters},
                     {.text = row->assignee_count > 0 ? members : "-"});

@@ -68,8 +68,21 @@ void view_put_cluster(struct json *json, const struct view *view);
 /** Begin a listing of consumer groups. */
 struct listing groups_begin(FILE *out, struct json *json);
 
-/** Add @group to the @listing from groups_begin. A negative @lag is left out. */
-void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag);
+/** Add @group to the @listing from groups_begin. A negative @lag is left out, and so is a
+ * @stuck_ms of 0. */
+void group_put_entry(struct listing listing,
+                     const struct pyr_group_entry *group,
+                     int64_t lag,
+                     int64_t stuck_ms);
+
+/** Return the longest time for which @group has been stuck in a partition of @topic (NULL for any
+ * topic), or 0. */
+int64_t group_stuck_ms(const struct pyr_group *group, const char *topic);
+
+/** Return the partition after @previous (NULL for the first) in which a record waits for @group, or
+ * NULL. Those in which the group is stuck come first, and then those with older records. */
+const struct pyr_group_partition *group_next_waiting(const struct pyr_group *group,
+                                                     const struct pyr_group_partition *previous);
 
 /** Add the members and offsets of the @group called @name to the open object of @json. */
 void group_put_json(struct json *json, const char *name, const struct pyr_group *group);

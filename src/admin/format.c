@@ -25,7 +25,7 @@ struct printable format_printable(struct bytes value)
 
 struct printable format_shell_word(struct bytes value)
 {
-    struct printable word;
+    struct printable word = {""};
     struct strbuf text = strbuf_of(word.text, sizeof word.text);
     bool is_plain = value.count > 0;
     bool is_printable = true;

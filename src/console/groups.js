@@ -6,7 +6,7 @@ import { ask, confirmDeletion, field, input, reportChange, reportRemoval, select
   from "./form.js";
 import { integer, label, max, milliseconds, plural, sum, total } from "./format.js";
 import { go } from "./page.js";
-import { partitionInput } from "./records.js";
+import { partitionInput, recordLink } from "./records.js";
 import { column, numeric, Table } from "./table.js";
 
 const toneOf = (state) => ({ stable: "good", empty: "plain" })[state] ?? "warn";
@@ -25,10 +25,14 @@ function withLagShares(rows) {
 const lagColumn =
   column("Lag in records", (row) => known(row.lag), (lag, row) => meter(row.share, integer(lag)));
 
+const stuckBadge = ({ stuck_ms }) =>
+  stuck_ms > 0 && badge(`Stuck for ${milliseconds(stuck_ms)}`, "bad");
+
 const groupsTable = (none) => new Table([
   column("Group", (row) => row.group, (name) => link(name, "groups", name)),
   column("Type", (row) => TYPES[row.type]),
-  column("State", (row) => row.state, (state) => badge(label(state), toneOf(state))),
+  column("State", (row) => row.state, (state, row) =>
+    [badge(label(state), toneOf(state)), " ", stuckBadge(row)]),
   numeric("Members", (row) => row.members),
   lagColumn,
 ], {
@@ -66,7 +70,9 @@ function offsetsTable(isShare) {
   return new Table([
     column("Topic", (row) => row.topic, (topic) => link(topic, "topics", topic)),
     numeric("Partition", (row) => row.partition),
-    numeric(isShare ? "Start offset" : "Committed offset", (row) => known(row.offset)),
+    numeric(isShare ? "Start offset" : "Committed offset", (row) => known(row.offset),
+      (offset, row) => [stuckBadge(row), " ",
+        row.lag > 0 ? recordLink(integer(offset), row) : integer(offset)]),
     numeric("End offset", (row) => known(row.end)),
     lagColumn,
     numeric("Lag in time", (row) => row.lag_ms, (ms) => (ms === 0 ? "0" : milliseconds(ms))),
@@ -94,23 +100,29 @@ function showGroup(page, name) {
   ], { title: "Members", none: ["No consumer is running"] });
   const stats = h(".stats");
   let firstTopic = "";
+  let stuck = null; // Of the partitions in which the group is stuck, the one with the oldest record.
   const remove = async () =>
     reportRemoval("groups", `Deleted group ${name}`, (await send("DELETE", route)).undo);
   const actions = [
     button("Delete", () => confirmDeletion("group", name, "Its committed offsets will be " +
       "deleted. You will get the commands that restore them.", remove), "danger"),
     change, redrive,
-    button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
+    button("Reset offsets", () => resetOffsets(page, name, stuck ?? { topic: firstTopic }),
+      "primary"),
   ];
   page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element,
     members.element, settings.element);
   page.poll(async () => {
     const group = await page.get(route);
     firstTopic = group.partitions[0]?.topic ?? "";
+    [stuck] = group.partitions.filter((row) => row.stuck_ms > 0).sort((a, b) => b.lag_ms - a.lag_ms);
     const wanted = tables[group.type === "share" ? 1 : 0];
     if (wanted !== offsets) offsets.element.replaceWith(wanted.element);
     offsets = wanted;
-    patch(stats, stat("State", label(group.state), null, toneOf(group.state)),
+    const state = stuck
+      ? stat("State", "Stuck", recordLink(`Record in ${stuck.log}`, stuck), "bad")
+      : stat("State", label(group.state), null, toneOf(group.state));
+    patch(stats, state,
       stat("Type", TYPES[group.type], group.assignor && `Assignor: ${group.assignor}`),
       stat("Members", integer(group.members.length)),
       stat("Partitions", integer(group.partitions.length)),
@@ -162,7 +174,7 @@ function changesTable({ changes }) {
       cells("td", row.log, integer(row.old_offset), integer(row.offset), row.effect))));
 }
 
-function resetOffsets(page, name, firstTopic) {
+function resetOffsets(page, name, suggested) {
   function reset({ topic, partition, to, offset, time, shift }, isDryRun) {
     const targets = { offset: { offset: +offset }, time: { time: +new Date(time) },
       shift: { shift: +shift } };
@@ -179,8 +191,8 @@ function resetOffsets(page, name, firstTopic) {
     ["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"], ["time", "A time"]];
   const form = ask({ title: `Reset the offsets of ${name}`, action: "Preview", preview, submit },
     h("p.muted", "Stop the group's consumers first. They will resume at the new offsets."),
-    field("Topic", input("topic", { value: firstTopic, required: true })),
-    field("Partition", partitionInput("All")),
+    field("Topic", input("topic", { value: suggested.topic, required: true })),
+    field("Partition", partitionInput("All", suggested.partition)),
     field("Reset to", Object.assign(select("to", targets), { required: true })),
     field("Distance", input("shift", { type: "number", value: 1, required: true }),
       "1 skips the next record of one partition. A negative number goes back."),

@@ -22,6 +22,32 @@ const MODES =
 export const partitionInput = (placeholder, value = "") =>
   input("partition", { type: "number", min: 0, placeholder, value });
 
+/** Return a link to the records of a partition from `offset` on, which also opens the first. */
+export const recordLink = (text, { topic, partition, offset }) => h("a", { href:
+  `#/${path("topics", topic)}/records?${
+    new URLSearchParams({ mode: "offset", offset, partition, open: 1 })}` }, text);
+
+/** Put the search that the form's `values` describe into the URL, without loading the page again. */
+function showInUrl(values) {
+  const query = new URLSearchParams(Object.entries(values).filter(([, value]) => value !== ""));
+  if (values.mode === "newest") query.delete("mode");
+  // The URL may be opened in another time zone.
+  if (values.time) query.set("time", new Date(values.time).toISOString());
+  history.replaceState(null, "", `${location.hash.split("?")[0]}${query.size ? "?" : ""}${query}`);
+}
+
+/** The inverse of showInUrl. */
+function fillFromUrl(form, query) {
+  for (const name of ["offset", "key", "text", "header", "partition"]) {
+    form.elements[name].value = query.get(name) ?? "";
+  }
+  const date = new Date(query.get("time") ?? NaN);
+  form.elements.time.valueAsNumber = date - date.getTimezoneOffset() * 60000;
+  const mode = query.get("mode");
+  const isComplete = MODES.some(([name]) => name === mode) && form.elements[mode]?.value !== "";
+  form.elements.mode.value = isComplete ? mode : "newest";
+}
+
 /** Return the parameters with which the node selects records, out of the form's values. */
 const filterOf = ({ key, text, header }) => ({ key, text, header });
 
@@ -128,8 +154,9 @@ export function records(page, content, name) {
     field("Key", input("key", { required: true })),
     field("Text (case-sensitive)", input("text", { required: true })),
     field("Header", input("header", { required: true, placeholder: "name, or name=value" })),
-    field("Partition", partitionInput("All", page.query.get("partition") ?? "")),
+    field("Partition", partitionInput("All")),
     h("button", "Search"), live);
+  fillFromUrl(form, page.query);
   showChosen(form, "mode", ["offset", "time", "key", "text", "header"]);
   content.append(card(null, form), table.element);
 
@@ -156,7 +183,7 @@ export function records(page, content, name) {
     throw error;
   }));
 
-  function find() {
+  function find(opensFirst = false) {
     const signal = stop("Searching…");
     const rows = [];
     let found = null;
@@ -170,6 +197,8 @@ export function records(page, content, name) {
       signal.throwIfAborted();
       table.update(rows, Infinity);
       fill(status, plural(rows.length, "record"), found.caveat, h("span.warn", gapNote(found.gaps)));
+      if (opensFirst && rows.length > 0) showRecord(rows[0]);
+      opensFirst = false;
       Object.assign(more, { hidden: rows.length < wanted, onclick: load });
     });
     load();
@@ -218,14 +247,14 @@ export function records(page, content, name) {
     if (isLive && JSON.stringify(valuesOf(form)) !== tailed) tail();
   }
 
-  form.onsubmit = (event) => [event.preventDefault(), find()];
+  form.onsubmit = (event) => [event.preventDefault(), showInUrl(valuesOf(form)), find()];
   form.onchange = followForm;
   form.oninput = () => {
     clearTimeout(typing);
     typing = setTimeout(followForm, TYPING_MS);
   };
   content.addEventListener("changed", () => live.ariaPressed === "true" || find());
-  find();
+  find(page.query.has("open"));
   return () => {};
 }
 

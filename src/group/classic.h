@@ -45,6 +45,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "group/stall.h"
 #include "io/io.h"
 #include "metadata/group_config.h"
 #include "wire/messages.h"
@@ -328,6 +329,9 @@ struct group_topic {
  * that topic, or if a subscription is malformed. Sorts @topics, so that each subscription is read
  * only once. */
 void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count);
+
+/** Return a consumer in @group that subscribes to @topic, or whose subscription is malformed. */
+struct subscriber group_find_subscriber(const struct group *group, struct bytes topic);
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);

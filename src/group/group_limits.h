@@ -69,3 +69,7 @@
  * within this rate. */
 #define LAG_REFRESH_S_MIN   UINT64_C(5)
 #define LAG_REFRESHES_PER_S 20
+
+/* The shortest stall (stall.h) after which a group is stuck. It is twice the interval at which
+ * Kafka Connect commits, and the default is shorter in other clients. */
+#define STALL_S_MIN UINT64_C(120)

@@ -228,6 +228,23 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
     }
 }
 
+struct subscriber group_find_subscriber(const struct group *group, struct bytes topic)
+{
+    bool is_subscribed = false;
+    const struct group_topic wanted = {topic, &is_subscribed};
+
+    if (!group_has_consumers(group)) {
+        return (struct subscriber){0};
+    }
+    LIST_FOREACH (node, &group->members) {
+        const struct group_member *member = container_of(node, struct group_member, node);
+        if (!mark_subscribed(member, &wanted, 1) || is_subscribed) {
+            return (struct subscriber){true, member->session_ms, member->rebalance_ms};
+        }
+    }
+    return (struct subscriber){0};
+}
+
 /* -- Memory -- */
 
 ASSERT_STATIC(sizeof(struct group) + KV_MAP_ENTRY_BYTES <= GROUP_LOADED_BYTES &&

@@ -196,6 +196,9 @@ static const struct metric group_table[] = {
      "Highest lag of the consumer group in any partition of the topic."},
     {"pyralog_group_lag_seconds", "lag_ms", NODE(lag_ns),
      "Age of the oldest record of the topic that the consumer group has not read."},
+    {"pyralog_group_stuck_seconds", "stuck_ms", NODE(stuck_ns),
+     "Time for which the group's consumers have not moved an offset although a record waits. It is "
+     "0 until the group counts as stuck, which takes at least two minutes."},
     {"pyralog_group_members", "members", NODE(members), "Members of the consumer group."},
     {"pyralog_group_type", "type", NODE(type),
      "Type of the group: 0 for classic, 1 for consumer (KIP-848), 2 for share."},

@@ -242,7 +242,7 @@ static bool ranks_below(const struct stats_group *left, const struct stats_group
  * make /metrics too large to serve. */
 static uint64_t group_cost_bytes(const struct stats_group *group)
 {
-    enum { LINE_COUNT = 5, LINE_BYTES = 64, ESCAPE_BYTES = 3 };
+    enum { LINE_COUNT = 6, LINE_BYTES = 64, ESCAPE_BYTES = 3 };
 
     size_t label_bytes = (ESCAPE_BYTES * (size_t)group->name_bytes) + strlen(group->topic);
 

@@ -192,6 +192,7 @@ struct stats_group {
     uint64_t lag;
     uint64_t lag_max;
     uint64_t lag_ns;
+    uint64_t stuck_ns;
     struct stats_forwarder forwarder;
     struct stats_rank rank;
 };

@@ -474,7 +474,8 @@ TEST(admin, commands_on_a_single_node)
     check_prints(PROGRAM("pyralog", "why", "orders-0", server),
                  "orders-0 is healthy: node 1 has led");
     check_failed(PROGRAM("pyralog", "why", "nothing", server), 1,
-                 "pyralog: why: topic or partition 'nothing' not found; see pyralog topic list\n");
+                 "pyralog: why: topic, partition or group 'nothing' not found; see pyralog topic "
+                 "list and pyralog group list\n");
     struct program *check = PROGRAM("pyralog", "cluster", "check", "--json", "1", server);
     CHECK_TEXT(check->out, "{\"nodes\":[{\"node\":1,\"is_up\":true,\"is_safe\":false,"
                            "\"partitions\":1,\"without_leader\":2,\"without_appends\":0,"

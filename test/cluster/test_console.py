@@ -211,6 +211,11 @@ class Console(unittest.TestCase):
         expect([23, *range(230, 240)])
         search(mode="offset", offset="117", partition="1")
         expect([235, 237, 239])
+        for values, numbers in ({"mode": "time", "time": "2023-11-24T18:00"}, [237, 239]), ({"mode": "text", "text": ": 235"}, [235]):
+            search(**values)
+            expect(numbers)
+            self.open(browser.evaluate("location.hash")[2:])
+            expect(numbers)
 
     def test_skipped_records(self):
         """a search says how many records were deleted between two of its pages"""
@@ -367,6 +372,10 @@ class Console(unittest.TestCase):
         browser.click("td a", name)
         self.wait_column(5, ["20", "20"])
         self.capture("group")
+        browser.click("td a", "100")
+        browser.wait_text("dialog h2", "Record 100 of orders-0")
+        browser.evaluate("history.back()")
+        self.wait_column(5, ["20", "20"])
         for values, lags in (
             ({"to": "start", "partition": "1"}, ["20", "120"]),
             ({"to": "shift", "partition": "1"}, ["20", "119"]),

@@ -4,6 +4,7 @@
 Covers protocol/kafka/consumer_offsets.c.
 """
 
+import contextlib
 import itertools
 import json
 import re
@@ -47,6 +48,45 @@ def string(text):
 def fetch(connection, partition, offset, max_bytes=1 << 20):
     row = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": max_bytes}
     return connection.call("fetch", 11, replica_id=-1, topics=[{"topic": OFFSETS, "partitions": [row]}])["responses"][0]["partitions"][0]
+
+
+@harness.nightly
+class Stuck(unittest.TestCase):
+    def test_stuck(self):
+        """consumers of both protocols are reported after two minutes at one offset, and the advice skips the record"""
+        cluster = self.enterContext(harness.Cluster(1, SETTINGS | {"groups.consumer_session_ms": 45000}, with_proxy=False))
+        cluster.start()
+        node = cluster.nodes[1]
+
+        def stuck():
+            return [row for row in json.loads(cluster.type("why", "--json").stdout)["findings"] if row["kind"] == "group_stuck"]
+
+        cluster.type("topic", "create", "orders").check_returncode()
+        cluster.type("produce", "orders", lines="good\nbad\ngood\n").check_returncode()
+        for group, offset in ("classic", 1), ("newer", 1), ("batch", 1), ("idle", 3):
+            cluster.type("group", "reset", f"--to={offset}", group, "orders").check_returncode()
+        with contextlib.ExitStack() as stack:
+            kafka = stack.enter_context(kafka_raw.Connection(node.kafka_address))
+            consumers = [stack.enter_context(rdkafka.Consumer(str(node.kafka_address), {"group.id": one})) for one in ("classic", "idle")]
+            for consumer in consumers:
+                consumer.subscribe("orders")
+
+            def poll_without_commit():
+                for consumer in consumers:
+                    consumer.poll(1)
+                request = {"member_id": "one", "member_epoch": 0, "rebalance_timeout_ms": 300000, "topic_partitions": []}
+                kafka.call("consumer_group_heartbeat", group_id="newer", subscribed_topic_names=["orders"], **request)
+                return len(stuck()) >= 2
+
+            harness.wait_for("the findings", poll_without_commit, 600)
+        self.assertEqual([row["what"].split("'")[1] for row in stuck()], ["classic", "newer"])
+        with node.get("/metrics", 60) as page:
+            self.assertEqual(len(re.findall(r"^pyralog_group_stuck_seconds.* [1-9]", page.read().decode(), re.M)), 2)
+        self.assertIn("stuck at offset 1 of orders-0", cluster.type("why", "orders").stdout)
+        done = cluster.type("why", "classic")
+        self.assertEqual((done.returncode, bool(re.search(r"value +bad\n", done.stdout))), (4, True), done.stdout)
+        cluster.type(*re.search(r"pyralog (group reset .*)\.", stuck()[0]["next"])[1].split()).check_returncode()
+        self.assertEqual(len(stuck()), 1)
 
 
 class Tools(unittest.TestCase):
@@ -188,6 +228,17 @@ class Tools(unittest.TestCase):
         self.cli(*re.search(rf"run pyralog (group reset --to=start {name} \S+)\.", why())[1].split())
         self.assertNotIn(name, why())
         self.assertEqual((row()["lag"], row()["lag_ms"]), (0, 0))
+
+    def test_why_group(self):
+        """`why GROUP` shows the group's next record"""
+        self.cluster.type("produce", "--key-delimiter=:", self.name, lines="order-7:bad\x1b" + "x" * 2000 + "\n").check_returncode()
+        self.cli("group", "reset", "--to=10", "readers", self.name)
+        self.addCleanup(self.cli, "group", "delete", "readers")
+        text = self.cli("why", "readers")
+        self.assertIn("Group 'readers' is not known to be stuck. It has 0 members, and lags by 1 record", " ".join(text.split()))
+        self.assertRegex(text, r"offset +10\n.*\n +key +order-7\n +value +bad\\x1bx+\.\.\. \(2.0 KiB in all\)\n")
+        (record,) = json.loads(self.cli("why", "--json", "readers"))["next_records"]
+        self.assertEqual(json.loads(self.cli(*re.search(r"pyralog (consume .*)", text)[1].split())), record)
 
     def test_consumer(self):
         """a KIP-848 group shows its type, member and lag"""

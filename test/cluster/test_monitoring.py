@@ -37,6 +37,7 @@ SAMPLES = {
     "BackgroundWorkFailing": {"pyralog_background_problems": "1+0x60"},
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
+    "ConsumerStuck": {"pyralog_group_stuck_seconds": "0+0x50 150+60x10"},
     "ShareGroupBlocked": {"pyralog_share_full_partitions": "1+0x60"},
     "LongTransaction": {"pyralog_transaction_oldest_seconds": "0+60x60"},
     "ForwarderDown": {"pyralog_forwarder_running": "1+0x50 0+0x10"},

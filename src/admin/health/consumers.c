@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds what holds consumers back: open transactions, offsets past the end of a partition, and
- * retention that deletes records before a group has read them. Also finds forwarders, which copy
- * records to another cluster, that are failing to do so.
+ * Finds what holds consumers back: open transactions, a record on which a group is stuck, offsets
+ * past the end of a partition, and retention that deletes records before a group has read them.
+ * Also finds forwarders, which copy records to another cluster, that are failing to do so.
  *
  * A partition's leader knows only the producer id of its oldest open transaction, so the
  * coordinators supply the transactional id and the client.
  */
 #include <inttypes.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "admin/transactions.h"
@@ -153,14 +154,59 @@ void diagnose_transactions(struct client *client, const struct diagnosis *diagno
     }
 }
 
-/* Report the first partition in which the group @name has an offset past the end. */
-static void check_group(const struct diagnosis *diagnosis,
+/* Return whether @row is one of the partitions that @diagnosis examines. */
+static bool is_examined(const struct diagnosis *diagnosis, const struct pyr_group_partition *row)
+{
+    char name[LOG_NAME_BYTES_MAX];
+
+    (void)snprintf(name, sizeof name, "%s-%" PRIu32, row->topic, row->partition);
+    const struct snapshot_partition *first = &diagnosis->now->partitions[diagnosis->first];
+    const struct snapshot_partition *partition = view_find_partition(diagnosis->now, name);
+    return partition && partition >= first && partition < first + diagnosis->count;
+}
+
+/* Report the partition that most likely holds up the group @name, if the group is stuck. */
+static void check_stuck(const struct diagnosis *diagnosis,
                         const char *name,
                         const struct pyr_group *group)
 {
+    uint64_t stuck_count = 0;
+    bool is_affected = false;
+
+    for (size_t index = 0; index < group->partition_count; index++) {
+        if (group->partitions[index].stuck_ms > 0) {
+            stuck_count++;
+            is_affected |= is_examined(diagnosis, &group->partitions[index]);
+        }
+    }
+    if (!is_affected) {
+        return;
+    }
+    const struct pyr_group_partition *row = group_next_waiting(group, NULL);
+    struct phrase others = {""};
+    struct phrase command = {""};
+    if (!diagnosis->is_for_group) {
+        phrase_add(&command, " To see the record, run pyralog why %s.", format_operand(name).text);
+    }
+    if (stuck_count > 1) {
+        phrase_add(&others, " It is also stuck in %s with newer records.",
+                   plural(stuck_count - 1, "other partition").text);
+    }
+    REPORT(diagnosis, RULE_GROUP_STUCK, (struct node_id){0}, PRINTABLE(name),
+           format_number(row->offset).text, row->topic, format_number(row->partition).text,
+           format_span((uint64_t)row->stuck_ms).text,
+           plural((uint64_t)MAX(row->lag, 1), "record").text, others.text,
+           format_operand(name).text, command.text);
+}
+
+/* Report the first partition in which the group @name has an offset past the end. */
+static void check_past_end(const struct diagnosis *diagnosis,
+                           const char *name,
+                           const struct pyr_group *group)
+{
     for (size_t index = 0; index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
-        if (row->offset_end >= 0 && row->offset > row->offset_end) {
+        if (row->offset_end >= 0 && row->offset > row->offset_end && is_examined(diagnosis, row)) {
             REPORT(diagnosis, RULE_GROUP_PAST_END, (struct node_id){0}, PRINTABLE(name),
                    format_number(row->offset).text, row->topic, format_number(row->partition).text,
                    format_number(row->offset_end).text);
@@ -181,6 +227,9 @@ static void check_retention(const struct diagnosis *diagnosis,
 
     for (size_t index = 0; index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
+        if (!is_examined(diagnosis, row)) {
+            continue;
+        }
         if (row->deleted > lost->deleted) {
             lost = row;
         }
@@ -202,9 +251,20 @@ static void check_retention(const struct diagnosis *diagnosis,
     }
 }
 
-/* This check runs in the client, because the group coordinators do not know the current end
- * offsets. */
-void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis)
+static void check_group(const struct diagnosis *diagnosis,
+                        const char *name,
+                        const struct pyr_group *group)
+{
+    check_stuck(diagnosis, name, group);
+    check_past_end(diagnosis, name, group);
+    check_retention(diagnosis, name, group);
+}
+
+/* Check all groups, and keep the one that is called @kept_name, unless that is NULL. This runs in
+ * the client, because the group coordinators do not know the current end offsets. */
+static void diagnose_groups(struct pyr_client *client,
+                            struct diagnosis *diagnosis,
+                            const char *kept_name)
 {
     uint64_t deadline_ns = io_now_mono_ns(client->io) + (3 * NS_PER_S);
     struct pyr_groups *groups = NULL;
@@ -224,9 +284,13 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
          * group consumes nothing. */
         bool is_consumer =
             strncmp(name, FORWARDER_RECEIPTS_PREFIX, strlen(FORWARDER_RECEIPTS_PREFIX)) != 0;
-        if (is_consumer && pyr_group_read(client, name, &group, &error) == PYR_OK) {
-            check_group(diagnosis, name, group);
-            check_retention(diagnosis, name, group);
+        if (!is_consumer || pyr_group_read(client, name, &group, &error) != PYR_OK) {
+            continue;
+        }
+        check_group(diagnosis, name, group);
+        if (kept_name && strcmp(name, kept_name) == 0) {
+            diagnosis->group = group;
+        } else {
             pyr_group_free(group);
         }
     }
@@ -296,4 +360,52 @@ void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis)
     for (size_t index = 0; index < diagnosis->forwarders.count; index++) {
         check_forwarder(diagnosis, &diagnosis->forwarders.rows[index], io_now_wall_ms(client->io));
     }
+}
+
+/* -- Choosing the checks -- */
+
+static enum pyr_err diagnose_one_group(struct pyr_client *client,
+                                       struct diagnosis *diagnosis,
+                                       const char *name,
+                                       struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_ERR_NOT_FOUND;
+
+    if (can_read_groups(diagnosis->now)) {
+        err = pyr_group_read(client, name, &diagnosis->group, reterr);
+    }
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, err,
+                       "topic, partition or group '%s' not found; see pyralog topic list and "
+                       "pyralog group list",
+                       name);
+    }
+    TRY(err);
+    diagnosis->is_for_group = true;
+    TRY(diagnose(client->client, diagnosis, NULL, reterr));
+    check_group(diagnosis, name, diagnosis->group);
+    return PYR_OK;
+}
+
+enum pyr_err diagnose_with_consumers(struct pyr_client *client,
+                                     struct diagnosis *diagnosis,
+                                     const char *name,
+                                     struct pyr_error *reterr)
+{
+    uint32_t first = 0;
+    uint32_t count = 0;
+
+    if (name && view_scope(diagnosis->now, name, &first, &count, reterr) != PYR_OK) {
+        return diagnose_one_group(client, diagnosis, name, reterr);
+    }
+    TRY(diagnose(client->client, diagnosis, name, reterr));
+    /* A topic may be healthy while the coordinators are down. Requests for groups would then
+     * hang. */
+    if (!name || can_read_groups(diagnosis->now)) {
+        diagnose_groups(client, diagnosis, name);
+    }
+    if (!name) {
+        diagnose_forwarders(client, diagnosis);
+    }
+    return PYR_OK;
 }

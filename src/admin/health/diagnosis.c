@@ -84,6 +84,7 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
     view_close(client, diagnosis->before);
     view_close(client, diagnosis->now);
     readings_destroy(diagnosis->readings);
+    pyr_group_free(diagnosis->group);
     free(diagnosis->findings);
     free(diagnosis->forwarders.rows);
 }
@@ -205,19 +206,17 @@ void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis
     json_put_uint(json, "omitted", findings->omitted);
 }
 
-void diagnosis_put_json(FILE *out, const struct diagnosis *diagnosis)
+void diagnosis_put_json(struct json *json, const struct diagnosis *diagnosis)
 {
     const struct append_latency stats = diagnosis_latency(diagnosis);
-    struct json json = json_start(out);
 
-    diagnosis_put_findings(&json, diagnosis);
-    json_put_uint(&json, "appends", stats.appends);
-    json_put_known(&json, "append_ns_p50", stats.appends > 0, stats.p50_ns);
-    json_put_known(&json, "append_ns_p99", stats.appends > 0, stats.p99_ns);
-    json_put_known(&json, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
+    diagnosis_put_findings(json, diagnosis);
+    json_put_uint(json, "appends", stats.appends);
+    json_put_known(json, "append_ns_p50", stats.appends > 0, stats.p50_ns);
+    json_put_known(json, "append_ns_p99", stats.appends > 0, stats.p99_ns);
+    json_put_known(json, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
     if (diagnosis->readings) {
-        json_put_uint(&json, "seconds", diagnosis->readings->seconds);
-        json_put_uint(&json, "nodes", diagnosis->readings->count);
+        json_put_uint(json, "seconds", diagnosis->readings->seconds);
+        json_put_uint(json, "nodes", diagnosis->readings->count);
     }
-    json_finish(&json);
 }

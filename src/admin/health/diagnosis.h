@@ -37,6 +37,9 @@ struct diagnosis {
     struct readings *readings;
     struct findings *findings;        /* The results, set by diagnose. */
     struct forwarder_list forwarders; /* The forwarders' states, set by diagnose_forwarders. */
+    /* The group that has the name given to diagnose_with_consumers, or NULL. */
+    struct pyr_group *group;
+    bool is_for_group; /* No topic or partition has that name. */
 };
 
 /* The time between two polls of the nodes' status. It is long enough to measure rates. */
@@ -74,10 +77,16 @@ MUST_CHECK enum pyr_err diagnose(struct client *client,
                                  const char *name,
                                  struct pyr_error *reterr);
 
-/** If diagnose() has found no problem, also look for consumer groups whose offsets are past the end
- * of a partition, or whose unread records retention will soon delete. This sends requests for each
- * group, for up to three seconds. */
-void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis);
+/** Like diagnose(). If that finds no problem, also look for consumer groups that are stuck in the
+ * selected partitions, are past their end, or are about to lose unread records to retention. This
+ * sends requests for each group, for up to three seconds.
+ *
+ * If no topic or partition has the @name, examine the cluster and only the group of that name.
+ * Returns PYR_ERR_NOT_FOUND if there is no such group either. */
+MUST_CHECK enum pyr_err diagnose_with_consumers(struct pyr_client *client,
+                                                struct diagnosis *diagnosis,
+                                                const char *name,
+                                                struct pyr_error *reterr);
 
 /** After diagnose(), also read the state of the forwarders, which copy records to another cluster,
  * and report those that do not deliver. */
@@ -87,8 +96,8 @@ void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis)
  * object. */
 void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis);
 
-/** Write the whole result of @diagnosis as a JSON object. */
-void diagnosis_put_json(FILE *out, const struct diagnosis *diagnosis);
+/** Write the whole result of @diagnosis as fields of a JSON object. */
+void diagnosis_put_json(struct json *json, const struct diagnosis *diagnosis);
 
 /* Number and latency of appends on the selected partitions' leaders, between two cluster
  * snapshots. */

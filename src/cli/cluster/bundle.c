@@ -89,7 +89,10 @@ enum pyr_err bundle_write(const char *path,
     size_t bytes = 0;
     FILE *out = open_memstream(&report, &bytes);
     ASSERT(out != NULL);
-    diagnosis_put_json(out, diagnosis);
+    struct json json = json_start(out);
+
+    diagnosis_put_json(&json, diagnosis);
+    json_finish(&json);
     (void)fclose(out);
     tar_put(archive, "doctor.json", report, bytes);
     free(report);

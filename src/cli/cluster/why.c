@@ -5,11 +5,13 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "base/assert.h"
 #include "cli/cluster/bundle.h"
 #include "cli/cluster/view.h"
+#include "cli/cluster/why_group.h"
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
 
@@ -20,6 +22,7 @@ struct why_options {
     const char *output;
     struct args_list addresses;
     struct args_list files;
+    struct schema_options schemas;
 };
 
 /* -- Output -- */
@@ -108,8 +111,33 @@ static void print_copies(const struct diagnosis *diagnosis)
     }
 }
 
-static void print_diagnosis(const struct diagnosis *diagnosis, const char *name)
+/* Print the summary for a group without problems. */
+static void print_group_summary(const struct pyr_group *group, const char *name)
 {
+    const struct pyr_group_partition *oldest = group_next_waiting(group, NULL);
+    struct phrase text = {""};
+    int64_t lag = 0;
+
+    for (size_t index = 0; index < group->partition_count; index++) {
+        lag += MAX(group->partitions[index].lag, 0);
+    }
+    phrase_add(&text, "Group '%s' is not known to be stuck. It has %s, and lags by %s",
+               PRINTABLE(name), plural(group->member_count, "member").text,
+               plural((uint64_t)lag, "record").text);
+    if (oldest && oldest->lag_ms > 0) {
+        phrase_add(&text, ", of which the oldest is %s old",
+                   format_span((uint64_t)oldest->lag_ms).text);
+    }
+    phrase_add(&text, ".");
+    format_wrapped(stdout, text.text, 0, 0);
+    (void)putchar('\n');
+}
+
+static void print_diagnosis(struct cli_session *session)
+{
+    const struct why_options *options = session->options;
+    const struct diagnosis *diagnosis = &session->diagnosis;
+    const char *name = session->args.operands[0];
     const struct findings *findings = diagnosis->findings;
     const struct append_latency stats = diagnosis_latency(diagnosis);
 
@@ -123,9 +151,15 @@ static void print_diagnosis(const struct diagnosis *diagnosis, const char *name)
     if (findings->omitted > 0) {
         (void)printf("And %" PRIu32 " more.\n\n", findings->omitted);
     }
+    if (diagnosis->group) {
+        if (group_stuck_ms(diagnosis->group, NULL) == 0) {
+            print_group_summary(diagnosis->group, name);
+        }
+        why_print_next_records(session, NULL, &options->schemas);
+    }
     if (diagnosis->now) {
         if (findings->problem_count == 0) {
-            print_healthy(diagnosis, name);
+            print_healthy(diagnosis, diagnosis->is_for_group ? NULL : name);
         }
         print_copies(diagnosis);
         print_append_stats(&stats);
@@ -221,12 +255,7 @@ static enum pyr_err run_diagnosis(struct cli_session *session, struct pyr_error 
         diagnosis_open(session->client, polling, diagnosis, reterr) != PYR_OK) {
         return diagnose_unreadable(session, reterr);
     }
-    TRY(diagnose(session->client, diagnosis, name, reterr));
-    if (!name) {
-        diagnose_groups(session->api, diagnosis);
-        diagnose_forwarders(session->api, diagnosis);
-    }
-    return PYR_OK;
+    return diagnose_with_consumers(session->api, diagnosis, name, reterr);
 }
 
 /* -- The command -- */
@@ -255,9 +284,14 @@ static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reter
     options->is_deep |= options->is_bundle || options->seconds > 0 || options->addresses.count > 0;
     TRY(run_diagnosis(session, reterr));
     if (session->is_json) {
-        diagnosis_put_json(stdout, diagnosis);
+        struct json json = json_start(stdout);
+        diagnosis_put_json(&json, diagnosis);
+        if (diagnosis->group) {
+            why_print_next_records(session, &json, &options->schemas);
+        }
+        json_finish(&json);
     } else {
-        print_diagnosis(diagnosis, session->args.operands[0]);
+        print_diagnosis(session);
     }
     if (diagnosis->findings->problem_count > 0 || diagnosis->findings->advice_count > 0) {
         session->status = STATUS_PROBLEMS;
@@ -286,26 +320,29 @@ static const struct args_option why_table[] = {
      "examine only saved metrics, such as those of an embedded store; give it twice, the older "
      "file first",
      ARGS_LIST, FIELD(files)},
+    DECODING_ROWS(offsetof(struct why_options, schemas)),
     CONNECT_ROWS_LONG("print one JSON object"),
 };
 
 const struct args_command why_command = {
     .words = "pyralog why",
     .summary = "diagnose problems and bottlenecks, and suggest fixes",
-    .usage = LINES("pyralog why [options] [TOPIC[-PARTITION]]"),
-    .about =
-        LINES("Diagnoses a topic, a partition or the whole cluster: missing leaders, lagging",
-              "replicas, and requests or background work that keep failing. Prints each problem",
-              "with its cause and a suggested action. It watches the cluster for a second, or",
-              "for four if a problem may pass. Warnings do not change the exit status. To find",
-              "bottlenecks, add --deep while the cluster is under its usual load. The command",
-              "pyralog doctor is the same as pyralog why --deep."),
+    .usage = LINES("pyralog why [options] [TOPIC[-PARTITION] | GROUP]"),
+    .about = LINES(
+        "Diagnoses a topic, a partition, a group or the whole cluster: missing leaders, lagging",
+        "replicas, stuck consumers, and requests or background work that keep failing. For a",
+        "group, it also shows the record at which the group stands. Prints each problem",
+        "with its cause and a suggested action. It watches the cluster for a second, or",
+        "for four if a problem may pass. Warnings do not change the exit status. To find",
+        "bottlenecks, add --deep while the cluster is under its usual load. The command",
+        "pyralog doctor is the same as pyralog why --deep."),
     OPTIONS(why_table, struct why_options),
     .operand = "TOPIC",
     .is_operand_optional = true,
     .examples = LINES("pyralog why",
                       "pyralog why orders",
                       "pyralog why --json orders-0",
+                      "pyralog why billing",
                       "pyralog why --deep",
                       "pyralog why --bundle"),
     .statuses = LINES("0  no problems found",

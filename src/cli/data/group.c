@@ -56,7 +56,7 @@ static void groups_print(const struct pyr_groups *groups, struct json *json)
     }
     const struct listing listing = groups_begin(stdout, json);
     for (size_t index = 0; index < groups->group_count; index++) {
-        group_put_entry(listing, &groups->groups[index], -1);
+        group_put_entry(listing, &groups->groups[index], -1, 0);
     }
 }
 

@@ -390,6 +390,7 @@ struct row {
     int64_t offset; /* The committed offset; -1 if there is none. */
     /* The number of records after `offset` that a share group is already done with. */
     uint32_t finished;
+    uint32_t stuck_s;
     uint32_t member_number; /* The assigned member's index plus one; 0 if unassigned. */
     uint32_t assignee_count;
 };
@@ -486,7 +487,8 @@ static void rows_add_committed(struct description *description)
         row_add(description, topic,
                 (struct row){.number = (uint32_t)row->partition,
                              .offset = row->offset,
-                             .finished = row->finished});
+                             .finished = row->finished,
+                             .stuck_s = row->stuck_s});
     }
 }
 
@@ -601,6 +603,7 @@ static struct pyr_group *group_of(const struct description *description)
             .offset_end = -1,
             .lag = -1,
             .lag_ms = -1,
+            .stuck_ms = (int64_t)row->stuck_s * 1000,
             .locked = -1,
             .dead_letters = -1,
             .assignees = assignees,

@@ -102,6 +102,14 @@ bool groups_report_lag(struct broker_shard *broker,
                        struct group_shard *shard,
                        struct stats_rows *rows);
 
+/** Return for how many seconds the group @name has been stuck (stall.h) at @row, or 0. */
+uint32_t groups_stuck_s(const struct groups *groups,
+                        struct bytes name,
+                        const struct wire_group_offset *row);
+
+/** End all stalls of the group @name. */
+void groups_end_stalls(const struct groups *groups, struct bytes name);
+
 /* -- reset_log.c -- */
 
 /** If @op resets offsets or deletes a group, log the stored offsets. Call this before the batch of

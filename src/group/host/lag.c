@@ -59,6 +59,58 @@ static void add_forward_note(struct stats_forwarder *forwarder, struct bytes not
     }
 }
 
+/* A topic in which a group has offsets. */
+struct group_reading {
+    const struct groups *groups;
+    struct bytes name;
+    const struct view_topic *topic;
+    const struct topic_id *topic_id;
+};
+
+/* Find a subscriber for the struct group_reading at @ctx. */
+static struct subscriber find_lagging_subscriber(const void *ctx)
+{
+    const struct group_reading *reading = ctx;
+    const struct group *classic = coordinator_find(reading->groups->coordinator, reading->name);
+    const struct membership *group = membership_find(&reading->groups->memberships, reading->name);
+
+    /* Only forwarders keep their offsets. They and share groups report their own problems. */
+    if (classic && !group_get_description(classic).keeps_offsets) {
+        return group_find_subscriber(classic, reading->topic->name);
+    }
+    if (!group || group->kind != GROUP_KIND_CONSUMER) {
+        return (struct subscriber){0};
+    }
+    LIST_FOREACH (node, &group->members) {
+        const struct member_record *member =
+            &container_of(node, struct membership_member, node)->record;
+        if (!member->is_away && member_set_find_topic(member->topics, reading->topic_id)) {
+            return (struct subscriber){true, MAX(member->session_ms, group->session_ms),
+                                       (uint32_t)MAX(member->rebalance_ms, 0)};
+        }
+    }
+    return (struct subscriber){0};
+}
+
+uint32_t groups_stuck_s(const struct groups *groups,
+                        struct bytes name,
+                        const struct wire_group_offset *row)
+{
+    const struct group_shard *shard = feature_shard_state(groups->hosted->broker, &group_feature);
+    const struct row_key key = offsets_row_key(name, row);
+
+    return (uint32_t)(time_lag_stuck_ns(&shard->time_lags, row_key_bytes(&key), row->offset) /
+                      NS_PER_S);
+}
+
+void groups_end_stalls(const struct groups *groups, struct bytes name)
+{
+    struct group_shard *shard = feature_shard_state(groups->hosted->broker, &group_feature);
+    const struct row_key prefix = offsets_row_key(name, NULL);
+
+    time_lags_end_stalls(&shard->time_lags, row_key_bytes(&prefix));
+}
+
 /* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
 static uint32_t collect_group(const struct groups *groups,
                               struct bytes name,
@@ -87,6 +139,7 @@ static uint32_t collect_group(const struct groups *groups,
             row.lag = 0;
             row.lag_max = 0;
             row.lag_ns = 0;
+            row.stuck_ns = 0;
             row.forwarder = (struct stats_forwarder){0};
             previous = topic;
         }
@@ -103,8 +156,12 @@ static uint32_t collect_group(const struct groups *groups,
         if (lag > 0) {
             const struct row_key key = offsets_row_key(name, &offset);
             const struct lag_position position = {partition->log, offset.offset, end};
-            uint64_t lag_ns = time_lag_ns(time_lags, row_key_bytes(&key), &position, broker);
-            row.lag_ns = MAX(lag_ns, row.lag_ns);
+            const struct group_reading reading = {groups, name, topic, &offset.topic};
+            const struct lag_readers readers = {row.members > 0, find_lagging_subscriber, &reading};
+            const struct time_lag times =
+                time_lag_update(time_lags, row_key_bytes(&key), &position, &readers, broker);
+            row.lag_ns = MAX(times.lag_ns, row.lag_ns);
+            row.stuck_ns = MAX(times.stuck_ns, row.stuck_ns);
         }
     }
     if (previous) {

@@ -461,6 +461,7 @@ void groups_find_offsets(struct groups *groups, struct group_op *op)
             row.offset = GROUP_OFFSET_UNSTABLE;
         }
         rows[index] = row;
+        rows[index].stuck_s = groups_stuck_s(groups, op->group, &row);
         rows[index].metadata = region_copy(&op->op.results, row.metadata);
     }
     op->has_unknown_topic = has_unknown_topic(groups, op->group);
@@ -888,6 +889,11 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
     if (op->wait.result != GROUP_OK) {
         group_respond(groups, op);
         return true;
+    }
+    /* One bad record holds up all partitions of its consumer. Once an operator has skipped it, the
+     * records at the other offsets must not be reported as the next ones to skip. */
+    if (group.member_count == 0 && !caller.is_transactional) {
+        groups_end_stalls(groups, op->group);
     }
     return groups_commit_existing(groups, op, NULL);
 }

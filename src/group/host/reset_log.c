@@ -15,7 +15,7 @@ enum { RESET_LIST_BYTES = 140, RESET_ITEM_BYTES_MAX = 32 };
 struct reset_line {
     const struct groups *groups;
     const struct group_op *op;
-    const struct view_topic *topic;
+    const struct view_topic *topic; /* NULL before the first offset. */
     struct strbuf old_offsets;
     struct strbuf new_offsets; /* Empty if the group is deleted. */
 };
@@ -28,7 +28,7 @@ static void flush_reset_line(struct reset_line *line)
     struct strbuf text = strbuf_of(data, sizeof data);
     bool is_reset = line->new_offsets.count > 0;
 
-    if (line->old_offsets.count == 0) {
+    if (!line->topic) {
         return;
     }
     strbuf_put(&text, "group '");
@@ -89,15 +89,14 @@ void groups_log_replaced_offsets(const struct groups *groups, const struct group
     bool is_reset = op->op.kind == OP_SHARE_RESET ||
                     (op->op.kind == OP_OFFSETS_COMMIT && op->generation == WIRE_GENERATION_RESET);
 
-    if (is_reset) {
-        for (uint32_t index = 0; index < args->offset_count; index++) {
-            struct wire_group_offset old = args->offsets[index];
-            if (!offsets_find(groups->offsets, op->group, &old)) {
-                old.offset = -1;
-            }
-            add_to_reset_line(&line, &old, &args->offsets[index]);
+    for (uint32_t index = 0; is_reset && index < args->offset_count; index++) {
+        struct wire_group_offset old = args->offsets[index];
+        if (!offsets_find(groups->offsets, op->group, &old)) {
+            old.offset = -1;
         }
-    } else if (op->op.kind == OP_GROUP_DELETE) {
+        add_to_reset_line(&line, &old, &args->offsets[index]);
+    }
+    if (op->op.kind == OP_GROUP_DELETE) {
         struct wire_group_offset old = {.partition = -1};
         while (offsets_next(groups->offsets, op->group, &old)) {
             add_to_reset_line(&line, &old, NULL);

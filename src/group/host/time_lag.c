@@ -179,6 +179,7 @@ struct lag_sample {
     int64_t age_ms;       /* The leader's answer for `measured`, or -1. */
     int64_t timestamp_ms; /* Of the record that has this age. */
     uint64_t due_ns;      /* The earliest time of the next measurement. */
+    struct stall stall;
 };
 
 /* Measures the samples that are due, in the order of their keys. */
@@ -218,8 +219,13 @@ static bool sample_is_due(const struct lag_sample *sample, struct broker_shard *
 {
     bool has_no_record = sample->age_ms == 0 && sample->current.offset == sample->measured.offset &&
                          sample->current.end == sample->measured.end;
+    /* The record may have been deleted since, and a consumer that skips it commits nothing. So
+     * confirm that it exists twice within the shortest stall. */
+    bool needs_confirmation = sample->stall.duration_ns > 0 &&
+                              broker->now_ns >= sample->due_ns + (STALL_S_MIN * NS_PER_S / 2);
+    bool is_known = has_no_record || (has_same_record(sample) && !needs_confirmation);
 
-    if (broker->now_ns < sample->due_ns || has_same_record(sample) || has_no_record) {
+    if (broker->now_ns < sample->due_ns || is_known) {
         return false;
     }
     const struct view_partition *partition =
@@ -227,10 +233,16 @@ static bool sample_is_due(const struct lag_sample *sample, struct broker_shard *
     return partition && view_leader(partition).node.value != 0;
 }
 
-uint64_t time_lag_ns(struct time_lags *lags,
-                     struct bytes key,
-                     const struct lag_position *position,
-                     const struct broker_shard *broker)
+static uint64_t stuck_ns_of(const struct stall *stall)
+{
+    return stall->is_stuck ? stall->duration_ns : 0;
+}
+
+struct time_lag time_lag_update(struct time_lags *lags,
+                                struct bytes key,
+                                const struct lag_position *position,
+                                const struct lag_readers *readers,
+                                const struct broker_shard *broker)
 {
     /* A consumer that keeps up lags only for moments, which are not worth a read. */
     struct lag_sample sample = {.age_ms = -1, .due_ns = broker->now_ns + NS_PER_S};
@@ -240,12 +252,49 @@ uint64_t time_lag_ns(struct time_lags *lags,
         sample = sample_of(&view);
     }
     sample.current = *position;
+    const struct stall_observation observation = {.offset = position->offset,
+                                                  .has_record = has_same_record(&sample),
+                                                  .has_members = readers->has_members,
+                                                  .now_ns = broker->now_ns};
+    if (stall_observe(&sample.stall, &observation)) {
+        stall_review(&sample.stall, readers->find_subscriber(readers->ctx));
+    }
     put_sample(lags, key, &sample, lags->pass);
 
+    int64_t age_ms = MAX(sample.age_ms, 0);
     if (has_same_record(&sample)) {
-        return (uint64_t)age_of_timestamp_ms(broker->io, sample.timestamp_ms) * NS_PER_MS;
+        age_ms = age_of_timestamp_ms(broker->io, sample.timestamp_ms);
     }
-    return (uint64_t)MAX(sample.age_ms, 0) * NS_PER_MS;
+    return (struct time_lag){(uint64_t)age_ms * NS_PER_MS, stuck_ns_of(&sample.stall)};
+}
+
+uint64_t time_lag_stuck_ns(const struct time_lags *lags, struct bytes key, int64_t offset)
+{
+    struct kv_view view;
+
+    if (!kv_map_get(&lags->samples, key, &view)) {
+        return 0;
+    }
+    const struct lag_sample sample = sample_of(&view);
+    return sample.stall.offset == offset ? stuck_ns_of(&sample.stall) : 0;
+}
+
+void time_lags_end_stalls(struct time_lags *lags, struct bytes prefix)
+{
+    struct row_key key = {.count = prefix.count};
+    struct kv_view view;
+
+    memcpy(key.data, prefix.data, prefix.count);
+    while (kv_map_after(&lags->samples, row_key_bytes(&key), &view) &&
+           kv_has_prefix(view.key, prefix)) {
+        struct lag_sample sample = sample_of(&view);
+        memcpy(key.data, view.key.data, view.key.count);
+        key.count = view.key.count;
+        if (sample.stall.duration_ns > 0) {
+            sample.stall = (struct stall){0};
+            put_sample(lags, row_key_bytes(&key), &sample, view.version);
+        }
+    }
 }
 
 static enum task_result ask_for_age(struct task *task)

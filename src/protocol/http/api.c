@@ -156,14 +156,12 @@ static enum pyr_err put_diagnosis(struct http_request *request,
     struct diagnosis diagnosis = {.first = 0};
     enum pyr_err err = diagnosis_open(client, options, &diagnosis, reterr);
     if (err == PYR_OK) {
-        err = diagnose(client, &diagnosis, topic, reterr);
-    }
-    if (err == PYR_OK && !topic) {
-        diagnose_groups(request->client, &diagnosis);
-        diagnose_forwarders(request->client, &diagnosis);
+        err = diagnose_with_consumers(request->client, &diagnosis, topic, reterr);
     }
     if (err == PYR_OK) {
-        diagnosis_put_json(request->out, &diagnosis);
+        struct json json = json_start(request->out);
+        diagnosis_put_json(&json, &diagnosis);
+        json_finish(&json);
     }
     diagnosis_close(client, &diagnosis);
     return err;
@@ -380,7 +378,8 @@ static enum pyr_err delete_topic(struct http_request *request, struct pyr_error 
 static bool read_lag(struct pyr_client *client,
                      const char *name,
                      const char *topic,
-                     int64_t *ret_lag)
+                     int64_t *ret_lag,
+                     int64_t *ret_stuck_ms)
 {
     struct pyr_group *group = NULL;
     int64_t lag = pyr_group_read(client, name, &group, NULL) == PYR_OK ? 0 : -1;
@@ -396,6 +395,7 @@ static bool read_lag(struct pyr_client *client,
             lag = row->lag < 0 ? -1 : lag + row->lag;
         }
     }
+    *ret_stuck_ms = group_stuck_ms(group, topic);
     pyr_group_free(group);
     *ret_lag = lag;
     return is_reading;
@@ -415,9 +415,10 @@ static enum pyr_err get_groups(struct http_request *request, struct pyr_error *r
         const struct pyr_group_entry *group = &groups->groups[index];
         bool has_time = io_now_mono_ns(client_io(client)) < deadline_ns;
         int64_t lag = -1;
+        int64_t stuck_ms = 0;
         unchecked_count += !has_time;
-        if (has_time ? read_lag(request->client, group->name, topic, &lag) : !topic) {
-            group_put_entry(listing, group, lag);
+        if (has_time ? read_lag(request->client, group->name, topic, &lag, &stuck_ms) : !topic) {
+            group_put_entry(listing, group, lag, stuck_ms);
         }
     }
     listing_end(&listing);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests consumer lag in time (group/host/time_lag.c), on one node and on three.
+ * Tests consumer lag in time (group/host/time_lag.c) and stalls (group/stall.c), on one node and on
+ * three.
  */
+#include "assign/consumer_protocol.h"
 #include "base/time_units.h"
 #include "group/group_limits.h"
 #include "lib/case.h"
@@ -201,4 +203,197 @@ TEST(time_lag, is_found_for_more_requests_than_may_read_at_once)
     cluster_sim_run(test.cluster, NS_PER_S);
     CHECK_INT(count, 2 * LAG_READS_MAX);
     cluster_sim_destroy(test.cluster);
+}
+
+/* -- Stuck groups -- */
+
+/* A group with at most one member, which commits only when the test says so. */
+struct stall_case {
+    struct lag_case lag;
+    struct readers *readers;
+    int32_t generation; /* 0 while the group has no member. */
+};
+
+enum { STEP_S = 5, SESSION_S = 20, LIMIT_S = STALL_S_MIN, SLACK_S = 5 * STEP_S };
+
+static struct stall_case stall_case_begin(int32_t nodes, int64_t offset)
+{
+    static struct readers readers;
+    struct stall_case test = {.lag = lag_case_begin(nodes), .readers = &readers};
+
+    readers_begin(&readers, test.lag.cluster, nodes, "billing");
+    produce_aged(&test.lag, 5000);
+    produce_aged(&test.lag, 5000);
+    commit_offset(&test.lag, &readers, offset);
+    return test;
+}
+
+/* Send a heartbeat, a sync or a leave request for the member. */
+static void send_as_member(const struct stall_case *test, enum wire_kind kind)
+{
+    const struct bytes group = bytes_of_text(test->readers->group);
+    struct wire_message request = {.kind = kind};
+    struct wire_message response;
+
+    if (kind == WIRE_GROUP_SYNC) {
+        request.as.group_sync = (struct wire_group_sync){.log = test->readers->log,
+                                                         .group = group,
+                                                         .member = ask_text("one"),
+                                                         .generation = test->generation,
+                                                         .wait_ms = 300};
+    } else {
+        request.as.group_request = (struct wire_group_request){.log = test->readers->log,
+                                                               .group = group,
+                                                               .member = ask_text("one"),
+                                                               .generation = test->generation};
+    }
+    CHECK(readers_ask(test->readers, &request, &response));
+}
+
+static void join_member(struct stall_case *test, const char *topic, uint32_t rebalance_s)
+{
+    const struct bytes name = bytes_of_text(topic);
+    uint8_t data[128];
+    size_t bytes =
+        subscription_put(&(struct subscription){.topics = &name, .topic_count = 1}, data);
+    const struct wire_group_protocol protocol = {ask_text("range"), {data, bytes}};
+    struct wire_message response = {.as.group_join_response.verdict = WIRE_VERDICT_WAIT};
+
+    for (int round = 0; response.as.group_join_response.verdict != WIRE_VERDICT_DONE; round++) {
+        struct wire_message request = {.kind = WIRE_GROUP_JOIN,
+                                       .as.group_join = {.log = test->readers->log,
+                                                         .group = ask_text(test->readers->group),
+                                                         .member = ask_text("one"),
+                                                         .is_new = true,
+                                                         .session_ms = SESSION_S * 1000,
+                                                         .rebalance_ms = rebalance_s * 1000,
+                                                         .wait_ms = 300,
+                                                         .type = ask_text("consumer"),
+                                                         .protocols = &protocol,
+                                                         .protocol_count = 1}};
+        CHECK(round < 100 && readers_ask(test->readers, &request, &response));
+    }
+    test->generation = response.as.group_join_response.generation;
+    send_as_member(test, WIRE_GROUP_SYNC);
+}
+
+static void leave_member(struct stall_case *test)
+{
+    send_as_member(test, WIRE_GROUP_LEAVE);
+    test->generation = 0;
+}
+
+/* Let @seconds pass, and return the highest number of seconds for which the group was stuck. */
+static uint32_t stuck_s_within(const struct stall_case *test, int seconds)
+{
+    struct readers *readers = test->readers;
+    uint32_t stuck_s = 0;
+
+    for (int second = 0; second < seconds; second += STEP_S) {
+        struct wire_message request = {
+            .kind = WIRE_OFFSETS_FETCH,
+            .as.offsets = {.log = readers->log, .group = ask_text(readers->group)}};
+        struct wire_message response;
+        cluster_sim_run(readers->cluster, (STEP_S - 1) * NS_PER_S);
+        (void)lag_metric_after(readers, 1);
+        if (test->generation > 0) {
+            send_as_member(test, WIRE_GROUP_HEARTBEAT);
+        }
+        CHECK(readers_ask(readers, &request, &response));
+        CHECK_INT(response.as.offsets_response.offset_count, 1);
+        stuck_s = MAX(response.as.offsets_response.offsets[0].stuck_s, stuck_s);
+    }
+    return stuck_s;
+}
+
+TEST(stall, lasts_until_the_offset_moves)
+{
+    struct stall_case test = stall_case_begin(1, 0);
+
+    join_member(&test, ASK_TOPIC, 60);
+    CHECK_INT(stuck_s_within(&test, LIMIT_S), 0);
+    CHECK(stuck_s_within(&test, SLACK_S) >= LIMIT_S);
+    leave_member(&test);
+    CHECK(stuck_s_within(&test, 60) >= LIMIT_S + 60);
+    commit_offset(&test.lag, test.readers, 1);
+    CHECK_INT(stuck_s_within(&test, SLACK_S), 0);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+TEST(stall, ends_with_any_reset_of_the_group)
+{
+    struct stall_case test = stall_case_begin(1, 0);
+    struct wire_group_offset row = {.offset = 0};
+    struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
+                                   .as.offsets = {.log = test.readers->log,
+                                                  .group = ask_text(test.readers->group),
+                                                  .offsets = &row,
+                                                  .offset_count = 1}};
+    struct wire_message response;
+
+    join_member(&test, ASK_TOPIC, 60);
+    CHECK(stuck_s_within(&test, LIMIT_S + SLACK_S) > 0);
+    leave_member(&test);
+    memcpy(row.topic.value, test.lag.log.value, LOG_ID_TOPIC_BYTES);
+    CHECK(readers_ask(test.readers, &request, &response));
+    CHECK_INT(stuck_s_within(&test, SLACK_S), 0);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+TEST(stall, adds_up_over_the_restarts_of_a_consumer)
+{
+    struct stall_case test = stall_case_begin(3, 0);
+    uint32_t stuck_s = 0;
+
+    for (int run = 0; run < 5; run++) {
+        CHECK(run > 3 || stuck_s == 0);
+        join_member(&test, ASK_TOPIC, 60);
+        stuck_s = stuck_s_within(&test, 30);
+        leave_member(&test);
+        (void)stuck_s_within(&test, 30);
+    }
+    CHECK(stuck_s >= LIMIT_S);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+TEST(stall, is_no_problem_for_a_batch_job_or_an_idle_topic)
+{
+    struct stall_case test = stall_case_begin(1, 0);
+
+    CHECK_INT(stuck_s_within(&test, LIMIT_S + SLACK_S), 0);
+    join_member(&test, ASK_TOPIC, 60);
+    CHECK_INT(stuck_s_within(&test, 60), 0);
+    commit_offset(&test.lag, test.readers, 2);
+    CHECK_INT(stuck_s_within(&test, LIMIT_S + SLACK_S), 0);
+    produce_aged(&test.lag, 5000);
+    CHECK_INT(stuck_s_within(&test, 60), 0);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+TEST(stall, needs_a_subscriber_and_respects_its_poll_interval)
+{
+    struct stall_case test = stall_case_begin(1, 0);
+
+    join_member(&test, "other", 60);
+    CHECK_INT(stuck_s_within(&test, LIMIT_S + SLACK_S), 0);
+    leave_member(&test);
+    join_member(&test, ASK_TOPIC, 4 * LIMIT_S);
+    CHECK_INT(stuck_s_within(&test, (2 * LIMIT_S) - (2 * SLACK_S)), 0);
+    CHECK(stuck_s_within(&test, 3 * SLACK_S) >= 2 * LIMIT_S);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+/* A consumer skips deleted records without a commit. */
+TEST(stall, ends_when_the_waiting_records_are_deleted)
+{
+    const struct wire_config_change limit = topic_config_pair("log.retention.ms", "1000");
+    struct wire_message request = {.kind = WIRE_CONFIG_ALTER,
+                                   .as.config_alter = {.configs = &limit, .config_count = 1}};
+    struct stall_case test = stall_case_begin(1, 0);
+
+    join_member(&test, ASK_TOPIC, 60);
+    CHECK_INT(stuck_s_within(&test, SLACK_S), 0);
+    CHECK_INT(ask_topic_change(test.lag.cluster, 1, &request), PYR_OK);
+    CHECK_INT(stuck_s_within(&test, LIMIT_S + SLACK_S), 0);
+    cluster_sim_destroy(test.lag.cluster);
 }
