@@ -46,7 +46,7 @@ static bool is_always_synced(const struct wire_topic *topic)
 /* Return the sync policy of @topic with its interval, such as "batch:5ms". */
 static struct formatted format_sync(const struct wire_topic *topic)
 {
-    struct formatted sync;
+    struct formatted sync = {""};
     struct strbuf text = strbuf_of(sync.text, sizeof sync.text);
     strbuf_put(&text, topic_sync(topic));
     if (!is_always_synced(topic)) {
