@@ -6,7 +6,7 @@ foreach name : ['abi', 'bench', 'commit_check', 'hunt', 'long', 'model', 'run', 
 endforeach
 
 test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap',
-  suite: ['tools', 'sim', 'slow'])
+  suite: ['sim', 'slow'])
 
 test('manual', python, args: [python_runner, 'manual'], depends: programs, protocol: 'tap', suite: 'manual')
 

@@ -14,7 +14,6 @@ modules = {
   'bad_sectors': [],
   'catch_up': [],
   'compaction': [],
-  'config_effects': [],
   'confirm': ['Confirm.test_question', 'Confirm.test_reset'],
   'connect': [],
   'data_loss': [],
@@ -105,6 +104,9 @@ foreach name, cases : modules
     suite: ['cluster'] + (cases.length() == 0 ? ['slow'] : []) + (name in is_randomized ? ['random'] : []) +
       (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test)
 endforeach
+
+test('config_effects', python, args: [python_runner, 'config_effects'], depends: programs, env: in_memory,
+  suite: ['nightly', 'slow'], kwargs: cluster_test)
 
 # It checks that no timer expires, so no other cluster runs beside it.
 test('ordinary_life', python, args: [python_runner, 'ordinary_life'], depends: programs, env: in_memory,
