@@ -373,6 +373,11 @@ static enum pyr_err diagnose_one_group(struct pyr_client *client,
 
     if (can_read_groups(diagnosis->now)) {
         err = pyr_group_read(client, name, &diagnosis->group, reterr);
+    } else if (view_find_partition(diagnosis->now, OFFSETS_TOPIC "-0")) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "there is no topic or partition '%s', and groups cannot be examined while a "
+                       "coordinator is unavailable; run pyralog why without a name",
+                       name);
     }
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, err,
