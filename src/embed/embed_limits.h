@@ -45,6 +45,12 @@
 #define KV_REST_MS    1000
 #define KV_REST_SHARE 1000
 
+/* A table at rest looks for expired keys in KV_EXPIRY_PASSES passes, because a pass may have begun
+ * earlier, and misses some keys if most have expired. It waits for a commit after KV_EXPIRY_SWEEPS
+ * sweeps, whose tombstones fit into the reserve of a full table. */
+#define KV_EXPIRY_PASSES 4
+#define KV_EXPIRY_SWEEPS 256
+
 /* A table with less than this on disk is not worth compacting at rest. */
 #define KV_DISK_BYTES_IGNORED ((uint64_t)(4 * MIB))
 

@@ -50,8 +50,10 @@ struct kv_disk {
     bool needs_snapshot;         /* Even the compacted log is much larger than a snapshot. */
     bool is_snapshot_requested;  /* The application may have asked for the present snapshot. */
     bool is_running;             /* The background thread has work. */
-    bool has_thread;             /* That thread was started and must be joined. */
+    bool is_closed;  /* The tombstones that closing writes must not start that thread. */
+    bool has_thread; /* That thread was started and must be joined. */
     pthread_t thread;
+    pthread_cond_t wake; /* Signaled when the table is being closed. */
 };
 
 struct pyr_kv {
@@ -209,6 +211,10 @@ MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
 /** If it is time, start appending tombstones for some expired keys, without waiting for the commit.
  * Return when to call this again, as kv_table_sweep_delay_ms does. */
 int64_t kv_delete_expired(struct pyr_kv *kv);
+
+/** Delete the expired keys among the next few thousand, and wait until readers see that. Return
+ * false at the end of a pass over all keys, or after an error. The caller holds no lock. */
+bool kv_continue_expiry_pass(struct pyr_kv *kv);
 
 /** Initialize the engine from the table's snapshot, with the indexes that @options lists. Returns
  * false, and leaves the engine zeroed, if there is no usable snapshot. */

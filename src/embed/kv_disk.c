@@ -12,7 +12,9 @@
  * is closed, an oversized log is compacted up to its end, and gives back the space that it has
  * preallocated.
  *
- * A background thread does both. A write starts it, and it ends when nothing is left to do.
+ * Writes delete the keys that have expired. At rest and at close, that is done here.
+ *
+ * A background thread does all this. A write starts it, and it ends when nothing is left to do.
  */
 #include <time.h>
 
@@ -68,6 +70,17 @@ static uint64_t counted_bytes(const struct pyr_kv *kv)
 static bool is_oversized(const struct pyr_kv *kv)
 {
     return counted_bytes(kv) > disk_bytes_max(kv);
+}
+
+/* Return whether the table may become oversized without a write, because keys expire. */
+static bool awaits_expiry(const struct pyr_kv *kv)
+{
+    return counted_bytes(kv) > KV_DISK_BYTES_IGNORED && kv_table_sweep_delay_ms(kv->table) >= 0;
+}
+
+static bool has_work(const struct pyr_kv *kv)
+{
+    return is_snapshot_due(kv, 1) || is_oversized(kv) || awaits_expiry(kv);
 }
 
 /* Replace the estimates that the rules go by with measurements. */
@@ -134,8 +147,21 @@ static void clean_log(struct pyr_kv *kv,
     store_unlock(store);
 }
 
+static void delete_expired_keys(struct pyr_kv *kv)
+{
+    kv_lock(kv);
+    measure(kv);
+    bool is_due = awaits_expiry(kv);
+    kv_unlock(kv);
+    for (int pass = 0; is_due && pass < KV_EXPIRY_PASSES; pass++) {
+        while (!is_closing(kv) && kv_continue_expiry_pass(kv)) {
+        }
+    }
+}
+
 static void shrink_if_oversized(struct pyr_kv *kv)
 {
+    delete_expired_keys(kv);
     kv_lock(kv);
     measure(kv);
     bool is_due = is_oversized(kv);
@@ -169,16 +195,13 @@ static void shrink_if_oversized(struct pyr_kv *kv)
  * once if the table is being closed. */
 static bool wait_for_rest(struct pyr_kv *kv)
 {
-    enum { STEP_MS = 20 };
-    static const struct timespec step = {.tv_nsec = STEP_MS * NS_PER_MS};
+    uint64_t until_ns = io_now_mono_ns(kv_io(kv)) + (uint64_t)KV_REST_MS * NS_PER_MS;
 
     kv_lock(kv);
     uint64_t bytes_before = kv->disk.log_bytes;
-    kv_unlock(kv);
-    for (int slept_ms = 0; slept_ms < KV_REST_MS && !is_closing(kv); slept_ms += STEP_MS) {
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &step, NULL);
+    if (!is_closing(kv)) { /* A spurious wakeup only makes the table shrink early. */
+        io_mutex_wait(&kv->lock, &kv->disk.wake, until_ns);
     }
-    kv_lock(kv);
     uint64_t bytes_written = kv->disk.log_bytes - bytes_before;
     kv_unlock(kv);
     return bytes_written <= bytes_before / KV_REST_SHARE && !is_closing(kv);
@@ -189,8 +212,7 @@ static bool keep_running(struct pyr_kv *kv, bool is_at_rest)
 {
     kv_lock(kv);
     measure(kv);
-    bool has_work = !is_at_rest || is_snapshot_due(kv, 1) || is_oversized(kv);
-    kv->disk.is_running = has_work && !is_closing(kv);
+    kv->disk.is_running = (!is_at_rest || has_work(kv)) && !is_closing(kv);
     bool is_running = kv->disk.is_running;
     kv_unlock(kv);
     return is_running;
@@ -221,11 +243,11 @@ static void join_disk_thread(struct pyr_kv *kv)
 
 static void start_thread_if_due(struct pyr_kv *kv)
 {
-    if (kv->disk.is_running) {
+    if (kv->disk.is_running || kv->disk.is_closed) {
         return;
     }
     bool has_grown = kv->disk.log_bytes - kv->disk.measured_bytes >= KV_DISK_BYTES_IGNORED;
-    if (!has_grown && !is_snapshot_due(kv, 1) && !is_oversized(kv)) {
+    if (!has_grown && !has_work(kv)) {
         return;
     }
     join_disk_thread(kv); /* The previous thread no longer needs the lock. */
@@ -242,6 +264,12 @@ static void start_thread_if_due(struct pyr_kv *kv)
 
 void kv_disk_on_open(struct pyr_kv *kv)
 {
+    pthread_condattr_t attributes;
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&kv->disk.wake, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+
     kv_lock(kv);
     kv->disk.is_snapshot_requested = kv->snapshot_bytes > 0;
     measure(kv);
@@ -263,8 +291,13 @@ void kv_disk_on_write(struct pyr_kv *kv)
 
 void kv_disk_on_close(struct pyr_kv *kv)
 {
+    kv_lock(kv);
     atomic_store_explicit(&kv->is_closing, true, memory_order_relaxed);
+    kv->disk.is_closed = true;
+    (void)pthread_cond_signal(&kv->disk.wake);
+    kv_unlock(kv);
     join_disk_thread(kv);
+    (void)pthread_cond_destroy(&kv->disk.wake);
     atomic_store_explicit(&kv->is_closing, false, memory_order_relaxed);
     shrink_if_oversized(kv);
 

@@ -177,6 +177,23 @@ int64_t kv_delete_expired(struct pyr_kv *kv)
     return kv_table_sweep_delay_ms(kv->table);
 }
 
+bool kv_continue_expiry_pass(struct pyr_kv *kv)
+{
+    bool is_in_pass = true;
+    int64_t offset_end = 0;
+    for (int round = 0; round < KV_EXPIRY_SWEEPS && is_in_pass; round++) {
+        struct pyr_receipt receipt;
+        kv_lock(kv);
+        kv_engine_prune(&kv->engine);
+        bool has_failed = kv_engine_begin_expiry(&kv->engine, KV_SWEEP_GROUPS_IDLE) &&
+                          append_staged(kv, &receipt, NULL) != PYR_OK;
+        is_in_pass = !has_failed && kv_table_is_in_expiry_pass(kv->table);
+        offset_end = kv->offset_end;
+        kv_unlock(kv);
+    }
+    return wait_and_publish(kv, offset_end, NULL) == PYR_OK && is_in_pass;
+}
+
 static enum pyr_err write_once(struct pyr_kv *kv,
                                const struct kv_write_call *call,
                                struct pyr_receipt *ret_receipt,

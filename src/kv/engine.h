@@ -176,6 +176,9 @@ void kv_engine_rollback(struct kv_engine *engine);
  */
 bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count);
 
+/** Like kv_engine_begin_sweep, but never evict. */
+bool kv_engine_begin_expiry(struct kv_engine *engine, int64_t group_count);
+
 /** Make all versions below @version_end visible to readers. Thread-safe. */
 void kv_engine_publish(struct kv_engine *engine, int64_t version_end);
 

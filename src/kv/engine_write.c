@@ -478,11 +478,9 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     return PYR_OK;
 }
 
-bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count)
+/* Begin a write that deletes the keys of the @count @entries, and return whether it has any. */
+static bool begin_deletions(struct kv_engine *engine, const struct kv_entry **entries, size_t count)
 {
-    const struct kv_entry *entries[KV_SWEEP_MAX];
-    size_t expired = kv_table_find_expired(engine->table, group_count, entries);
-    size_t count = expired > 0 ? expired : kv_table_find_cold(engine->table, entries);
     if (count == 0 || kv_engine_begin(engine, count, io_now_wall_ms(engine->io), NULL) != PYR_OK) {
         return false;
     }
@@ -497,6 +495,21 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count)
         }
     }
     return engine->write.record_count > 0;
+}
+
+bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count)
+{
+    const struct kv_entry *entries[KV_SWEEP_MAX];
+    size_t expired = kv_table_find_expired(engine->table, group_count, entries);
+    size_t count = expired > 0 ? expired : kv_table_find_cold(engine->table, entries);
+    return begin_deletions(engine, entries, count);
+}
+
+bool kv_engine_begin_expiry(struct kv_engine *engine, int64_t group_count)
+{
+    const struct kv_entry *entries[KV_SWEEP_MAX];
+    size_t count = kv_table_find_expired(engine->table, group_count, entries);
+    return begin_deletions(engine, entries, count);
 }
 
 /* -- Applying records of the log -- */

@@ -611,6 +611,12 @@ int64_t kv_table_sweep_delay_ms(const struct kv_table *table)
     return delay_ms <= 0 ? 0 : MIN(delay_ms, KV_SWEEP_DELAY_MS_MAX);
 }
 
+bool kv_table_is_in_expiry_pass(const struct kv_table *table)
+{
+    return table->expiry.next_group > 0 &&
+           table->expiry.earliest_ms <= expiry_clock_now_ms(table->io);
+}
+
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 {
     *ret_stat = (struct kv_table_stat){

@@ -127,6 +127,9 @@ uint64_t kv_table_key_bytes(const struct kv_table *table);
  * asking again. Returns -1 if no key can expire before the next write. Thread-safe. */
 int64_t kv_table_sweep_delay_ms(const struct kv_table *table);
 
+/** Return whether kv_table_find_expired is in the middle of a pass over the keys. */
+bool kv_table_is_in_expiry_pass(const struct kv_table *table);
+
 /** Make the cache @table use only as much memory as it needs for a hit rate of @percent, but at
  * least a quarter of its limit. */
 void kv_table_set_hit_target(struct kv_table *table, uint32_t percent);

@@ -231,6 +231,39 @@ SLOW_TEST(kv_disk, shrinks_the_wal_and_the_log_when_idle)
     close_table(&fixture);
 }
 
+/* Write twice as much as a table ignores, and let it expire. */
+static void put_and_expire(struct fixture *fixture)
+{
+    static const uint8_t value[4 * VALUE_BYTES];
+    for (int number = 0; number < (int)(2 * KV_DISK_BYTES_IGNORED / sizeof value); number++) {
+        const struct pyr_kv_write write = {&number, sizeof number, value,
+                                           .value_bytes = sizeof value, .ttl_ms = 1200000};
+        CHECK_OK(pyr_kv_write(fixture->kv, &write, 1, NULL, &fixture->error), fixture->error);
+    }
+    embed_skip_half_an_hour(fixture->store);
+}
+
+TEST(kv_disk, drops_expired_keys_when_closed)
+{
+    struct fixture fixture = make_fixture();
+    open_table(&fixture);
+    put_and_expire(&fixture);
+    close_table(&fixture);
+    CHECK(disk_bytes(&fixture, "table-0") <= MIB);
+}
+
+SLOW_TEST(kv_disk, drops_expired_keys_when_idle)
+{
+    struct fixture fixture = make_fixture();
+    open_table(&fixture);
+    put_and_expire(&fixture);
+    for (int64_t waited_ms = 0; disk_bytes(&fixture, "table-0") > MIB; waited_ms += 50) {
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
+        (void)usleep(50000);
+    }
+    close_table(&fixture);
+}
+
 /* -- Loading -- */
 
 /* Write key @number to @key, and return its size. Keys have long common prefixes, and many differ
