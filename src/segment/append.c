@@ -129,11 +129,12 @@ static enum pyr_err create_segment_files(struct segment_append *job)
     segment_log_path(path, job->dir, job->info.identity.offset_base);
     segment_path_join(prepared, job->dir, SEGMENT_PREPARED_FILE_NAME);
     if (job->has_prepared && job->part_count == 0 && io_remove(job->io, prepared) == 0) {
-        job->has_prepared = false; /* The log is idle, and may not need that space for long. */
+        job->took_prepared = true; /* The log is idle, and may not need that space for long. */
     }
-    bool is_prepared = job->has_prepared && io_rename(job->io, prepared, path) == 0;
+    bool is_prepared =
+        job->has_prepared && !job->took_prepared && io_rename(job->io, prepared, path) == 0;
     if (is_prepared) {
-        job->has_prepared = false;
+        job->took_prepared = true;
     }
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     TRY(err_check_errno(&job->error, errnum, "open '%s'", path));
@@ -433,7 +434,9 @@ enum pyr_err segment_append_apply(struct segment_log *log,
     ASSERT(job->dir == log->dir);
 
     segment_job_end(log, SEGMENT_JOB_APPEND);
-    log->has_prepared = job->has_prepared;
+    if (job->took_prepared) { /* Otherwise, a file may have been prepared during the append. */
+        log->has_prepared = false;
+    }
     if (job->needs_mirror_check) {
         segment_mirror_request_check(log, job->info.identity.offset_base, INT64_MAX);
     }

@@ -337,6 +337,7 @@ struct segment_append {
     int64_t allocate_bytes_max;
     struct bytes_mut buffer;  /* Write buffer for direct I/O; NULL if direct I/O is not used. */
     bool has_prepared;        /* A preallocated file is available. */
+    bool took_prepared;       /* The job has used or removed that file. */
     bool is_full;             /* The segment is full; the next append must start a new one. */
     uint32_t pinned_end;      /* The segment must not end before this position (SEG-18). */
     bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */

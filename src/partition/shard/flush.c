@@ -522,7 +522,8 @@ static void roll_if_idle(struct partition *partition, bool is_due)
     work->parts.count = 0;
     bool is_planned = false;
     if (is_due) {
-        is_planned = plan_write(partition, work);
+        /* The roll removes the file that is preallocated for the next segment, once it exists. */
+        is_planned = !partition->works[WORK_PREPARE] && plan_write(partition, work);
     } else if (has_unsynced_roll(partition)) {
         is_planned = flush_plan_sync(partition, work);
     }

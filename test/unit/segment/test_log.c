@@ -217,6 +217,29 @@ TEST(segment_prepare, preallocates_the_next_segment)
     teardown(&fixture);
 }
 
+TEST(segment_prepare, remembers_a_file_that_was_prepared_during_an_append)
+{
+    struct fixture fixture;
+    struct segment_prepare job;
+    struct segment_append append;
+    uint8_t memory[4096];
+    setup(&fixture, 4096);
+    struct segment_log *log = fixture.log.log;
+    CHECK_INT(log_case_append(&fixture.log, 25), PYR_OK);
+    const struct bytes batch = log_case_batch(
+        &fixture.log, (struct bytes_mut){memory, sizeof memory}, log_case_end(&fixture.log));
+
+    CHECK(segment_prepare_plan(log, &job));
+    CHECK_INT(segment_append_plan(log, &append, &batch, 1, 0, NULL), PYR_OK);
+    segment_prepare_run(&job);
+    segment_prepare_apply(log, &job);
+    segment_append_run(&append);
+    CHECK_INT(segment_append_apply(log, &append, NULL), PYR_OK);
+    CHECK(segment_log_preallocated_bytes(log) >= 4096);
+    CHECK(!segment_prepare_plan(log, &job));
+    teardown(&fixture);
+}
+
 /* -- Find -- */
 
 TEST(segment_view, finds_by_time)
