@@ -21,6 +21,9 @@
 /* The part of that memory that puts may take over. */
 #define KV_POOL_OVERDRAFT_BYTES (KV_POOL_URGENT_BYTES / 4)
 
+/* The part of that memory that overwrites with a smaller value may take. */
+#define KV_POOL_SHRINK_BYTES (2 * KV_POOL_OVERDRAFT_BYTES)
+
 /* One pass of defragmentation moves objects that take up to 1/KV_DRAIN_SHARE of a pool. Larger
  * passes walk the indexes less often, but need more memory while they run. */
 #define KV_DRAIN_SHARE 16

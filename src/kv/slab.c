@@ -137,12 +137,12 @@ static bool has_space(const struct kv_pool *pool, uint64_t bytes, bool use_reser
     return wanted <= bytes_max || wanted - bytes_max <= excess;
 }
 
-bool kv_pool_is_overdrawn(const struct kv_pool *pool)
+bool kv_pool_is_overdrawn(const struct kv_pool *pool, uint64_t allowed_bytes)
 {
     ASSERT(!pool->parent);
     uint64_t bytes = kv_pool_total_bytes(pool) - pool->bytes_external - pool->free_unit_bytes;
     uint64_t bytes_max = MAX(pool->bytes_max, pool->loaded_bytes);
-    return bytes > bytes_max && bytes - bytes_max > KV_POOL_OVERDRAFT_BYTES;
+    return bytes > bytes_max && bytes - bytes_max > allowed_bytes;
 }
 
 bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve)

@@ -83,10 +83,11 @@ static inline uint64_t kv_pool_reserve_bytes(uint64_t bytes_max)
     return KV_POOL_URGENT_BYTES + (bytes_max / KV_DRAIN_SHARE);
 }
 
-/** Return whether the units that are in use in @pool and its children reach far into the reserve.
- * Any allocation can reuse memory that was once taken from the reserve, so the caller must then
- * stop adding data, or nothing would be left for deletes. @pool must have no parent. */
-bool kv_pool_is_overdrawn(const struct kv_pool *pool);
+/** Return whether the units that are in use in @pool and its children take more than @allowed_bytes
+ * of the reserve. Any allocation can reuse memory that was once taken from the reserve, so the
+ * caller must then stop adding data, or nothing would be left for deletes. @pool must have no
+ * parent. */
+bool kv_pool_is_overdrawn(const struct kv_pool *pool, uint64_t allowed_bytes);
 
 /** Free all memory, including objects that are still allocated. */
 void kv_pool_deinit(struct kv_pool *pool);

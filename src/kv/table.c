@@ -97,15 +97,12 @@ static uint64_t data_bytes_of(const struct kv_table *table, size_t key_bytes, si
     return align_up(bytes, sizeof(struct kv_entry)) + sizeof(void *);
 }
 
-/* KV-21: return whether the data of @table stays within its limit with @change. */
+/* KV-21: return whether the data of @table stays within its limit with the put @change. */
 static bool fits_limit(struct kv_table *table, const struct kv_change *change)
 {
     const struct kv_table *primary = primary_of(table);
-    if (change->is_deletion) {
-        return true;
-    }
     /* The limit of a served table moves, so its host makes this check (table/memory.c). */
-    if (!primary->can_discard && kv_pool_is_overdrawn(&primary->pool)) {
+    if (!primary->can_discard && kv_pool_is_overdrawn(&primary->pool, KV_POOL_OVERDRAFT_BYTES)) {
         return false;
     }
     size_t value_bytes = change->is_on_disk ? get_le32(change->value.data) : change->value.count;
@@ -194,17 +191,35 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     return entry;
 }
 
-/* Create the entry for a write. A tombstone eventually frees memory, so it may exceed the limit. */
+/* Return whether @change replaces @older with a smaller value, for which the reserve has space. The
+ * host of a served table decides for itself which overwrites to accept. */
+static bool may_shrink(const struct kv_table *table,
+                       const struct kv_change *change,
+                       const struct kv_entry *older)
+{
+    if (!older || older->is_deleted || change->value.count >= kv_entry_value_bytes(older) ||
+        table->primary || table->can_discard || is_evictable(table, change)) {
+        return false;
+    }
+    uint64_t bytes = data_bytes_of(table, change->key.count, change->value.count);
+    return bytes < data_bytes_of(table, older->key_bytes, kv_entry_value_bytes(older)) &&
+           bytes <= KV_POOL_OVERDRAFT_BYTES &&
+           !kv_pool_is_overdrawn(&table->pool, KV_POOL_SHRINK_BYTES - bytes);
+}
+
+/* Create the entry for a write. A tombstone or a smaller value eventually frees memory, so it may
+ * exceed the limit. */
 static struct kv_entry *make_entry(struct kv_table *table,
                                    const struct kv_change *change,
                                    struct kv_entry *older)
 {
-    if (!fits_limit(table, change)) {
+    bool use_reserve = change->is_deletion || may_shrink(table, change, older);
+    if (!use_reserve && !fits_limit(table, change)) {
         return NULL;
     }
     struct kv_entry *entry = table->values && is_evictable(table, change)
                                  ? kv_values_make_entry(table, change, older)
-                                 : kv_table_make_entry(table, change, older, change->is_deletion);
+                                 : kv_table_make_entry(table, change, older, use_reserve);
     struct kv_values *values = table->primary ? table->primary->values : table->values;
     if (values && entry) {
         values->allocated_bytes += kv_entry_bytes(entry);

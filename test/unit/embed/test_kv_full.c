@@ -101,3 +101,21 @@ TEST(kv_full, reopens_with_the_same_options)
     }
     pyr_store_close(store);
 }
+
+TEST(kv_full, accepts_smaller_values)
+{
+    struct full_table table = {.store = embed_open_store(embed_path(case_dir(), "data"))};
+    pyr_kv_options_init(&table.options);
+    table.options.sync = PYR_SYNC_OS;
+    table.options.memory_max_size = 2 * MIB;
+    open_full(&table, "table");
+    uint64_t count = fill_up(&table, 1000);
+    (void)fill_up(&table, 1);
+
+    for (uint64_t first = 0; first < count; first += BATCH) {
+        CHECK_INT(write_batch(&table, first, 500), PYR_OK);
+    }
+    check_reopens(&table, "table");
+    pyr_kv_close(table.kv);
+    pyr_store_close(table.store);
+}
