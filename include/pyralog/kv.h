@@ -133,7 +133,8 @@ struct pyr_kv_write {
     size_t key_bytes;
     const void *value; /* NULL deletes the key. */
     size_t value_bytes;
-    int64_t ttl_ms; /* Time to live, or PYR_KV_KEEP_TTL; 0 means that the key never expires. */
+    /* Time to live, or PYR_KV_KEEP_TTL. With 0, or with 10^18 or more, the key never expires. */
+    int64_t ttl_ms;
     enum pyr_kv_condition condition;
     int64_t version; /* The expected version, for PYR_KV_IF_VERSION. */
     bool is_event;   /* Write an event, which has no key. See pyr_kv_txn_event. */

@@ -17,6 +17,8 @@ from ._page import look_up, read_page
 from ._records import END, Data, Receipt, copy_bytes, receipt_from_c, to_c
 from .errors import ConditionError, InvalidError, UnsupportedError
 
+TTL_SECONDS_MAX = 9e14  # The C library takes 10^18 ms or more to mean that a key never expires.
+
 # A scan reads ahead. Its pages start small, because the caller may want only a few entries.
 FIRST_PAGE_SIZE = 4
 
@@ -56,8 +58,8 @@ def _ttl_to_c(ttl: float | None, keep_ttl: bool) -> int:
         return int(lib.PYR_KV_KEEP_TTL) if keep_ttl else 0
     if keep_ttl:
         raise InvalidError("ttl and keep_ttl cannot be used together")
-    if ttl <= 0:
-        raise InvalidError(f"ttl is {ttl}; it must be positive, or None for a key that never expires")
+    if not 0 < ttl <= TTL_SECONDS_MAX:
+        raise InvalidError(f"ttl is {ttl}; it must be positive and at most {TTL_SECONDS_MAX:g}, or None for a key that never expires")
     return math.ceil(1000 * ttl)
 
 

@@ -68,6 +68,9 @@ def test_leases(table):
     assert table.ttl("lease") is None
     with pytest.raises(pyralog.InvalidError):
         table.put("lease", "ann", ttl=1, keep_ttl=True)
+    for ttl in (9e15, float("inf"), float("nan")):
+        with pytest.raises(pyralog.InvalidError):
+            table.put("lease", "ann", ttl=ttl)
     watch = table.watch(version=table.put("lease", "ann", ttl=0.01))
     assert [next(watch).value, next(watch).value] == [b"ann", None]
     with pytest.raises(KeyError):
