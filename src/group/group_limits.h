@@ -73,3 +73,7 @@
 /* The shortest stall (stall.h) after which a group is stuck. It is twice the interval at which
  * Kafka Connect commits, and the default is shorter in other clients. */
 #define STALL_S_MIN UINT64_C(120)
+
+/* The longest time without members that counts as a restart, and so as part of a stall. One such
+ * pause of a batch job leaves it the other half of the shortest stall in which to commit. */
+#define STALL_ABSENCE_S_MAX (STALL_S_MIN / 2)

@@ -5,6 +5,15 @@
 #include "base/time_units.h"
 #include "group/group_limits.h"
 
+/* Return for how long the group had no members, if it has just got one back after a short time. */
+static uint64_t short_absence_ns(const struct stall *stall)
+{
+    uint64_t absence_ns = stall->observed_ns - stall->members_seen_ns;
+    bool is_short = stall->members_seen_ns != 0 && absence_ns <= STALL_ABSENCE_S_MAX * NS_PER_S;
+
+    return is_short ? absence_ns : 0;
+}
+
 bool stall_observe(struct stall *stall, const struct stall_observation *observation)
 {
     if (!observation->has_record) {
@@ -13,8 +22,13 @@ bool stall_observe(struct stall *stall, const struct stall_observation *observat
     }
     if (stall->observed_ns == 0 || observation->offset != stall->offset) {
         *stall = (struct stall){.offset = observation->offset, .review_ns = STALL_S_MIN * NS_PER_S};
-    } else if (observation->has_members || stall->is_stuck) {
+    } else if (stall->is_stuck) {
         stall->duration_ns += observation->now_ns - stall->observed_ns;
+    } else if (observation->has_members) {
+        stall->duration_ns += observation->now_ns - stall->observed_ns + short_absence_ns(stall);
+    }
+    if (observation->has_members) {
+        stall->members_seen_ns = observation->now_ns;
     }
     stall->observed_ns = observation->now_ns;
     return observation->has_members && stall->duration_ns >= stall->review_ns;

@@ -4,7 +4,8 @@
  *
  * A stall is the time for which a committed offset has stood still, although a record was waiting
  * and the group had members. So an idle topic causes none, and neither does a batch job between
- * its runs. A consumer that crashes and restarts adds to the same stall each time.
+ * its runs. A consumer that crashes and restarts adds to the same stall each time. It may be a
+ * member only for moments, so a short absence counts too, once a member is back.
  *
  * The group is stuck once the stall exceeds a limit, which depends on the timeouts of a member that
  * subscribes to the topic. It then stays stuck without members too, because the coordinator removes
@@ -23,6 +24,7 @@
 struct stall {
     int64_t offset;
     uint64_t observed_ns; /* The time of the last observation; 0 if no record was waiting then. */
+    uint64_t members_seen_ns; /* The time of the last observation with members; 0 if none. */
     uint64_t duration_ns;
     uint64_t review_ns; /* The duration at which stall_review must be called next. */
     bool is_stuck;

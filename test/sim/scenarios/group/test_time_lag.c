@@ -340,7 +340,7 @@ TEST(stall, ends_with_any_reset_of_the_group)
     cluster_sim_destroy(test.lag.cluster);
 }
 
-TEST(stall, adds_up_over_the_restarts_of_a_consumer)
+TEST(stall, adds_up_over_runs_but_leaves_out_long_absences)
 {
     struct stall_case test = stall_case_begin(3, 0);
     uint32_t stuck_s = 0;
@@ -349,6 +349,22 @@ TEST(stall, adds_up_over_the_restarts_of_a_consumer)
         CHECK(run > 3 || stuck_s == 0);
         join_member(&test, ASK_TOPIC, 60);
         stuck_s = stuck_s_within(&test, 30);
+        leave_member(&test);
+        (void)stuck_s_within(&test, STALL_ABSENCE_S_MAX + STEP_S);
+    }
+    CHECK(stuck_s >= LIMIT_S);
+    cluster_sim_destroy(test.lag.cluster);
+}
+
+TEST(stall, includes_the_short_absences_of_a_crash_loop)
+{
+    struct stall_case test = stall_case_begin(1, 0);
+    uint32_t stuck_s = 0;
+
+    for (int run = 0; run < 6; run++) {
+        CHECK(run > 3 || stuck_s == 0);
+        join_member(&test, ASK_TOPIC, 60);
+        stuck_s = stuck_s_within(&test, STEP_S);
         leave_member(&test);
         (void)stuck_s_within(&test, 30);
     }
