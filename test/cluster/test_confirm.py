@@ -109,6 +109,23 @@ class Confirm(unittest.TestCase):
             self.assertEqual((result, self.offsets("asked")), (status, [4, offset, 4]), shown)
             self.assertEqual("OLD OFFSET" in shown and "Continue?" in shown, not options, shown)
 
+    def test_reused_name(self):
+        """a deletion and its undo apply to the topic that was shown, even if another one has taken its name"""
+        controller, terminal = pty.openpty()
+        self.addCleanup(os.close, terminal)
+        command = self.cluster.command("topic", "delete", self.topic)
+        with subprocess.Popen(command, stdin=terminal, stderr=terminal) as waiting, open(controller, "r+b", buffering=0) as screen:
+            shown = b""
+            while b"Continue?" not in shown:
+                shown += screen.read(4096)
+            first = self.ok("topic", "delete", self.topic)
+            self.ok("topic", "create", self.topic)
+            screen.write(b"y\n")
+            self.assertEqual(waiting.wait(), 1)
+        self.ok("topic", "delete", self.topic)
+        self.undo(first)
+        self.assertEqual(self.ok("consume", self.topic), "job\n" * 30)
+
     def test_all_commands(self):
         """each command has a dry run, can be declined, and prints an undo that works if there is one"""
         topic = self.topic

@@ -382,13 +382,26 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     const char *name = session->args.operands[0];
 
     TRY(cli_connect(session, reterr));
+    /* The name may pass to another topic before the user confirms, or before the undo. */
+    TRY(cli_get_metadata(session, name, reterr));
+    struct topic_id id;
+    memcpy(id.value, session->metadata->topics->topic.value, sizeof id.value);
     TRY(confirm_topic_deletion(session, reterr));
     bool has_transaction = transactions_are_open(session->client, name);
-    TRY(pyr_topic_delete(session->api, name, reterr));
+    enum pyr_err err = client_topic_delete_by_id(session->client, name, &id, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, err,
+                       "topic '%s' was deleted in the meantime; if a new topic has its name, that "
+                       "one was not deleted",
+                       name);
+    }
+    TRY(err);
     print_state(session, "deleted");
     if (!session->is_json) {
         const char *program = undo_begin(session, "the deletion within the grace period");
-        (void)printf("%s topic restore %s\n", program, format_operand(name).text);
+        char id_text[(2 * TOPIC_ID_BYTES) + 1];
+        format_hex(id.value, sizeof id.value, id_text);
+        (void)printf("%s topic restore --id=%s %s\n", program, id_text, format_operand(name).text);
     }
     if (has_transaction) {
         warn_of_transaction(name);

@@ -616,6 +616,18 @@ enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struc
     return topic_delete_or_restore(client, name, WIRE_TOPIC_DELETE, reterr);
 }
 
+enum pyr_err client_topic_delete_by_id(struct client *client,
+                                       const char *name,
+                                       const struct topic_id *id,
+                                       struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_TOPIC_DELETE,
+                                   .as.topic_selector.name = bytes_of_text(name)};
+
+    memcpy(message.as.topic_selector.topic.value, id->value, sizeof id->value);
+    return client_run(client, NULL, &message, NULL, reterr);
+}
+
 enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                const char *name,
                                struct pyr_error *reterr)

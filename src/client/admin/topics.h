@@ -65,6 +65,12 @@ MUST_CHECK enum pyr_err client_topic_alter(struct client *client,
                                            const struct client_topic_change *change,
                                            struct pyr_error *reterr);
 
+/** Like pyr_topic_delete, but fail with PYR_ERR_NOT_FOUND unless the topic still has the @id. */
+MUST_CHECK enum pyr_err client_topic_delete_by_id(struct client *client,
+                                                  const char *name,
+                                                  const struct topic_id *id,
+                                                  struct pyr_error *reterr);
+
 /** Like pyr_topic_restore, but select among the deleted topics of that @name by @id, which is in
  * hexadecimal. */
 MUST_CHECK enum pyr_err client_topic_restore_by_id(struct client *client,
