@@ -85,7 +85,7 @@ class Stuck(unittest.TestCase):
         self.assertIn("stuck at offset 1 of orders-0", cluster.type("why", "orders").stdout)
         done = cluster.type("why", "classic")
         self.assertEqual((done.returncode, bool(re.search(r"value +bad\n", done.stdout))), (4, True), done.stdout)
-        cluster.type(*re.search(r"pyralog (group reset .*)\.", stuck()[0]["next"])[1].split()).check_returncode()
+        cluster.type(*re.search(r"pyralog (group reset .*?)\. First check", stuck()[0]["next"])[1].split()).check_returncode()
         self.assertEqual(len(stuck()), 1)
 
 
@@ -239,6 +239,19 @@ class Tools(unittest.TestCase):
         self.assertRegex(text, r"offset +10\n.*\n +key +order-7\n +value +bad\\x1bx+\.\.\. \(2.0 KiB in all\)\n")
         (record,) = json.loads(self.cli("why", "--json", "readers"))["next_records"]
         self.assertEqual(json.loads(self.cli(*re.search(r"pyralog (consume .*)", text)[1].split())), record)
+
+    def test_why_without_commit(self):
+        """`why GROUP` claims no lag for a member that has never committed"""
+        with rdkafka.Consumer(str(self.cluster.nodes[1].kafka_address), {"group.id": "silent"}) as consumer:
+            consumer.subscribe(self.name)
+
+            def is_assigned():
+                consumer.poll(0.1)
+                return self.name in self.cluster.type("group", "describe", "silent").stdout
+
+            harness.wait_for("the assignment", is_assigned)
+            text = " ".join(self.cli("why", "silent").split())
+        self.assertIn("It has 1 member. It has not committed an offset in 1 partition", text)
 
     def test_consumer(self):
         """a KIP-848 group shows its type, member and lag"""

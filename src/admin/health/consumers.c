@@ -31,13 +31,33 @@ enum {
     FORWARDER_LOSS_MS = 7 * 24 * 3600 * 1000,
 };
 
+/* Return whether a transaction in @partition can hold back @group. */
+static bool group_depends_on(const struct pyr_group *group,
+                             const struct snapshot_partition *partition)
+{
+    for (size_t index = 0; index < group->partition_count; index++) {
+        if (bytes_equal(partition->topic->name, bytes_of_text(group->partitions[index].topic))) {
+            return true;
+        }
+    }
+    return own_topic_by_log_name(partition->name) == OWN_TOPIC_OFFSETS;
+}
+
 /* Return the leader of the selected partition @index if its oldest open transaction is at least
- * LONG_MS old, or else NULL. */
+ * LONG_MS old and concerns the diagnosis, or else NULL. */
 static const struct view_replica *held_leader(const struct diagnosis *diagnosis, uint32_t index)
 {
-    const struct view_replica *leader =
-        view_find_leader(&diagnosis->now->partitions[diagnosis->first + index]);
-    return leader && leader->status.txn_age_ms >= LONG_MS ? leader : NULL;
+    const struct snapshot_partition *partition =
+        &diagnosis->now->partitions[diagnosis->first + index];
+    const struct view_replica *leader = view_find_leader(partition);
+
+    if (!leader || leader->status.txn_age_ms < LONG_MS) {
+        return NULL;
+    }
+    if (diagnosis->is_for_group && !group_depends_on(diagnosis->group, partition)) {
+        return NULL;
+    }
+    return leader;
 }
 
 static bool contains_producer(const int64_t *producers, uint32_t count, int64_t producer)
@@ -171,12 +191,13 @@ static void check_stuck(const struct diagnosis *diagnosis,
                         const struct pyr_group *group)
 {
     uint64_t stuck_count = 0;
+    bool is_named = group == diagnosis->group; /* Then the command shows its record. */
     bool is_affected = false;
 
     for (size_t index = 0; index < group->partition_count; index++) {
         if (group->partitions[index].stuck_ms > 0) {
             stuck_count++;
-            is_affected |= is_examined(diagnosis, &group->partitions[index]);
+            is_affected |= is_named || is_examined(diagnosis, &group->partitions[index]);
         }
     }
     if (!is_affected) {
@@ -185,7 +206,7 @@ static void check_stuck(const struct diagnosis *diagnosis,
     const struct pyr_group_partition *row = group_next_waiting(group, NULL);
     struct phrase others = {""};
     struct phrase command = {""};
-    if (!diagnosis->is_for_group) {
+    if (!is_named) {
         phrase_add(&command, " To see the record, run pyralog why %s.", format_operand(name).text);
     }
     if (stuck_count > 1) {
@@ -287,10 +308,11 @@ static void diagnose_groups(struct pyr_client *client,
         if (!is_consumer || pyr_group_read(client, name, &group, &error) != PYR_OK) {
             continue;
         }
-        check_group(diagnosis, name, group);
         if (kept_name && strcmp(name, kept_name) == 0) {
             diagnosis->group = group;
-        } else {
+        }
+        check_group(diagnosis, name, group);
+        if (group != diagnosis->group) {
             pyr_group_free(group);
         }
     }

@@ -117,18 +117,31 @@ static void print_group_summary(const struct pyr_group *group, const char *name)
     const struct pyr_group_partition *oldest = group_next_waiting(group, NULL);
     struct phrase text = {""};
     int64_t lag = 0;
+    uint64_t uncommitted_count = 0;
 
     for (size_t index = 0; index < group->partition_count; index++) {
-        lag += MAX(group->partitions[index].lag, 0);
+        const struct pyr_group_partition *row = &group->partitions[index];
+        lag += MAX(row->lag, 0);
+        if (row->offset < 0 && row->offset_end != 0) {
+            uncommitted_count++;
+        }
     }
-    phrase_add(&text, "Group '%s' is not known to be stuck. It has %s, and lags by %s",
-               PRINTABLE(name), plural(group->member_count, "member").text,
-               plural((uint64_t)lag, "record").text);
+    phrase_add(&text, "Group '%s' is not known to be stuck. It has %s", PRINTABLE(name),
+               plural(group->member_count, "member").text);
+    if (lag > 0 || uncommitted_count == 0) {
+        phrase_add(&text, ", and lags by %s", plural((uint64_t)lag, "record").text);
+    }
     if (oldest && oldest->lag_ms > 0) {
         phrase_add(&text, ", of which the oldest is %s old",
                    format_span((uint64_t)oldest->lag_ms).text);
     }
     phrase_add(&text, ".");
+    if (uncommitted_count > 0) {
+        phrase_add(&text,
+                   " It has not committed an offset in %s, so its lag there is unknown, and a "
+                   "stuck consumer would not be noticed.",
+                   plural(uncommitted_count, "partition").text);
+    }
     format_wrapped(stdout, text.text, 0, 0);
     (void)putchar('\n');
 }
