@@ -180,7 +180,15 @@ enum pyr_err group_reset_shift(struct group_reset *reset,
     }
     TRY(group_reset_to(reset, &(struct position){.offset = PYR_READ_FIRST}, reterr));
     for (uint32_t index = 0; index < reset->count; index++) {
-        reset->offsets[index] = MAX(reset->offsets[index], reset->old_offsets[index] + distance);
+        int64_t start = reset->offsets[index];
+        if (reset->old_offsets[index] < start) {
+            return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                           "cannot move back from offset %" PRId64 " of %s-%" PRIu32
+                           ", because the records before offset %" PRId64
+                           " were deleted; reset to start for the oldest remaining record",
+                           reset->old_offsets[index], topic, reset->partitions[index], start);
+        }
+        reset->offsets[index] = MAX(start, reset->old_offsets[index] + distance);
     }
     return PYR_OK;
 }

@@ -94,10 +94,11 @@ class Confirm(unittest.TestCase):
             harness.wait_for("the log line", lambda line=line: line in self.cluster.nodes[1].log.read_text())
 
     def test_skip_after_gap(self):
-        """+1 skips the group's next record, even if the committed offset has none"""
+        """+1 skips the group's next record, even if the committed offset has none, and -1 never moves forward"""
         name = f"{self.topic}-0"
         self.ok("group", "reset", "--to=2", "late", name)
         self.ok("topic", "trim", "--before=6", name)
+        self.assertIn("before offset 6 were deleted", self.on_group("reset", "--to=-1", "late", name).stderr)
         row = json.loads(self.ok("group", "reset", "--json", "--to=+1", "late", name))
         self.assertEqual(row, {"log": name, "offset": 7, "old_offset": 2})
 
