@@ -153,6 +153,8 @@ class Confirm(unittest.TestCase):
             (f"topic trim --before=end {topic}", "up to 30 records", False),
             (f"topic accept-loss {topic}", "cannot be undone", False),
             (f"topic alter --retention-ms=7d {topic}", "retention.ms: from -1 to", True),
+            (f"topic alter --partitions=5 {topic}", "partitions: from 3 to 5", False),
+            ("topic alter --table-indexes=age:number people", "from city:text to age:number", True),
             (f"topic delete {topic}", "with 30 records", True),
             ("config set topics.defaults.retention_ms=7d", "every topic", True),
             ("group delete kept", f"{topic}-2", True),

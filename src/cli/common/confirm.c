@@ -58,7 +58,8 @@ enum pyr_err confirm_change(struct cli_session *session,
         format_wrapped(out, text, 0, 0);
     }
     if (session->args.common.is_dry_run) {
-        (void)fputs("This was a dry run. Nothing was changed.\n", out);
+        (void)fputs("This was a dry run. Nothing was changed, and not everything was checked.\n",
+                    out);
         session->has_ended_dry_run = true;
         return err_set(reterr, PYR_ERR_CLOSED, "the dry run has ended");
     }

@@ -16,7 +16,8 @@
 /* Option table rows. */
 /* clang-format off */
 #define CONFIRM_ROWS                                                                               \
-    {"dry-run", NULL, NULL, "only show what would change", ARGS_FLAG, COMMON(is_dry_run)},         \
+    {"dry-run", NULL, NULL, "only show what would change; the cluster may still refuse it",        \
+     ARGS_FLAG, COMMON(is_dry_run)},                                                               \
     {"yes", NULL, NULL, "do not ask for confirmation on a terminal", ARGS_FLAG,                    \
      COMMON(is_confirmed), .short_name = 'y'}
 

@@ -272,26 +272,57 @@ static bool may_delete_records(const struct client_topic_change *change)
     return false;
 }
 
+/* Return whether @change replaces a list of indexes that the topic @before has. */
+static bool replaces_indexes(const struct client_topic_change *change,
+                             const struct wire_topic *before)
+{
+    const struct topic_setting old = topic_setting_of(before, TOPIC_CONFIG_TABLE_INDEXES);
+
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        const struct wire_config_change *config = &change->configs[index];
+        if (topic_config_find(config->name) == TOPIC_CONFIG_TABLE_INDEXES) {
+            return old.value.text[0] != '\0' &&
+                   !bytes_equal(config->value, bytes_of_text(old.value.text));
+        }
+    }
+    return false;
+}
+
+static void print_count_change(FILE *out, const char *name, uint32_t old, uint32_t count)
+{
+    if (out && count > 0) {
+        (void)fprintf(out, "%s: from %u to %u\n", name, old, count);
+    }
+}
+
 static enum pyr_err confirm_alter(struct cli_session *session,
                                   const struct client_topic_change *change,
                                   struct pyr_error *reterr)
 {
+    const struct wire_topic *before = session->metadata->topics;
     FILE *out = confirm_preview(session);
+    bool adds_partitions = change->partition_count > before->partition_count;
+    bool may_drop_indexes = replaces_indexes(change, before);
+    bool needs_consent = may_delete_records(change) || adds_partitions || may_drop_indexes;
 
-    if (!may_delete_records(change) && !session->args.common.is_dry_run) {
+    if (!needs_consent && !session->args.common.is_dry_run) {
         return PYR_OK;
     }
+    print_count_change(out, "partitions", before->partition_count, change->partition_count);
+    print_count_change(out, "replicas", before->replication_factor, change->replication_factor);
     for (uint32_t index = 0; out && index < change->config_count; index++) {
         const struct wire_config_change *config = &change->configs[index];
         enum topic_config key = topic_config_find(config->name);
         if (key != TOPIC_CONFIG_COUNT) {
-            settings_print_change(out, config,
-                                  topic_setting_of(session->metadata->topics, key).value.text);
+            settings_print_change(out, config, topic_setting_of(before, key).value.text);
         }
     }
-    return confirm_change(session, reterr, "%s",
-                          may_delete_records(change) ? SETTINGS_DELETION_WARNING
-                                                     : "This deletes no records.");
+    return confirm_change(
+        session, reterr, "%s%s%s",
+        may_delete_records(change) ? SETTINGS_DELETION_WARNING : "This deletes no records.",
+        adds_partitions ? " Adding partitions maps some keys to another one, and cannot be undone."
+                        : "",
+        may_drop_indexes ? " Indexes that are not in the new list are removed." : "");
 }
 
 static void print_alter_undo(struct cli_session *session,
@@ -343,7 +374,9 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
                       change.name);
     }
     warn_about_factor(&change, session->metadata->topics);
-    if (may_delete_records(&change) && !session->is_json) {
+    bool has_undo =
+        may_delete_records(&change) || replaces_indexes(&change, session->metadata->topics);
+    if (has_undo && !session->is_json) {
         print_alter_undo(session, &change, session->metadata->topics);
         (void)putchar('\n');
     }
