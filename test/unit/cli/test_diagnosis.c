@@ -549,7 +549,7 @@ TEST(node_status, carries_the_metrics_of_every_shard)
 TEST(diagnosis_rules, have_texts_with_valid_fields)
 {
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
-        const char *values[] = {"1", "1", "1", "1", "1", "1", "1", NULL};
+        const char *values[] = {"1", "1", "1", "1", "1", "1", "1", "1", "1", NULL};
         struct findings *findings = findings_create(1);
         CHECK(findings != NULL);
         size_t count = 0;
