@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A topic as a virtual table. A scan reads one partition after another, each up to the end offset
- * that it had when the scan reached it. It fails if records are deleted after it has returned
- * earlier ones of their partition, because the result would have a hole.
+ * A topic as a virtual table. A scan reads one partition after another, each from the start offset
+ * that it had when the scan began, up to the end offset that it had when the scan reached it. It
+ * fails if records are deleted after it has returned others, because the result would have a hole.
  *
  * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
  * the first record that satisfies it. At the first record beyond an upper bound, the scan asks the
@@ -30,8 +30,11 @@ struct topic_scan {
     /* Indexed by column. bounds[PARTITION].first is the next partition to read. */
     struct interval bounds[RECORD_KEY];
     struct pyr_consumer *consumer;
+    /* By partition, the result of find_first when the scan began. NULL if the scan looks it up
+     * when it reaches the partition. */
+    int64_t *firsts;
     int64_t offset_last; /* The last offset to read in the current partition. */
-    bool has_rows;       /* The scan has returned a record of the current partition. */
+    bool has_rows;       /* The scan has returned a record since it looked up its start. */
     bool has_more;       /* The current partition has records beyond `batch`. */
     bool is_unbounded;   /* offset_last is the last stable record of the current partition. */
     bool has_time_end;   /* find_time_end has run for the current partition. */
@@ -70,10 +73,31 @@ static void read_bounds(struct sql_vtab *vtab, const struct sql_plan *plan, stru
     }
 }
 
-/* Get the range of offsets in partition @number, narrowed to @bounds. */
+/* Get the first offset in partition @number that can satisfy the lower bound on the time, or a
+ * negative number if there is none. */
+static enum pyr_err find_first(struct sql_vtab *vtab,
+                               int64_t number,
+                               const struct interval *bounds,
+                               int64_t *ret_first,
+                               struct pyr_error *reterr)
+{
+    struct client *client = vtab->catalog->client->client;
+    int64_t time_ms = bounds[TIMESTAMP].first;
+
+    if (time_ms <= 0 && vtab->catalog->level == PYR_LEVEL_LOCAL) {
+        *ret_first = 0;
+        return PYR_OK;
+    }
+    return client_find_offset(client, client_topic_partition(client, vtab->topic, (uint32_t)number),
+                              time_ms > 0 ? CLIENT_POSITION_TIME : CLIENT_POSITION_START, time_ms,
+                              ret_first, reterr);
+}
+
+/* Get the range of offsets in partition @number, narrowed to @bounds. @firsts may be NULL. */
 static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  int64_t number,
                                  const struct interval *bounds,
+                                 const int64_t *firsts,
                                  struct interval *ret_offsets,
                                  struct pyr_error *reterr)
 {
@@ -81,17 +105,14 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
     struct client_partition *partition =
         client_topic_partition(client, vtab->topic, (uint32_t)number);
     bool is_local = vtab->catalog->level == PYR_LEVEL_LOCAL;
-    int64_t time_ms = bounds[TIMESTAMP].first;
-    int64_t first = 0;
+    int64_t first = firsts ? firsts[number] : 0;
     int64_t end = 0;
 
     enum pyr_err err = client_find_offset(
         client, partition, is_local ? CLIENT_POSITION_END_LOCAL : CLIENT_POSITION_END, 0, &end,
         reterr);
-    if (err == PYR_OK && (time_ms > 0 || !is_local)) {
-        err = client_find_offset(client, partition,
-                                 time_ms > 0 ? CLIENT_POSITION_TIME : CLIENT_POSITION_START,
-                                 time_ms, &first, reterr);
+    if (err == PYR_OK && !firsts) {
+        err = find_first(vtab, number, bounds, &first, reterr);
     }
     *ret_offsets = (struct interval){first < 0 ? end : first, end - 1};
     narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
@@ -106,7 +127,7 @@ static double topic_estimate(struct sql_vtab *vtab, const struct sql_plan *plan)
     read_bounds(vtab, plan, bounds);
     for (int64_t number = bounds[PARTITION].first; number <= bounds[PARTITION].last; number++) {
         struct interval offsets;
-        if (find_offsets(vtab, number, bounds, &offsets, NULL) != PYR_OK) {
+        if (find_offsets(vtab, number, bounds, NULL, &offsets, NULL) != PYR_OK) {
             break; /* The scan will report the error. */
         }
         rows += offsets.first <= offsets.last ? (double)(offsets.last - offsets.first + 1) : 0;
@@ -144,13 +165,36 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     return plan;
 }
 
+/* Fix the start of each partition, so that a deletion before the scan reaches it shows as a gap.
+ * The read level `local` must work without the leader, which alone tells the start. */
+static enum pyr_err fix_firsts(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    const struct interval numbers = scan->bounds[PARTITION];
+
+    if (numbers.first >= numbers.last || cursor->is_discovering ||
+        cursor->vtab->catalog->level == PYR_LEVEL_LOCAL) {
+        return PYR_OK;
+    }
+    scan->firsts = sqlite3_malloc64((uint64_t)(numbers.last + 1) * sizeof *scan->firsts);
+    if (!scan->firsts) {
+        return sql_no_memory(reterr);
+    }
+    for (int64_t number = numbers.first; number <= numbers.last; number++) {
+        TRY(find_first(cursor->vtab, number, scan->bounds, &scan->firsts[number], reterr));
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err topic_start(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct topic_scan *scan = cursor->state;
     struct pyr_consumer_options options;
 
+    sqlite3_free(scan->firsts);
     *scan = (struct topic_scan){.consumer = scan->consumer};
     read_bounds(cursor->vtab, &cursor->plan, scan->bounds);
+    TRY(fix_firsts(cursor, reterr));
     if (scan->consumer) {
         return PYR_OK;
     }
@@ -170,7 +214,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     struct interval offsets;
 
     pyr_consumer_unassign(scan->consumer, cursor->vtab->name, PYR_PARTITION_ALL);
-    TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
+    TRY(find_offsets(cursor->vtab, number, scan->bounds, scan->firsts, &offsets, reterr));
     struct client *client = cursor->vtab->catalog->client->client;
     int64_t local = 0;
     if (cursor->skips_remote && offsets.first <= offsets.last) {
@@ -184,7 +228,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     scan->has_time_end = false;
-    scan->has_rows = false;
+    scan->has_rows = scan->has_rows && scan->firsts;
     scan->has_more = offsets.first <= offsets.last;
     if (!scan->has_more) {
         return PYR_OK;
@@ -214,7 +258,7 @@ static enum pyr_err handle_gap(struct sql_cursor *cursor, struct pyr_error *rete
     }
     /* Go on as if the scan had begun now. Compaction may have copied the deleted records to the end
      * of the log. */
-    TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, &offsets, reterr));
+    TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, NULL, &offsets, reterr));
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     return PYR_OK;
@@ -323,7 +367,10 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
 
 static void topic_end(struct sql_cursor *cursor)
 {
-    pyr_consumer_close(((struct topic_scan *)cursor->state)->consumer);
+    struct topic_scan *scan = cursor->state;
+
+    pyr_consumer_close(scan->consumer);
+    sqlite3_free(scan->firsts);
 }
 
 static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
@@ -335,7 +382,7 @@ static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
     *ret_sum = 0;
     for (int64_t number = 0; number <= bounds[PARTITION].last && is_known; number++) {
         struct interval offsets;
-        is_known = find_offsets(vtab, number, bounds, &offsets, NULL) == PYR_OK;
+        is_known = find_offsets(vtab, number, bounds, NULL, &offsets, NULL) == PYR_OK;
         *ret_sum += (uint64_t)offsets.first + (uint64_t)(offsets.last + 1);
     }
     return is_known;

@@ -33,11 +33,12 @@ class WholeResults(WithRegistry):
         connect = f"SELECT pyralog_connect('{self.cluster.nodes[1].client}')"
         return ["sqlite3", "-csv", "-header", ":memory:", f".load {extension}", ".output /dev/null", connect, ".output", *statements]
 
-    def overtake(self, topic, command):
-        """Delete most of @topic while @command waits for its first rows to be read. Return its lines and its errors."""
+    def overtake(self, topic, command, before=900, partitions=(0,)):
+        """Trim @topic while @command waits for its first rows to be read. Return its lines and its errors."""
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as reader:
             lines = [reader.stdout.readline()]
-            self.run_ok("topic", "trim", "--before=900", f"{topic}-0")
+            for partition in partitions:
+                self.run_ok("topic", "trim", f"--before={before}", f"{topic}-{partition}")
             lines += reader.stdout.readlines()
             errors = reader.stderr.read()
         self.assertNotEqual(reader.returncode, 0, errors)
@@ -65,6 +66,19 @@ class WholeResults(WithRegistry):
         self.assertEqual([json.loads(line).get("offset") for line in lines], [*range(first), None, *range(900, 950)])
         self.assertIn(f"offsets {first} to 899 were deleted", errors)
         self.assertIn("offsets 5 to 9 were deleted", self.run_failing("consume", "--from=5", "--until=10", "consumed"))
+
+    def test_later_partitions_overtaken(self):
+        """sql, consume: records that are deleted from partitions which the reader has not reached are reported"""
+        self.run_ok("topic", "create", "--partitions=3", "later")
+        self.addCleanup(self.run_ok, "topic", "delete", "later")
+        self.run_ok("produce", "-p0", "later", lines=f"{'x' * 5000}\n" * 100)  # More than a pipe holds.
+        for partition in 1, 2:
+            self.run_ok("produce", f"-p{partition}", "later", lines="a\nb\nc\n")
+        query = self.cluster.command("sql", "--json", "--max-result=1KiB", "SELECT value FROM later")
+        self.assertIn("offsets 0 to 0 of partition 1 were deleted", self.overtake("later", query, 1, [1])[1])
+        lines, errors = self.overtake("later", self.cluster.command("consume", "later"), 2, [1, 2])
+        self.assertEqual(lines[100:], ["c\n", "c\n"])
+        self.assertRegex(errors, "later-1: offsets 1 to 1 were deleted.*\n.*later-2: offsets 0 to 1 were deleted")
 
     def test_page_gaps(self):
         """http: a page lists the offsets that it has skipped"""

@@ -2,9 +2,9 @@
 /*
  * `pyralog consume`: prints records as lines.
  *
- * Without --follow, partitions are read one after another, each up to its end at the time it is
- * opened, or to --until. With --follow, all are fetched concurrently. Order is preserved only
- * within a partition.
+ * Without --follow, partitions are read one after another, each from its start at the time the
+ * command began, up to its end at the time it is opened, or to --until. With --follow, all are
+ * fetched concurrently. Order is preserved only within a partition.
  *
  * With --group, offsets are committed about once a second and when partitions are revoked, always
  * after the output has been flushed. Delivery is therefore at least once. On a signal the member
@@ -49,7 +49,9 @@ struct consume {
     uint32_t partition_count;
     uint32_t unfinished; /* Assigned partitions that have not been read to their end. */
     bool is_selected[WIRE_PARTITIONS_MAX];
-    int64_t ends[WIRE_PARTITIONS_MAX]; /* The offset to stop at in each partition. */
+    int64_t starts[WIRE_PARTITIONS_MAX]; /* The offset of --from in each partition. */
+    int64_t ends[WIRE_PARTITIONS_MAX];   /* The offset to stop at in each partition. */
+    bool has_printed;
     /* The partition is read from its oldest record, and no record has arrived yet. */
     bool wants_oldest[WIRE_PARTITIONS_MAX];
 
@@ -178,6 +180,17 @@ static enum pyr_err find_offset(const struct consume *consume,
     return resolve_offset(consume->session, partition, option, position, ret_offset, reterr);
 }
 
+static const char *from_position(const struct consume_options *options)
+{
+    return options->from ? options->from : "start";
+}
+
+static enum pyr_err find_start(struct consume *consume, uint32_t number, struct pyr_error *reterr)
+{
+    return find_offset(consume, number, "--from", from_position(consume->options),
+                       &consume->starts[number], reterr);
+}
+
 /* Get the offset before which to stop in partition @number. */
 static enum pyr_err find_end(const struct consume *consume,
                              uint32_t number,
@@ -202,18 +215,17 @@ static enum pyr_err ignore_rebalance(enum pyr_err err)
 }
 
 /* Start reading partition @number. The consumer is already at @offset, unless that is negative; in
- * that case the options say where to start. */
+ * that case the caller has called find_start. */
 static enum pyr_err start_partition(struct consume *consume,
                                     uint32_t number,
                                     int64_t offset,
                                     struct pyr_error *reterr)
 {
     const struct consume_options *options = consume->options;
-    const char *from = options->from ? options->from : "start";
     bool needs_seek = offset < 0;
     int64_t end = INT64_MAX;
     if (needs_seek) {
-        TRY(find_offset(consume, number, "--from", from, &offset, reterr));
+        offset = consume->starts[number];
     }
     if (!options->is_following || options->last > 0) {
         TRY(find_end(consume, number, &end, reterr));
@@ -250,7 +262,8 @@ static enum pyr_err start_partition(struct consume *consume,
         consume->watched_count += !consume->transactions[number].is_watched;
         consume->transactions[number] = (struct open_transaction){.is_watched = true, .offset = -1};
     }
-    consume->wants_oldest[number] = needs_seek && is_log_start(from) && options->last == 0;
+    consume->wants_oldest[number] =
+        needs_seek && is_log_start(from_position(options)) && options->last == 0;
     consume->ends[number] = options->is_following ? INT64_MAX : end;
     if (offset < consume->ends[number]) {
         consume->unfinished++;
@@ -303,11 +316,11 @@ static enum pyr_err handle_gap(struct consume *consume,
                        consume->options->group ? "; choose an offset with 'pyralog group reset'"
                                                : "");
     }
-    if (!consume->wants_oldest[batch->partition]) {
+    if (consume->has_printed || !consume->wants_oldest[batch->partition]) {
         gap_print(consume->session, batch, *end);
         return PYR_OK;
     }
-    /* The log start moved before the first fetch, which leaves no hole in the output. Compaction
+    /* The log start moved before the first record, which leaves no hole in the output. Compaction
      * may have copied the deleted records to the end of the log, so look that up again. */
     return consume->options->is_following ? PYR_OK
                                           : find_end(consume, batch->partition, end, reterr);
@@ -329,6 +342,7 @@ static enum pyr_err print_batch(struct consume *consume,
             return finish_partition(consume, batch, record->offset, reterr);
         }
         record_print(consume->session, &consume->schemas, batch, record);
+        consume->has_printed = true;
         consume->left--;
     }
     if (batch->offset_next >= end) {
@@ -397,6 +411,9 @@ static enum pyr_err commit_printed(struct consume *consume, struct pyr_error *re
 static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
 {
     struct consume *consume = ctx;
+    if (consume->error.code == PYR_OK && offset < 0) {
+        consume->error.code = find_start(consume, partition, &consume->error);
+    }
     if (consume->error.code == PYR_OK) {
         consume->error.code = start_partition(consume, partition, offset, &consume->error);
     }
@@ -486,8 +503,15 @@ static enum pyr_err consume_partitions(struct consume *consume, struct pyr_error
     for (size_t index = 0; index < lists->count; index++) {
         TRY(select_listed(consume, lists->texts[index], reterr));
     }
+    /* Fix all starts now, so that a deletion in a partition that is read later shows as a gap. */
+    for (uint32_t number = 0; number < consume->partition_count; number++) {
+        consume->is_selected[number] |= lists->count == 0;
+        if (consume->is_selected[number]) {
+            TRY(find_start(consume, number, reterr));
+        }
+    }
     for (uint32_t number = 0; number < consume->partition_count && consume->left > 0; number++) {
-        if (lists->count == 0 || consume->is_selected[number]) {
+        if (consume->is_selected[number]) {
             TRY(start_partition(consume, number, -1, reterr));
         }
         while (!is_following && consume->unfinished > 0 && consume->left > 0) {
