@@ -234,6 +234,22 @@ struct bytes kv_field_find(struct bytes value, struct bytes path)
     return (struct bytes){cursor.at > first ? first : NULL, (size_t)(cursor.at - first)};
 }
 
+size_t kv_field_unescape(struct bytes json, uint8_t *out)
+{
+    struct cursor cursor = {json.data, json.data + json.count};
+    const struct bytes source = skip_string(&cursor);
+    size_t bytes = 0;
+
+    if (!source.data) {
+        return 0;
+    }
+    for (cursor = (struct cursor){source.data, source.data + source.count};
+         cursor.at < cursor.end;) {
+        bytes += decode_char(&cursor, out + bytes);
+    }
+    return bytes;
+}
+
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx)

@@ -64,6 +64,10 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
  * further choices. */
 struct bytes kv_field_find(struct bytes value, struct bytes path);
 
+/** Unescape the JSON string at the start of @json into @out, which must hold @json.count bytes.
+ * Returns the length, which includes any zero bytes, or 0 if there is no such string. */
+size_t kv_field_unescape(struct bytes json, uint8_t *out);
+
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
  * arrays or more than 16 levels deep. A path of about 1 KiB or more is passed as "". */
 void kv_field_walk(struct bytes value,

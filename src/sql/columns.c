@@ -32,6 +32,23 @@ static struct bytes find_field(struct bytes value, const struct sql_column *colu
     return kv_field_find(value, bytes_of_text(column->name));
 }
 
+/* Bind the field @json to the statement json_field. SQLite's parser would end a string at a NUL. */
+static int bind_field(sqlite3_stmt *statement, struct bytes json)
+{
+    static const char nul[] = "\\u0000";
+
+    if (!json.data || json.data[0] != '"' || !memmem(json.data, json.count, nul, strlen(nul))) {
+        return bind_value(statement, json);
+    }
+    uint8_t *text = sqlite3_malloc64(json.count);
+    if (!text) {
+        return SQLITE_NOMEM;
+    }
+    (void)sqlite3_bind_int(statement, 2, false);
+    return sqlite3_bind_text64(statement, 1, (const char *)text, kv_field_unescape(json, text),
+                               sqlite3_free, SQLITE_UTF8);
+}
+
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
 {
     const struct sql_vtab *vtab = cursor->vtab;
@@ -40,7 +57,9 @@ sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
     (void)sqlite3_reset(statement);
     (void)sqlite3_bind_int(statement, 2, vtab->columns[column].is_field);
     if (vtab->columns[column].is_field) {
-        (void)bind_value(statement, find_field(cursor->value, &vtab->columns[column]));
+        if (bind_field(statement, find_field(cursor->value, &vtab->columns[column])) != SQLITE_OK) {
+            return NULL;
+        }
     } else if (column == vtab->source->key_column) {
         (void)bind_value(statement, cursor->key);
     } else {

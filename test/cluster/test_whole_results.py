@@ -159,6 +159,13 @@ class WholeResults(WithRegistry):
             self.assertEqual(self.star("plain", *options), ["n,a,b", *["1,,"] * 200, ",2,", ",,3"])
         self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": "SELECT * FROM plain"})["rows"][-1][4:], [None, None, 3])
 
+    def test_nul(self):
+        """sql: the text of a field goes on after a NUL"""
+        texts = ["a\0b\n", "a\0c", "a", "a\\u0000"]
+        self.fill("nul", (json.dumps({"s": text}) for text in texts))
+        rows = self.ok("POST", "/api/v1/sql", {"statement": "SELECT a.s FROM nul a JOIN nul b USING (s) ORDER BY a.offset"})["rows"]
+        self.assertEqual(rows, [[text] for text in texts])
+
     def test_star_in_extension(self):
         """sql: in the SQLite extension, SELECT * fails at a new field, and has it after pyralog_connect"""
         self.fill("grown", ['{"n":1}'])
