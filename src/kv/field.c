@@ -250,6 +250,15 @@ size_t kv_field_unescape(struct bytes json, uint8_t *out)
     return bytes;
 }
 
+/* Return whether kv_field_find would miss the top-level member @name of @value. */
+static bool is_unreachable(struct bytes value, struct bytes name)
+{
+    struct cursor nested;
+
+    return memchr(name.data, 0, name.count) ||
+           (memchr(name.data, '.', name.count) && find_path(value, name, true, &nested));
+}
+
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx)
@@ -276,7 +285,8 @@ void kv_field_walk(struct bytes value,
             end += decode_char(&name, path + end);
         }
         path[end] = '\0';
-        visit(ctx, (const char *)path, depth > 1);
+        bool has_path = depth > 1 || !is_unreachable(value, (struct bytes){path, end});
+        visit(ctx, has_path ? (const char *)path : "", depth > 1);
         if (depth < COUNT_OF(starts) && skip_char(&cursor, '{')) {
             path[end] = '.';
             starts[depth++] = end + 1;

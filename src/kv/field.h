@@ -69,7 +69,8 @@ struct bytes kv_field_find(struct bytes value, struct bytes path);
 size_t kv_field_unescape(struct bytes json, uint8_t *out);
 
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
- * arrays or more than 16 levels deep. A path of about 1 KiB or more is passed as "". */
+ * arrays or more than 16 levels deep. A path of about 1 KiB or more is passed as "". So is a
+ * top-level name that has a NUL, or that is also the path of a nested field. */
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx);

@@ -166,6 +166,12 @@ class WholeResults(WithRegistry):
         rows = self.ok("POST", "/api/v1/sql", {"statement": "SELECT a.s FROM nul a JOIN nul b USING (s) ORDER BY a.offset"})["rows"]
         self.assertEqual(rows, [[text] for text in texts])
 
+    def test_star_of_unreachable_names(self):
+        """sql: SELECT * includes the value if the name of a field would find another field"""
+        for topic, value in ("dotted", '{"a.b":1,"a":{"b":2}}'), ("cut", '{"a\\u0000b":1}'):
+            self.fill(topic, ['{"a.b":0}'] * 100 + [value])
+            self.assertEqual(self.star(topic)[0].split(",")[:2], ["value", "a.b"])
+
     def test_star_in_extension(self):
         """sql: in the SQLite extension, SELECT * fails at a new field, and has it after pyralog_connect"""
         self.fill("grown", ['{"n":1}'])
