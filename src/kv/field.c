@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/field.h"
 
+#include <float.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "base/assert.h"
 
 enum {
@@ -287,6 +291,10 @@ void kv_field_walk(struct bytes value,
         path[end] = '\0';
         bool has_path = depth > 1 || !is_unreachable(value, (struct bytes){path, end});
         visit(ctx, has_path ? (const char *)path : "", depth > 1);
+        if (depth == 1 &&
+            kv_field_is_rounded((struct bytes){cursor.at, (size_t)(cursor.end - cursor.at)})) {
+            visit(ctx, "", false);
+        }
         if (depth < COUNT_OF(starts) && skip_char(&cursor, '{')) {
             path[end] = '.';
             starts[depth++] = end + 1;
@@ -386,8 +394,8 @@ static bool parse_exponent(struct cursor *cursor, int64_t *exponent)
     return has_any;
 }
 
-/* Parse a number and encode it into @out (KV-16). Returns 0 if there is no valid number. */
-static size_t encode_number(struct cursor *cursor, uint8_t *out)
+/* Parse a number without its trailing zeros, and return whether it is valid. */
+static bool parse_decimal(struct cursor *cursor, struct number *ret_number)
 {
     struct number number = {.count = 0};
     number.is_negative = cursor->at < cursor->end && *cursor->at == '-';
@@ -401,7 +409,68 @@ static size_t encode_number(struct cursor *cursor, uint8_t *out)
     while (number.count > 0 && number.digits[number.count - 1] == '0') {
         number.count--;
     }
-    if (!is_valid || number.exponent < -EXPONENT_MAX || number.exponent > EXPONENT_MAX) {
+    *ret_number = number;
+    return is_valid;
+}
+
+/* Return whether the valid number @json is written as an integer, and fits into 64 bits. */
+static bool is_int64(struct bytes json, bool is_negative)
+{
+    const char *limit = is_negative ? "-9223372036854775808" : "9223372036854775807";
+
+    if (memchr(json.data, '.', json.count) || memchr(json.data, 'e', json.count) ||
+        memchr(json.data, 'E', json.count)) {
+        return false;
+    }
+    return json.count < strlen(limit) ||
+           (json.count == strlen(limit) && memcmp(json.data, limit, json.count) <= 0);
+}
+
+/* Return whether the double that is nearest to @number is printed with the same digits. The decimal
+ * point depends on the locale, so this neither writes nor compares it. */
+static bool survives_double(const struct number *number)
+{
+    char text[DIGITS_MAX + 32];
+    int count = DBL_DIG - 1;
+    size_t index = 0;
+
+    (void)snprintf(text, sizeof text, "%.*se%lld", (int)number->count, (const char *)number->digits,
+                   (long long)number->exponent - (long long)number->count);
+    double real = strtod(text, NULL);
+    do {
+        (void)snprintf(text, sizeof text, "%.*e", count++, real);
+    } while (count < DBL_DECIMAL_DIG && strtod(text, NULL) != real);
+    for (const char *at = text; *at && *at != 'e'; at++) {
+        if (*at < '0' || *at > '9') {
+            continue;
+        }
+        if (*at != (index < number->count ? (char)number->digits[index] : '0')) {
+            return false;
+        }
+        index++;
+    }
+    return index >= number->count;
+}
+
+bool kv_field_is_rounded(struct bytes json)
+{
+    struct cursor cursor = {json.data, json.data + json.count};
+    struct number number;
+
+    if (!parse_decimal(&cursor, &number) || number.count == 0 ||
+        (number.count <= DBL_DIG && llabs(number.exponent) < -DBL_MIN_10_EXP)) {
+        return false;
+    }
+    json.count = (size_t)(cursor.at - json.data);
+    return !is_int64(json, number.is_negative) && !survives_double(&number);
+}
+
+/* Parse a number and encode it into @out (KV-16). Returns 0 if there is no valid number. */
+static size_t encode_number(struct cursor *cursor, uint8_t *out)
+{
+    struct number number;
+    if (!parse_decimal(cursor, &number) || number.exponent < -EXPONENT_MAX ||
+        number.exponent > EXPONENT_MAX) {
         return 0;
     }
     if (number.count == 0) {

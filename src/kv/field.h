@@ -68,9 +68,14 @@ struct bytes kv_field_find(struct bytes value, struct bytes path);
  * Returns the length, which includes any zero bytes, or 0 if there is no such string. */
 size_t kv_field_unescape(struct bytes json, uint8_t *out);
 
+/** Return whether @json starts with a number that is no 64-bit integer, and whose digits change if
+ * it is converted to a double and printed with as few digits as identify that double. */
+bool kv_field_is_rounded(struct bytes json);
+
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
  * arrays or more than 16 levels deep. A path of about 1 KiB or more is passed as "". So is a
- * top-level name that has a NUL, or that is also the path of a nested field. */
+ * top-level name that has a NUL, or that is also the path of a nested field. A top-level number
+ * that kv_field_is_rounded is followed by a call with "". */
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx);

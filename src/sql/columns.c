@@ -106,6 +106,21 @@ static int check_column(struct sql_vtab *vtab, int column, struct bytes json)
     return SQLITE_OK;
 }
 
+static void note_rounding(const struct sql_vtab *vtab, int column, struct bytes json)
+{
+    struct sql_catalog *catalog = vtab->catalog;
+
+    if (catalog->rounded_field[0] || !kv_field_is_rounded(json)) {
+        return;
+    }
+    sqlite3_snprintf(sizeof catalog->rounded_field, catalog->rounded_field, "%s",
+                     vtab->columns[column].name);
+    if (!catalog->options) {
+        sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_ROUNDED, vtab->name,
+                    catalog->rounded_field);
+    }
+}
+
 /* Convert a field of a valid value. Short numbers and plain strings need no parser. */
 static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
 {
@@ -127,6 +142,7 @@ static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, in
             return SQLITE_NOMEM;
         }
         sqlite3_result_value(context, value);
+        note_rounding(cursor->vtab, column, json);
     }
     return SQLITE_OK;
 }

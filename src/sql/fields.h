@@ -8,7 +8,8 @@
  * A later row may have further fields, so `SELECT *` checks each row that it returns, and takes a
  * note of each new field: one that its columns lack. A session then runs the statement again with
  * the new columns. If rows have already left the session, or the extension runs the statement, it
- * fails instead. A field that cannot have a column makes `SELECT *` include `value`.
+ * fails instead. A field that cannot have a column, or whose column rounds it, makes `SELECT *`
+ * include `value`.
  */
 #pragma once
 

@@ -43,7 +43,7 @@ struct result {
     bool follows_dry_run;
     uint64_t generation;
     struct sql_versions versions;
-    char note[256];
+    char note[512];
 };
 
 struct pyr_sql {
@@ -498,6 +498,16 @@ static void write_note(const struct sql_catalog *catalog, const char *text, stru
     }
 }
 
+static void append_rounding_note(const struct sql_catalog *catalog, struct result *result)
+{
+    size_t used = strlen(result->note);
+
+    if (catalog->rounded_field[0]) {
+        sqlite3_snprintf((int)(sizeof result->note - used), result->note + used,
+                         "%s" SQL_NOTE_ROUNDED, used > 0 ? "; also, " : "", catalog->rounded_field);
+    }
+}
+
 /* Run @statement, whose parameters are bound, and fill @result. */
 static enum pyr_err run_statement(struct pyr_sql_statement *statement,
                                   struct result *result,
@@ -519,6 +529,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     }
     catalog->scan_count = 0;
     memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
+    catalog->rounded_field[0] = '\0';
     catalog->defers_new_fields = sqlite3_stmt_readonly(statement->query);
     catalog->has_new_fields = catalog->has_schemaless_rows = false;
     catalog->is_timed = statement->plan != NULL;
@@ -538,6 +549,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     }
     sql->profile.execution_ns = elapsed_ns(sql, start_ns);
     write_note(catalog, sqlite3_sql(statement->query), result);
+    append_rounding_note(catalog, result);
     sql_advisor_finish(catalog, &sql->profile);
     catalog->advisor = NULL;
     /* In a definition, such as that of a view, a word in double quotes can still be a value. */

@@ -156,6 +156,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     if (vtab->catalog->cursor_count++ == 0 && !vtab->catalog->options) {
         vtab->catalog->scan_count = 0;
         memset(vtab->catalog->hidden_fields, 0, sizeof vtab->catalog->hidden_fields);
+        vtab->catalog->rounded_field[0] = '\0';
     }
     vtab->opened = cursor;
     *ret_cursor = &cursor->base;

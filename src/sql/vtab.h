@@ -41,6 +41,8 @@ enum {
 
 /* The notes of a result. The extension has no result, and writes them to SQLite's error log. */
 #define SQL_NOTE_HELD_BACK "an open transaction holds back later records; see pyralog txn list"
+#define SQL_NOTE_ROUNDED \
+    "the field %s has a number that SQL has rounded; the column value has all its digits"
 #define SQL_NOTE_HIDDEN_FIELD                                                                \
     "the column %s is the record's own, and hides the JSON field of that name; to read the " \
     "field, write value ->> '%s'"
@@ -168,8 +170,8 @@ struct sql_catalog {
     struct sql_comparison *comparisons; /* Those that have a watch. */
     uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
     int cursor_count;    /* Of all virtual tables. */
-    /* The remaining fields describe the current statement. The extension uses only `scans` and
-     * `hidden_fields`, to log each note once. */
+    /* The remaining fields describe the current statement. The extension uses only `scans`,
+     * `hidden_fields` and `rounded_field`, to log each note once. */
     /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,
      * SQLite compares it without the subquery's affinity, and misses numeric texts. */
     bool may_have_row_value_in;
@@ -182,6 +184,7 @@ struct sql_catalog {
     /* By column: the field that is hidden by a built-in column which the statement has read, or
      * "". */
     char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
+    char rounded_field[64];   /* The first field whose number the statement has rounded, or "". */
     bool defers_new_fields;   /* The session can still drop its rows and start over (fields.h). */
     bool has_new_fields;      /* `SELECT *` has met a field that its columns lack. */
     bool has_schemaless_rows; /* `SELECT *` has met a row that has none of the known schemas. */

@@ -172,6 +172,17 @@ class WholeResults(WithRegistry):
             self.fill(topic, ['{"a.b":0}'] * 100 + [value])
             self.assertEqual(self.star(topic)[0].split(",")[:2], ["value", "a.b"])
 
+    def test_rounded_numbers(self):
+        """sql: a number that loses digits causes a note, and makes SELECT * include the value"""
+        exact = ["9223372036854775807", "-9223372036854775808", "0.30000000000000004", "80071992547409.94", "-1e+300"]
+        rounded = ["1234567890123456.78", "9223372036854775808", "90071992547409.93", "1e400", "-1e-400"]
+        self.fill("digits", (f'{{"n":{number}}}' for number in exact * 20 + rounded))
+        self.assertEqual(self.run_ok("sql", "-fcsv", "SELECT n FROM digits LIMIT 5").split()[1:], exact)
+        for where in "< 100", *(f"= {100 + index}" for index in range(len(rounded))):
+            command = self.cluster.command("sql", "-fcsv", f"SELECT * FROM digits WHERE offset {where}")
+            done = subprocess.run(command, capture_output=True, text=True, check=True)
+            self.assertEqual(("value" in done.stdout, "field n has a number that SQL has rounded" in done.stderr), (where != "< 100",) * 2, where)
+
     def test_star_in_extension(self):
         """sql: in the SQLite extension, SELECT * fails at a new field, and has it after pyralog_connect"""
         self.fill("grown", ['{"n":1}'])

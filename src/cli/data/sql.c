@@ -78,10 +78,10 @@ static struct formatted format_scalar(const struct pyr_sql_value *value, enum fo
     } else if (isinf(value->real)) {
         (void)snprintf(out.text, sizeof out.text, "%s1e999", value->real < 0 ? "-" : "");
     } else {
-        (void)snprintf(out.text, sizeof out.text, "%.15g", value->real);
-        if (strtod(out.text, NULL) != value->real) {
-            (void)snprintf(out.text, sizeof out.text, "%.17g", value->real);
-        }
+        int digits = 15;
+        do {
+            (void)snprintf(out.text, sizeof out.text, "%.*g", digits++, value->real);
+        } while (digits <= 17 && strtod(out.text, NULL) != value->real);
     }
     return out;
 }
