@@ -117,6 +117,10 @@ static enum pyr_err check_range(const struct arrow_source *source,
         (range->end < 0 && range->end != PYR_READ_END)) {
         return err_set(reterr, PYR_ERR_INVALID, "an offset must not be negative");
     }
+    if ((range->end != PYR_READ_END && range->first > range->end) ||
+        source->options.start_ms > source->options.end_ms) {
+        return err_set(reterr, PYR_ERR_INVALID, "the start of the range is after its end");
+    }
     return PYR_OK;
 }
 

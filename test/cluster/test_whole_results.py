@@ -103,7 +103,7 @@ class WholeResults(WithRegistry):
             ("--until=3", "abcxy"),
             ("--until=0", ""),
             ("--from=1 --until=2", "by"),
-            ("--from=2 --until=1", ""),
+            ("--from=1 --until=1", ""),
             ("--last=1 --until=3", "cy"),
             ("--until=2023-11-14T22:13:21Z", "ax"),
             ("--from=2023-11-14T22:13:21Z --until=2023-11-14T22:13:23Z", "bcy"),
@@ -112,6 +112,8 @@ class WholeResults(WithRegistry):
             ("--group=g", "bcdy"),
         ):
             self.assertEqual("".join(sorted(self.run_ok("consume", "-f%s", *options.split(), "ranged"))), expected, options)
+        for options in ("--from=2", "--until=1"), ("--from=1h", "--until=2023-11-14"):
+            self.assertIn("is after --until", self.run_failing("consume", *options, "ranged"))
         self.assertIn("--until: invalid position", self.run_failing("consume", "--until=soon", "ranged"))
         self.assertIn("cannot be combined", self.run_failing("consume", "--until=1", "--follow", "ranged"))
 
@@ -181,7 +183,9 @@ class WholeResults(WithRegistry):
         for where in "< 100", *(f"= {100 + index}" for index in range(len(rounded))):
             command = self.cluster.command("sql", "-fcsv", f"SELECT * FROM digits WHERE offset {where}")
             done = subprocess.run(command, capture_output=True, text=True, check=True)
-            self.assertEqual(("value" in done.stdout, "field n has a number that SQL has rounded" in done.stderr), (where != "< 100",) * 2, where)
+            self.assertEqual(
+                ("value" in done.stdout, "field n has a number that SQL has rounded" in done.stderr), (where != "< 100",) * 2, where
+            )
 
     def test_star_in_extension(self):
         """sql: in the SQLite extension, SELECT * fails at a new field, and has it after pyralog_connect"""

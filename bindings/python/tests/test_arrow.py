@@ -37,6 +37,9 @@ def test_a_range_has_only_its_records(client, topic):
     assert (source.start, source.end) == ({0: 1, 1: 0}, {0: 4, 1: 4})
     assert list(source) == list(source) == [3, 3, 1]
     assert sum(client.read_arrow(topic, start=datetime.fromtimestamp(3, UTC), end=datetime.fromtimestamp(7, UTC))) == 4
+    for start, end in (3, 2), (datetime.fromtimestamp(7, UTC), datetime.fromtimestamp(3, UTC)):
+        with pytest.raises(pyralog.InvalidError, match="after its end"):
+            client.read_arrow(topic, start=start, end=end)
 
 
 def test_no_record_is_skipped_silently(client, topic):

@@ -89,6 +89,20 @@ static bool is_log_start(const char *position)
     return strcmp(position, "start") == 0 || strcmp(position, "beginning") == 0;
 }
 
+static const struct parse_range not_negative = {0, INT64_MAX};
+
+/* Parse @position as an age at the time @now_ms, or as a time. */
+static bool parse_age_or_time(const char *position, int64_t now_ms, int64_t *ret_time_ms)
+{
+    int64_t ago_ns = 0;
+
+    if (parse_duration_ns(position, not_negative, &ago_ns, NULL) != PYR_OK) {
+        return consume_parse_time(position, ret_time_ms);
+    }
+    *ret_time_ms = now_ms - ago_ns / NS_PER_MS;
+    return true;
+}
+
 /* Resolve @position, the value of @option, to an offset in @partition. */
 static enum pyr_err resolve_offset(struct cli_session *session,
                                    struct client_partition *partition,
@@ -97,8 +111,6 @@ static enum pyr_err resolve_offset(struct cli_session *session,
                                    int64_t *ret_offset,
                                    struct pyr_error *reterr)
 {
-    static const struct parse_range offsets = {0, INT64_MAX};
-    int64_t ago_ns = 0;
     int64_t time_ms = 0;
     if (is_log_start(position)) {
         return client_find_offset(session->client, partition, CLIENT_POSITION_START, 0, ret_offset,
@@ -107,12 +119,10 @@ static enum pyr_err resolve_offset(struct cli_session *session,
     if (strcmp(position, "end") == 0) {
         return client_find_offset(session->client, partition, session->end, 0, ret_offset, reterr);
     }
-    if (parse_number(position, offsets, ret_offset, NULL) == PYR_OK) {
+    if (parse_number(position, not_negative, ret_offset, NULL) == PYR_OK) {
         return PYR_OK;
     }
-    if (parse_duration_ns(position, offsets, &ago_ns, NULL) == PYR_OK) {
-        time_ms = io_now_wall_ms(session->io) - ago_ns / NS_PER_MS;
-    } else if (!consume_parse_time(position, &time_ms)) {
+    if (!parse_age_or_time(position, io_now_wall_ms(session->io), &time_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%s: invalid position '%s'; use start, end, an offset, an age such as 10m, "
                        "or a time such as 2026-12-22T17:00:00Z",
@@ -551,9 +561,31 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
     return options->format ? format_check(options->format, reterr) : PYR_OK;
 }
 
+/* Return whether --from and --until are both offsets or both times, and in the wrong order. */
+static bool is_range_reversed(const struct consume_options *options, int64_t now_ms)
+{
+    int64_t from = 0;
+    int64_t until = 0;
+
+    if (!options->from || !options->until) {
+        return false;
+    }
+    bool is_from_offset = parse_number(options->from, not_negative, &from, NULL) == PYR_OK;
+    bool is_until_offset = parse_number(options->until, not_negative, &until, NULL) == PYR_OK;
+    if (is_from_offset || is_until_offset) {
+        return is_from_offset && is_until_offset && from > until;
+    }
+    return parse_age_or_time(options->from, now_ms, &from) &&
+           parse_age_or_time(options->until, now_ms, &until) && from > until;
+}
+
 static enum pyr_err consume_topic(struct consume *consume, struct pyr_error *reterr)
 {
     struct pyr_consumer_options options;
+    if (is_range_reversed(consume->options, io_now_wall_ms(consume->session->io))) {
+        return err_set(reterr, PYR_ERR_INVALID, "--from=%s is after --until=%s; swap them",
+                       consume->options->from, consume->options->until);
+    }
     pyr_consumer_options_init(&options);
     options.level = (enum pyr_level)consume->options->level;
     if (options.level == PYR_LEVEL_LOCAL) {
@@ -650,7 +682,10 @@ const struct args_command consume_command = {
         "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
         "Avro and Protobuf whose schema is in the registry are printed as JSON.",
         "Verifies checksums. If records were deleted before they could be read, it warns,",
-        "continues after them, and exits with status 1."),
+        "continues after them, and exits with status 1.",
+        "A time stands for the first remaining record at or after it. So --from does not warn of",
+        "records that were deleted before the command began, and --until leaves out older",
+        "timestamps that follow that record; 'pyralog sql' checks each timestamp."),
     OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",
     .examples = LINES("pyralog consume orders",
