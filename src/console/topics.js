@@ -59,10 +59,13 @@ function showTopic(page, name, view) {
   const stats = h(".stats");
   const content = h(".stack");
   let topic = null;
-  const remove = async () => {
+  const removalOf = (id) => async () => {
+    if ((await page.get(route)).id !== id) {
+      throw new Error(`Topic ${name} was deleted and created again. The new one was not deleted.`);
+    }
     await send("DELETE", route);
     reportRemoval("topics", `Deleted topic ${name}`,
-      `pyralog topic restore ${name.startsWith("-") ? "-- " : ""}${name}`);
+      `pyralog topic restore --id=${id} ${name.startsWith("-") ? "-- " : ""}${name}`);
   };
   const allRecords = () => (topic.records == null ? "All its records"
     : `All its records (${integer(topic.records)}, ${bytes(topic.bytes)})`);
@@ -78,7 +81,8 @@ function showTopic(page, name, view) {
     `${allRecords()} will be deleted. Its settings and groups stay. ${NO_UNDO}`, clear, "Clear"), "danger");
   const actions = [
     button("Delete", () => confirmDeletion("topic", name, `${allRecords()} will be deleted. ` +
-      "The topic can be restored until storage.delete_grace_ms has passed.", remove), "danger"),
+      "The topic can be restored until storage.delete_grace_ms has passed.", removalOf(topic.id)),
+    "danger"),
     clearButton,
     button("Edit settings", () => editSettings(topic, () => page.refresh())),
     button("Produce record", () => produce(name, changed), "primary"),

@@ -177,11 +177,13 @@ class Console(unittest.TestCase):
         (record,) = api(self.node, "topics/audit/partitions/1/records?offset=0")["records"]
         self.assertEqual((record["key"], record["value"], record["headers"]), ("k", "héllo", [{"key": "source", "value": "a=b"}]))
 
+        topic_id = api(self.node, "topics/audit")["id"]
+        self.assertRegex(topic_id, "^[0-9a-f]+$")
         browser.click("button", "Delete")
         self.submit(typed="orders")
         browser.wait_text("dialog .problem", "does not match")
         self.submit(typed="audit")
-        browser.wait_text("dialog pre", "pyralog topic restore audit")
+        browser.wait_text("dialog pre", f"pyralog topic restore --id={topic_id} audit")
         browser.click("dialog button", "Done")
         browser.wait("the list without the topic", lambda: "orders" in self.column(1) and "audit" not in self.column(1))
 
