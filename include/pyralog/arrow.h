@@ -23,6 +23,16 @@ extern "C" {
  * Schemas and batches use Arrow's C data interface, whose two structs come with every Arrow
  * library. They stay valid until their `release` is called, also after everything else has been
  * closed.
+ *
+ *     struct pyr_arrow_options options;
+ *     pyr_arrow_options_init(&options);
+ *     struct pyr_arrow *arrow = NULL;
+ *     enum pyr_err err = pyr_arrow_open_topic(client, "orders", &options, &arrow, &error);
+ *     for (bool is_done = false; err == PYR_OK && !is_done;) {
+ *         err = pyr_arrow_prepare(arrow, &is_done, &error);
+ *     }
+ *     puts(err == PYR_OK ? "the columns are known" : error.message);
+ *     pyr_arrow_close(arrow);
  */
 struct ArrowArray;
 struct ArrowSchema;

@@ -42,6 +42,7 @@ SECTIONS = {
     "Consumer": ": begin\n",
     "Group": "PYR_OK\n",
     "Groups": " records left, read by none\n",
+    "Arrow": "the columns are known\n",
     "SQL": " orders\n" if harness.has_sqlite() else "install libsqlite3-dev",
 }
 LINES = 20000

@@ -14,12 +14,14 @@ import harness
 
 SONAME = "libpyralog.so.1"
 GROWABLE = re.findall(r"^struct pyr_(\w+) \{\n(?:    .*\n)*?    uint64_t reserved\[", HEADER, re.M)
+# The structs of the unstable API, which the old program cannot use.
+UNSTABLE = {"arrow_options"}
 # The library never writes to these structs in the program's memory: the program fills the first three, and the library allocates the last.
 NOT_FILLED = {"repair_options", "kv_range", "kv_read_options", "kv_list"}
 # The modules that implement the stable API.
 MODULES = ("embed", "client")
 # The start of an initializer or a compound literal of a struct that the library fills.
-INITIALIZER = re.compile(rf"struct pyr_(?:{'|'.join(set(GROWABLE) - NOT_FILLED)})(?: \w+ = |\))\{{(?=\s*\.)")
+INITIALIZER = re.compile(rf"struct pyr_(?:{'|'.join(set(GROWABLE) - UNSTABLE - NOT_FILLED)})(?: \w+ = |\))\{{(?=\s*\.)")
 
 # A function that returns counters, up to its closing brace.
 STAT_FUNCTION = re.compile(r"^void pyr_(?:client|producer|consumer)_stat\(.*?\n(?=\})", re.M | re.S)
@@ -88,4 +90,4 @@ class Growth(Case):
             output = self.run_program(
                 [program, self.directory / state, cluster.nodes[1].client], env=os.environ | {"LD_LIBRARY_PATH": str(directory)}
             )
-            self.assertEqual(sorted(output.splitlines()), sorted(f"{name}: {state}" for name in set(GROWABLE) - NOT_FILLED))
+            self.assertEqual(sorted(output.splitlines()), sorted(f"{name}: {state}" for name in set(GROWABLE) - UNSTABLE - NOT_FILLED))
