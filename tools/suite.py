@@ -37,7 +37,7 @@ MODES = {
     "lint": {"lint": LINT},
     "ci": {
         "lint": LINT,
-        "asan": Part("asan", "default", "unit fault fuzz sim", "the default unit and simulator tests under ASan and UBSan"),
+        "asan": Part("asan", "default", "unit fuzz", "the default unit tests and the fuzzers' corpus under ASan and UBSan"),
         "nodes": Part("release", "sampled", "cluster tools web", "the functional tests on real nodes"),
     },
     "nightly": {

@@ -81,6 +81,7 @@ if dep_sqlite.found()
   }
 endif
 
+takes_long = ['data_loss', 'disk_errors', 'forward', 'membership', 'txn_tools'] # These start first, so that none runs alone at the end.
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
 is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'schema_copies', 'sql', 'tls'] # These call harness.seed().
 # event_loop.c notices calls of these functions.
@@ -102,7 +103,7 @@ foreach name, cases : modules
   test(name, python, args: [python_runner, name], depends: programs + helpers.get(name, []),
     env: (name in needs_real_disk ? {} : in_memory) + {'PYRALOG_SHORT_CASES': ' '.join(cases)},
     suite: ['cluster'] + (cases.length() == 0 ? ['slow'] : []) + (name in is_randomized ? ['random'] : []) +
-      (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test)
+      (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test + (name in takes_long ? {'priority': 2} : {}))
 endforeach
 
 test('config_effects', python, args: [python_runner, 'config_effects'], depends: programs, env: in_memory,
@@ -125,5 +126,5 @@ test('shifted_clocks', python, args: [python_runner, 'shifted_clocks'], depends:
   suite: 'clocks', kwargs: cluster_test)
 
 # These need Chromium and Prometheus.
-test('console', python, args: [python_runner, 'console'], depends: programs, suite: 'web', kwargs: cluster_test)
+test('console', python, args: [python_runner, 'console'], depends: programs, suite: 'web', kwargs: cluster_test + {'priority': 2})
 test('monitoring', python, args: [python_runner, 'monitoring'], depends: programs, env: in_memory, suite: 'web', kwargs: cluster_test)
