@@ -6,6 +6,7 @@ protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c, client/admi
 """
 
 import base64
+import concurrent.futures
 import contextlib
 import gzip
 import json
@@ -437,6 +438,19 @@ class HttpApi(unittest.TestCase):
         for table in (True, {"indexes": "a:b"}, {"partitioner": "x"}, {"size": 1}):
             self.api("POST", "/topics", {"topic": "t", "table": table}, 400)
         self.assertEqual(self.api("GET", "/tables/strict/keys"), {"entries": []})
+
+    def test_groups_deleted_while_listed(self):
+        """http: the list of groups survives the deletion of a group between two of its requests"""
+        self.create("fleeting", partition_count=1)
+        paths = [f"/groups/fleeting-{number}" for number in range(20)]
+        for path in paths:
+            self.api("POST", path + "/offsets", {"topic": "fleeting", "to": "end"})
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            deletions = [pool.submit(self.api, "DELETE", path) for path in reversed(paths)]
+            while not deletions[-1].done():
+                self.api("GET", "/groups")
+        for deletion in deletions:
+            deletion.result()
 
     def test_groups(self):
         """http: groups are reset, listed with their lag, and deleted"""

@@ -395,7 +395,7 @@ static bool read_lag(struct pyr_client *client,
             lag = row->lag < 0 ? -1 : lag + row->lag;
         }
     }
-    *ret_stuck_ms = group_stuck_ms(group, topic);
+    *ret_stuck_ms = group ? group_stuck_ms(group, topic) : 0;
     pyr_group_free(group);
     *ret_lag = lag;
     return is_reading;
