@@ -1,34 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the commands in the documentation and checks their output.
-
-The `console` blocks of a page run in order in an empty directory. A line that starts with "$ " is a command that
-must succeed, and the following lines are its expected output. "…" matches any text, or any number of lines if it
-is alone on its line.
-
-`pyralog dev` keeps running until the end of the page. It uses free ports, which are mapped to the ports shown on
-the page.
+"""Runs the commands in the documentation and checks their output, as test/harness/manual_page.py describes.
 
 For the guides in OPERATIONS, every command mentioned is run once, in page order.
 """
 
 import contextlib
-import os
 import re
-import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
 import harness
+from manual_page import FIRST_PORT, Page, narrow, pattern, steps
 
 NAMED = re.compile(r"`(pyralog [^`]+)`|^    (pyralog [^#\n]+)|until (pyralog [^;]+);", re.M)
 JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
-BLOCK = re.compile(r"^```console\n(.*?)^```$", re.S | re.M)
 OPERATIONS = ("operations.md", "resources.md", "recovery.md")
-SECONDS_MAX = 120
-FIRST_PORT = 9192  # The port shown in the documentation.
-KAFKA_PORT = 9092  # Likewise, for Kafka clients.
-PORTS = 40  # Enough for a four-node development cluster.
 HAS_FINDINGS = 4  # The exit status of `pyralog why`.
 # What other programs on the machine can make `pyralog why --deep` recommend for a healthy, idle cluster.
 BUSY_MACHINE = {
@@ -43,91 +30,6 @@ BUSY_MACHINE = {
     "packet_loss",
     "swapping",
 }
-
-
-def steps(page):
-    """Return the commands of @page, each with its expected output lines."""
-    found = []
-    for block in BLOCK.findall(page):
-        for line in block.splitlines():
-            if line.startswith("$ "):
-                found.append((line[2:], []))
-            else:
-                found[-1][1].append(line)
-    return found
-
-
-def narrow(text):
-    """Collapse runs of spaces in @text."""
-    return re.sub(" +", " ", text)
-
-
-def pattern(lines):
-    """Return a regular expression for the expected output @lines."""
-    parts = [r"(?:.*\n)*?" if line == "…" else re.escape(narrow(line)).replace("…", ".*") + r"\n" for line in lines]
-    return re.compile("".join(parts))
-
-
-def free_ports():
-    """Reserve PORTS consecutive ports."""
-    while True:
-        first = harness.Port()
-        with contextlib.suppress(OSError):
-            return [first] + [harness.Port(first.number + step) for step in range(1, PORTS)]
-
-
-class Page:
-    """Runs the commands of one page."""
-
-    def __init__(self, directory):
-        self.directory, self.dev = directory, None
-        self.ports = free_ports()
-        self.port = self.ports[0].number
-        self.environment = {
-            **os.environ,
-            "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
-            "PATH": f"{harness.program().parent}:{os.environ['PATH']}",
-        }
-
-    def close(self):
-        for port in self.ports:
-            port.holder.close()
-        if self.dev:
-            harness.end_process(self.dev)
-            self.dev.stdout.close()
-
-    def printed(self, text):
-        """Replace the actual ports in @text with the documented ones."""
-        for number in range(0, PORTS, 10):  # Away from the default ports, the Kafka port is the fourth of each node.
-            text = text.replace(f"{harness.HOST}:{self.port + number + 3}", f"{harness.HOST}:{KAFKA_PORT + number}")
-        for number in range(PORTS):
-            text = text.replace(f"{harness.HOST}:{self.port + number}", f"{harness.HOST}:{FIRST_PORT + number}")
-        return re.sub(r"  export PYRALOG_SERVER=.*\n", "", text)
-
-    def type(self, command):
-        """Run @command and return its status and what it printed."""
-        command = command.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
-        command = re.sub(rf"(localhost|{harness.HOST}):{KAFKA_PORT}", f"{harness.HOST}:{self.port + 3}", command)
-        if not command.startswith("pyralog dev"):
-            done = subprocess.run(
-                ["bash", "-o", "pipefail", "-c", command],
-                cwd=self.directory,
-                env=self.environment,
-                text=True,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                timeout=SECONDS_MAX,
-                check=False,
-            )
-            return done.returncode, self.printed(done.stdout)
-        self.dev = subprocess.Popen(
-            [*command.split(), f"--port={self.port}"], cwd=self.directory, env=self.environment, text=True, stdout=subprocess.PIPE
-        )
-        output = ""
-        while "Ctrl-C" not in output and (line := self.dev.stdout.readline()):
-            output += line
-        return 0 if output else 1, self.printed(output)
 
 
 class Docs(unittest.TestCase):
