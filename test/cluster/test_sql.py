@@ -46,7 +46,7 @@ COLUMNS = {
     "events": ["partition", "offset", "timestamp", "user"],
 }
 UNIQUE = {"users": ["key"], "orders": ["key"], "events": ["partition", "offset"]}
-# The columns as docs/guides/sql.md defines them.
+# The columns as docs/reference/sql.md defines them.
 PLAIN_SCHEMA = """
 CREATE TABLE users(key TEXT, value, note AS (value ->> 'note'),
     city AS (value ->> 'city'), age AS (value ->> 'age'), [home.zip] AS (value ->> '$.home.zip'));
