@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The limits on client connections, in addition to those in server_limits.h.
- * docs/guides/resources.md describes their effect.
+ * docs/reference/limits.md describes their effect.
  */
 #pragma once
 

@@ -4,8 +4,8 @@
  * It asks the nodes nothing.
  *
  * A damaged copy counts as gone until the episode ends, even if it is repaired. So does an intact
- * copy that docs/guides/recovery.md gives up along with damaged ones. Each such rule is marked
- * "The guide".
+ * copy that docs/reference/recovery.md gives up along with damaged ones. Each such rule is marked
+ * "The page".
  */
 #include <fnmatch.h>
 #include <inttypes.h>
@@ -173,22 +173,22 @@ static void widen_wound(struct run *run, struct wound *wound)
     const struct wound original = *wound;
     struct wound index = *wound;
 
-    /* The guide: a segment and its .digest are damaged. Our segments are smaller than 270 KiB. */
+    /* The page: a segment and its .digest are damaged. Our segments are smaller than 270 KiB. */
     replace_suffix(index.path, ".digest");
     if (has_wound(run, index.node, index.path)) {
         wound->position = 0;
         wound->position_end = INT32_MAX;
     }
-    /* The guide: a .log from before a compaction costs the whole segment. */
+    /* The page: a .log from before a compaction costs the whole segment. */
     if (wound->undoes_compaction) {
         wound->position = 0;
     }
-    /* The guide: damage in a segment that was rewritten can cost its whole interval. */
+    /* The page: damage in a segment that was rewritten can cost its whole interval. */
     if (is_rewritten(run, &index)) {
         wound->position -= RUN_INTERVAL_BYTES;
         wound->position_end += RUN_INTERVAL_BYTES;
     }
-    /* The guide: two places of one interval are damaged, which costs the batches between them. */
+    /* The page: two places of one interval are damaged, which costs the batches between them. */
     for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
         if (other->node == wound->node && strcmp(other->path, wound->path) == 0 &&
             other->position < original.position_end + RUN_INTERVAL_BYTES &&
@@ -237,7 +237,7 @@ static void wound_segment(struct run *run, struct wound *wound)
 
 static void wound_wal(struct run *run, struct wound wound)
 {
-    /* The guide: a replica with peers keeps nothing after a hole, and neither does a node whose WAL
+    /* The page: a replica with peers keeps nothing after a hole, and neither does a node whose WAL
      * has lost its end. */
     if (run->nodes > 1 || wound.position_end == INT32_MAX) {
         run->states[wound.node].is_wal_broken = true;
@@ -265,7 +265,7 @@ void copies_note_wound(struct run *run, struct wound wound)
 {
     add_wound(run, wound);
     if (fnmatch("*.digest", wound.path, 0) == 0) {
-        /* The guide: a replica with peers gives up a rewritten segment whose index is damaged. */
+        /* The page: a replica with peers gives up a rewritten segment whose index is damaged. */
         bool costs_segment = run->nodes > 1 && is_rewritten(run, &wound);
         replace_suffix(wound.path, ".log");
         if (costs_segment || has_wound(run, wound.node, wound.path)) {
@@ -398,7 +398,7 @@ static void audit_node(struct run *run, int32_t number)
     }
 }
 
-/* The guide: if a compacted replica and another one each lack a part, neither can use the other. */
+/* The page: if a compacted replica and another one each lack a part, neither can use the other. */
 static void forgo_conflicting_copies(struct run *run)
 {
     for (struct run_record *record = run->records; record < run->records + run->record_count;

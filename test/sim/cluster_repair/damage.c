@@ -184,7 +184,7 @@ static bool may_look_torn(struct run *run, const struct strike *strike)
 }
 
 /* Return whether @strike would leave a single node with a .log from before a compaction, and
- * without the index that shows it. The guide names that as a limit. */
+ * without the index that shows it. The reference names that as a limit. */
 static bool may_hide_stale_log(const struct run *run, const struct strike *strike)
 {
     const struct wound *wound = &strike->wound;

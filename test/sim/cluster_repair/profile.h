@@ -10,7 +10,7 @@
  *   - no wrong record is served, and no aborted one
  *   - no offset is used twice
  *   - a consumer skips a record only after its loss was reported and accepted
- *   - no record is lost while an intact copy exists, except as that guide says
+ *   - no record is lost while an intact copy exists, except as docs/reference/recovery.md says
  *
  * An odd seed has one node, and an even seed three. A run uses one thread.
  */

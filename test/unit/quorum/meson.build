@@ -11,6 +11,6 @@ test('quorum', executable('test_quorum', files(
   'test_joint.c',
   'test_theorems.c',
   'test_votes.c'),
-  c_args: '-DRECOVERY_GUIDE="@0@"'.format(meson.project_source_root() / 'docs/guides/recovery.md'),
+  c_args: '-DRECOVERY_PAGE="@0@"'.format(meson.project_source_root() / 'docs/reference/recovery.md'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [quorum_dep, optimized_case_dep]), protocol: 'tap', suite: 'unit')

@@ -151,7 +151,7 @@ TEST(quorum_rules, abort_if_invalid)
     EXPECT_ABORT(ask_with_no_voters, &election);
 }
 
-static void expect_row(const char *guide, int32_t voters, int32_t write)
+static void expect_row(const char *page, int32_t voters, int32_t write)
 {
     static const char *const words[] = {[QUORUM_DISK_LOSS_TOLERATED] = "online",
                                         [QUORUM_DISK_LOSS_BLOCKS_WRITES] = "read-only",
@@ -163,21 +163,21 @@ static void expect_row(const char *guide, int32_t voters, int32_t write)
     for (int32_t lost = 1; lost <= voters; lost++) {
         strbuf_format(&text, " %s |", words[quorum_judge_disk_loss(&rules, lost)]);
     }
-    if (!strstr(guide, row)) {
-        fail_msg("the guide lacks the row%s", row);
+    if (!strstr(page, row)) {
+        fail_msg("the page lacks the row%s", row);
     }
 }
 
-TEST(quorum_judge_disk_loss, matches_the_table_in_the_recovery_guide)
+TEST(quorum_judge_disk_loss, matches_the_table_in_the_recovery_reference)
 {
-    static char guide[65536];
-    FILE *file = fopen(RECOVERY_GUIDE, "r");
-    CHECK(file && fread(guide, 1, sizeof guide - 1, file) > 0);
+    static char page[65536];
+    FILE *file = fopen(RECOVERY_PAGE, "r");
+    CHECK(file && fread(page, 1, sizeof page - 1, file) > 0);
     (void)fclose(file);
 
     for (int32_t voters = 1; voters <= 5; voters++) {
         for (int32_t write = 1; write <= voters; write++) {
-            expect_row(guide, voters, write);
+            expect_row(page, voters, write);
         }
     }
 }

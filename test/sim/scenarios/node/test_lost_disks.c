@@ -2,7 +2,7 @@
 /*
  * Tests the loss of disks for each replication factor (N), write quorum (W) and number of lost
  * disks. The expected outcome is quorum_judge_disk_loss(), which test/unit/quorum/test_sizes.c
- * compares with the table in docs/guides/recovery.md.
+ * compares with the table in docs/reference/recovery.md.
  *
  * Covers replication/force_reconfigure.c and node/replica/leadership.c.
  */
