@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Short names for common queries, and the dlog_* aliases. docs/guides/monitoring.md gives their units.
+# Short names for common queries, and the dlog_* aliases. docs/reference/alerts.md gives their units.
 groups:
   - name: pyralog-names
     rules:

@@ -250,8 +250,8 @@ class Doctor(unittest.TestCase):
         rules = (harness.ROOT / "src/admin/health/rules.def").read_text()
         kinds = set(re.findall(r"^MEASURED\((\w+)", rules, re.M) + re.findall(r"^RULE\(\w+, (\w+), ADVICE", rules, re.M))
         self.assertEqual(kinds, LIVE | set(EDITS) | {"object_store"})  # See test_object_store.py.
-        guide = (harness.ROOT / "docs/guides/troubleshooting.md").read_text()
-        self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", guide)))
+        reference = (harness.ROOT / "docs/reference/findings.md").read_text()
+        self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", reference)))
         keys = (harness.ROOT / "src/config/keys.def").read_text()
         for key in re.findall(r"\b(?:storage|limits|network|node)\.[a-z_.]*[a-z]", rules):
             self.assertIn(f'"{key}"', keys)

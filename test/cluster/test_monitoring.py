@@ -72,8 +72,8 @@ class Rules(unittest.TestCase):
             | CRASH_LOOP
             | set(SAMPLES),
         )
-        guide = (harness.ROOT / "docs" / "guides" / "monitoring.md").read_text()
-        self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"| `{name}` |" not in guide], [])
+        reference = (harness.ROOT / "docs" / "reference" / "alerts.md").read_text()
+        self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"`{name}`" not in reference], [])
 
     def test_samples(self):
         """monitoring: the samples of a fault raise its alert and no other"""
