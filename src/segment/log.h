@@ -45,7 +45,7 @@ struct segment_copies;
 
 /* Optional protection against SIGBUS when a memory-mapped segment cannot be read. An application
  * that embeds the library does not get it, because the library installs no signal handlers
- * (docs/guides/durability.md). */
+ * (docs/reference/durability.md). */
 struct segment_guard {
     /** Fill @to from the mapped memory @from, stopping at the first unreadable page. Return the
      * number of bytes copied. Thread-safe. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Translates the KAFKA_* variables of Apache Kafka's container image into configuration keys, so
- * that a compose file needs only another image name. See docs/guides/containers.md.
+ * that a compose file needs only another image name. See docs/reference/containers.md.
  *
  * A variable without a meaning here is ignored, and its name is reported. One that would leave the
  * node less secure than its author intended, or outside its cluster, is an error.

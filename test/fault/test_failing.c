@@ -160,7 +160,7 @@ static bool check_reads(const struct trial *trial, struct shard_fixture *fixture
 }
 
 /* ENOSPC may fail a shard only on a synchronous WAL write, where it cannot be told apart from a
- * failed fsync (docs/guides/durability.md). EMFILE must never fail a shard. */
+ * failed fsync (docs/reference/durability.md). EMFILE must never fail a shard. */
 static bool failure_is_legal(const struct trial *trial, const struct shard_fixture *fixture)
 {
     if (trial->fault.nth == 0 || !fixture->shard || shard_health(fixture->shard, NULL) == PYR_OK) {

@@ -4,7 +4,7 @@
  *
  * A snapshot is taken just before a fault, so the node may be in the middle of an election or a
  * recovery. A revert counts as damage (fault_disk.c): it hits one node while all others are up.
- * docs/guides/durability.md promises that this loses no record, so all checks apply unchanged.
+ * docs/reference/recovery.md promises that this loses no record, so all checks apply unchanged.
  *
  * The fault `roll_back` is the same for a snapshot without memory.
  */
@@ -59,7 +59,7 @@ bool snapshots_may_revert(const struct fuzz *fuzz, int32_t number)
 {
     uint64_t taken_ns = fuzz->disks.snapshot_ns[number];
 
-    /* As in durability.md, each other node must know a later state. */
+    /* As in recovery.md, each other node must know a later state. */
     for (int32_t other = 0; taken_ns > 0 && other < fuzz->options->nodes; other++) {
         if (other != number &&
             !has_heard(fuzz, other, number, taken_ns + 2 * fuzz->options->timeout_ns)) {
