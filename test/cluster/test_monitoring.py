@@ -57,7 +57,7 @@ class Rules(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_files(self):
-        """monitoring: promtool accepts the files, every alert has a test, and the guide lists every rule"""
+        """monitoring: promtool accepts the files, every alert has a test, and the reference lists every rule"""
         self.promtool("check", "config", FILES / "prometheus.yml")
         rules = (FILES / "alert-rules.yml").read_text() + (FILES / "recording-rules.yml").read_text()
         self.assertEqual(
