@@ -69,6 +69,10 @@ class Docs(unittest.TestCase):
         """docs: the commands of the guide to tiered storage print what it shows"""
         self.follow("docs/guides/tiered-storage.md")
 
+    def test_durability(self):
+        """docs: the durability guide matches the actual output"""
+        self.follow("docs/guides/durability.md")
+
     def test_sql(self):
         """docs: the SQL guide matches the actual output"""
         if not harness.has_sqlite():
