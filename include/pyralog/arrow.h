@@ -18,7 +18,7 @@ extern "C" {
  * Unstable: the rest of this header can change in any minor release. See pyralog.h.
  *
  * A struct pyr_arrow is a fixed range of records with a fixed set of columns. Any number of readers
- * can read it, each from its start. docs/guides/arrow.md describes the columns.
+ * can read it, each from its start. docs/reference/arrow.md describes the columns.
  *
  * Schemas and batches use Arrow's C data interface, whose two structs come with every Arrow
  * library. They stay valid until their `release` is called, also after everything else has been

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The limits of reading into Arrow. docs/guides/arrow.md states those that users notice.
+ * The limits of reading into Arrow. docs/reference/arrow.md states those that users notice.
  */
 #pragma once
 

@@ -35,11 +35,13 @@ BUSY_MACHINE = {
 class Docs(unittest.TestCase):
     """One test per page."""
 
-    def follow(self, name):
-        """Run the commands of the page @name and check their output."""
+    def follow(self, name, json_file=None):
+        """Run the commands of the page @name and check their output. @json_file gets the page's first JSON block."""
         text = (harness.ROOT / name).read_text()
         self.assertTrue(steps(text), f"{name} has no command")
         with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
+            if json_file:
+                Path(directory, json_file).write_text(JSON.search(text).group(1))
             for command, expected in steps(text):
                 status, output = page.type(command)
                 self.assertEqual(status, 0, f"{name}: $ {command}\n{output}")
@@ -56,6 +58,26 @@ class Docs(unittest.TestCase):
     def test_coming_from_kafka(self):
         """docs: the guide for Kafka users matches the actual output"""
         self.follow("docs/guides/coming-from-kafka.md")
+
+    def test_groups(self):
+        """docs: the guide to consumer groups matches the actual output"""
+        self.follow("docs/guides/groups.md")
+
+    def test_queues(self):
+        """docs: the guide to queues matches the actual output"""
+        self.follow("docs/guides/queues.md")
+
+    def test_transactions(self):
+        """docs: the guide to transactions matches the actual output"""
+        self.follow("docs/guides/transactions.md")
+
+    def test_schemas(self):
+        """docs: the guide to schemas matches the actual output"""
+        self.follow("docs/guides/schemas.md", json_file="payment.avsc")
+
+    def test_http_api(self):
+        """docs: the guide to the HTTP API matches the actual output"""
+        self.follow("docs/guides/http-api.md")
 
     def test_served_tables(self):
         """docs: the guide to served tables matches the actual output"""

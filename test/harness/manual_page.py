@@ -64,6 +64,7 @@ class Page:
         self.environment = {
             **os.environ,
             "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
+            "API": f"http://{harness.HOST}:{self.port + 2}/api/v1",  # As the guide to the HTTP API sets it.
             "PATH": f"{harness.program().parent}:{os.environ['PATH']}",
         }
 

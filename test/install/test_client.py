@@ -23,16 +23,7 @@ OPENED = f"""    struct pyr_error error;
     }}
 """
 # The expected output of each code block in docs/guides/client.md, in order.
-PRINTED = [
-    "hello, with 2 copies\n",
-    "",
-    "PYR_OK\nPYR_ERR_CONDITION\n",
-    "PYR_OK\nPYR_ERR_FENCED\ngreetings-0: the log has a higher fencing token: another writer took over\n",
-    "PYR_OK\n",
-    "",
-    "greetings-0 lags by 0\n",
-    "0 members, from offset 0 on\n",
-]
+PRINTED = ["hello, with 2 copies\n", "", "PYR_OK\n", "PYR_OK\nPYR_ERR_CONDITION\n", "greetings-0 lags by 0\n"]
 # Text that the example of each header section must print.
 SECTIONS = {
     "Client": "3 nodes, ",

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Converts keys and values between Avro or Protobuf and JSON. docs/guides/schemas.md shows how each
- * type appears in JSON. Encoding accepts everything that decoding writes.
+ * Converts keys and values between Avro or Protobuf and JSON. docs/reference/schemas.md shows how
+ * each type appears in JSON. Encoding accepts everything that decoding writes.
  *
  * The data is what follows the schema id in Confluent's framing (record/schema_id.h). In Protobuf,
  * it starts with the position of its message type in the schema.

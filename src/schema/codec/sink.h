@@ -55,7 +55,7 @@ struct sink {
     bool refuses_unknown_fields;
 };
 
-/* Writes JSON, as docs/guides/schemas.md describes it. */
+/* Writes JSON, as docs/reference/schemas.md describes it. */
 struct json_sink {
     struct sink sink;
     struct outbuf *out;

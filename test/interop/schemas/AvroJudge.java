@@ -86,7 +86,7 @@ public class AvroJudge {
         };
     }
 
-    /** Return the value in the form that docs/guides/schemas.md describes. */
+    /** Return the value in the form that docs/reference/schemas.md describes. */
     static Object plain(Schema schema, Object value) {
         Map<String, Object> map = new HashMap<>();
         if (schema.getLogicalType() != null) return logical(schema, value);

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Generate and check the table of docs/guides/coming-from-kafka.md. Prints TAP.
+"""Generate and check the table of docs/reference/kafka-apis.md. Prints TAP.
 
     docgen.py check PROGRAM     check that the page is current
     docgen.py write PROGRAM     regenerate the page
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "guides" / "coming-from-kafka.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "kafka-apis.md"
 BEGIN, END = "<!-- table: begin -->\n", "<!-- table: end -->\n"
 
 

@@ -2,7 +2,7 @@
 /*
  * Prints the tables of Kafka's codec.
  *
- *   kafka_pages markdown   the table of docs/guides/coming-from-kafka.md
+ *   kafka_pages markdown   the table of docs/reference/kafka-apis.md
  *   kafka_pages layouts    every field of every message in every version, to compare with Kafka's
  */
 #include <stdio.h>
