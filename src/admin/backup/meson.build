@@ -4,6 +4,7 @@ backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_lib
   'access.c',
   'backup.c',
   'commits.c',
+  'copy.c',
   'create.c',
   'cut.c',
   'directory.c',
