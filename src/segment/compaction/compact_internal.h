@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state of a compaction, which compact.c and compact_gaps.c share.
+ * The state of a compaction, which compact.c, compact_run.c and compact_gaps.c share.
  */
 #pragma once
 
