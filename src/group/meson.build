@@ -7,6 +7,7 @@ group_lib = static_library('group',
   'membership.c',
   'mixed.c',
   'offsets.c',
+  'offsets_write.c',
   'offsets_key.c',
   'pending.c',
   'rebalance.c',
@@ -22,6 +23,6 @@ group_dep = declare_dependency(link_with: group_lib, include_directories: includ
 
 group_feature_lib = static_library('group_feature',
   'host/config_expiry.c', 'host/coordinator.c', 'host/feature.c', 'host/lag.c', 'host/members.c',
-  'host/config_list.c', 'host/mixed.c', 'host/requests.c', 'host/reset_log.c', 'host/time_lag.c',
+  'host/config_list.c', 'host/mixed.c', 'host/offset_requests.c', 'host/requests.c', 'host/reset_log.c', 'host/time_lag.c',
   include_directories: includes, implicit_include_directories: false, dependencies: [group_dep, txn_feature_dep], kwargs: module)
 group_feature_dep = declare_dependency(link_with: group_feature_lib, dependencies: [group_dep, txn_feature_dep])

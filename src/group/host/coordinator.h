@@ -216,26 +216,17 @@ struct group_presence {
 /** Look up the group @name, including what is loaded but not stored yet. */
 struct group_presence groups_presence(const struct groups *groups, struct bytes name);
 
-/** Return a commit without offsets, for the group and the client of @op. */
-struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op);
+/** Return the group @name if it is loaded and not classic, unless only a refused join loaded it. */
+struct membership *groups_find_membership(const struct groups *groups, struct bytes name);
 
-/** Store the @count @rows for the group of @op, or delete them if @op is a deletion, and complete
- * @op after the commit. With @share, each row becomes that state of a share partition. Return false
- * if the caller must retry. */
-bool groups_write_offsets(struct groups *groups,
-                          struct group_op *op,
-                          const struct wire_group_offset *rows,
-                          uint32_t count,
-                          const struct share_record *share);
+/** Complete @op with the failure @result, and return true. @message is a constant or NULL. */
+bool group_refuse(struct groups *groups,
+                  struct group_op *op,
+                  enum group_result result,
+                  const char *message);
 
-/** Like groups_write_offsets(), for the offsets of @op whose partitions exist. The ACLs are checked
- * again, because a topic may have been unknown when the request was authorized. */
-bool groups_commit_existing(struct groups *groups,
-                            struct group_op *op,
-                            const struct share_record *share);
-
-/** Set the results of @op as for OP_OFFSETS_FETCH. */
-void groups_find_offsets(struct groups *groups, struct group_op *op);
+/** Return the identity of the member that sent @op. */
+struct group_caller group_caller_of(const struct groups *groups, const struct group_op *op);
 
 /** Return at most @bytes_max bytes of @text, without splitting a UTF-8 character. */
 struct bytes group_shorten(struct bytes text, size_t bytes_max);
@@ -258,6 +249,35 @@ void group_respond(struct groups *groups, struct group_op *op);
 /** Like group_respond(), for a request of a member of a classic group. The results of a successful
  * join or sync are taken from that group. */
 void group_respond_classic(struct groups *groups, struct group_op *op);
+
+/* -- offset_requests.c -- */
+
+/** Return a commit without offsets, for the group and the client of @op. */
+struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op);
+
+/** Store the @count @rows for the group of @op, or delete them if @op is a deletion, and complete
+ * @op after the commit. With @share, each row becomes that state of a share partition. Return false
+ * if the caller must retry. */
+bool groups_write_offsets(struct groups *groups,
+                          struct group_op *op,
+                          const struct wire_group_offset *rows,
+                          uint32_t count,
+                          const struct share_record *share);
+
+/** Like groups_write_offsets(), for the offsets of @op whose partitions exist. The ACLs are checked
+ * again, because a topic may have been unknown when the request was authorized. */
+bool groups_commit_existing(struct groups *groups,
+                            struct group_op *op,
+                            const struct share_record *share);
+
+/** Set the results of @op as for OP_OFFSETS_FETCH. */
+void groups_find_offsets(struct groups *groups, struct group_op *op);
+
+/** Append @batch and complete @op once the batch commits. Return false if the log is busy and the
+ * caller must retry. */
+bool groups_append_for(struct groups *groups,
+                       struct group_op *op,
+                       const struct offsets_batch *batch);
 
 /* -- The handlers in feature.c. Each returns false to be called again later. -- */
 
