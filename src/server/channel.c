@@ -8,6 +8,7 @@
 
 #include "base/endian.h"
 #include "node/service/access_ops.h"
+#include "server/channel_internal.h"
 #include "server/reclaim.h"
 #include "transport/socket_address.h"
 
@@ -51,7 +52,7 @@ static void release_frame(struct channel *channel, struct request_buffer *buffer
     request_release(&channel->processor->pool, buffer);
 }
 
-static void follow_account(struct channel *channel)
+void channel_follow_account(struct channel *channel)
 {
     if (channel->service) {
         connection_memory_follow(&channel->memory, channel->service);
@@ -79,8 +80,7 @@ static uint32_t prefix_missing(const struct channel *channel)
     return bytes > channel->prefix_count ? bytes - channel->prefix_count : 0;
 }
 
-/* Return whether the current frame needs a buffer, or a larger one, before more can be read. */
-static bool needs_buffer(const struct channel *channel)
+bool channel_needs_buffer(const struct channel *channel)
 {
     return prefix_missing(channel) == 0 && channel->skip_bytes == 0 &&
            (!channel->frame || channel->frame_filled == channel->frame->count);
@@ -97,7 +97,7 @@ static bool is_throttled(const struct channel *channel)
             channel->unsent_bytes >= server->unsent_bytes_max);
 }
 
-static void schedule_flush(struct channel *channel)
+void channel_schedule_flush(struct channel *channel)
 {
     if (!list_is_linked(&channel->flush_link)) {
         list_push_back(&channel->processor->unflushed, &channel->flush_link);
@@ -107,7 +107,7 @@ static void schedule_flush(struct channel *channel)
 static void schedule_read(struct channel *channel)
 {
     bool is_due = channel->stream.is_readable && !channel->has_input_ended;
-    if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
+    if (channel->state == CHANNEL_OPEN && channel_needs_buffer(channel)) {
         is_due = !is_throttled(channel);
     }
     bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
@@ -143,7 +143,7 @@ static void apply_quota(struct channel *channel)
     }
 }
 
-static bool is_logged_in(const struct channel *channel)
+bool channel_is_logged_in(const struct channel *channel)
 {
     return !channel->service || session_is_logged_in(channel->service);
 }
@@ -154,7 +154,7 @@ static void refund_if_trusted(struct channel *channel)
 {
     if (channel->stream.tls && !channel->is_refunded && !channel->stream.is_handshaking &&
         tls_is_established(channel->stream.tls) &&
-        (is_logged_in(channel) || channel->service->is_node)) {
+        (channel_is_logged_in(channel) || channel->service->is_node)) {
         channel->is_refunded = true;
         tls_refund(channel->stream.tls);
     }
@@ -164,7 +164,7 @@ void channel_wake(struct channel *channel)
 {
     schedule_read(channel);
     if (channel->first && channel->stream.is_writable) {
-        schedule_flush(channel);
+        channel_schedule_flush(channel);
     }
 }
 
@@ -199,7 +199,7 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
     channel->state = state;
     channel->ending_ms = processor->ending_count > CHANNEL_ENDING_MAX ? 0 : within_ms;
     channel->paused_ms = 0;
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
 }
 
 void channel_finish(struct channel *channel, uint32_t within_ms, const char *reason)
@@ -209,7 +209,7 @@ void channel_finish(struct channel *channel, uint32_t within_ms, const char *rea
     begin_ending(channel, CHANNEL_FINISHING, within_ms);
 }
 
-static void host_disconnect(void *connection, const char *reason)
+void channel_disconnect(void *connection, const char *reason)
 {
     struct channel *channel = connection;
     if (channel->state <= CHANNEL_FINISHING) {
@@ -218,7 +218,7 @@ static void host_disconnect(void *connection, const char *reason)
     }
 }
 
-static void host_send(void *connection, struct response *response)
+void channel_send(void *connection, struct response *response)
 {
     struct channel *channel = connection;
     if (channel->state > CHANNEL_FINISHING || response->bytes == 0) {
@@ -237,7 +237,7 @@ static void host_send(void *connection, struct response *response)
     }
     channel->last = response;
     channel->unsent_bytes += response->bytes + CHANNEL_CALL_BYTES;
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
 }
 
 static void release_error(struct response *response)
@@ -261,9 +261,9 @@ void channel_reject(struct channel *channel, const struct pyr_error *error)
                                           .piece_count = 1,
                                           .bytes = bytes,
                                           .release = release_error};
-        host_send(channel, &own->response);
+        channel_send(channel, &own->response);
     }
-    host_disconnect(channel, error->message);
+    channel_disconnect(channel, error->message);
 }
 
 static void free_leftover(struct channel *channel)
@@ -302,7 +302,7 @@ static void host_closed(void *connection)
     struct channel *channel = connection;
     ASSERT(channel->state == CHANNEL_CLOSED && channel->pending_count == 0);
     channel->state = CHANNEL_RELEASED;
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
 }
 
 static void close_now(struct channel *channel)
@@ -470,7 +470,7 @@ static void host_frame_release(void *connection, const struct broker_frame *fram
     release_frame(channel, buffer);
     schedule_read(channel);
     if (channel->state == CHANNEL_FINISHING) {
-        schedule_flush(channel);
+        channel_schedule_flush(channel);
     }
 }
 
@@ -480,9 +480,9 @@ static void host_charge(void *connection, int64_t bytes)
 }
 
 static const struct protocol_host channel_host = {
-    .send = host_send,
+    .send = channel_send,
     .frame_release = host_frame_release,
-    .disconnect = host_disconnect,
+    .disconnect = channel_disconnect,
     .closed = host_closed,
     .charge = host_charge,
 };
@@ -491,7 +491,7 @@ static const struct protocol_host channel_host = {
  * small ones, and is rejected otherwise. */
 static bool check_login(struct channel *channel, size_t bytes)
 {
-    if (is_logged_in(channel)) {
+    if (channel_is_logged_in(channel)) {
         return true;
     }
     bool has_oauth = channel->processor->server->options.node->access->verify_token != NULL;
@@ -559,7 +559,7 @@ static struct request_buffer *acquire_frame(struct channel *channel, size_t more
         options->is_overloaded(processor->broker)) {
         return NULL;
     }
-    follow_account(channel);
+    channel_follow_account(channel);
     /* Smaller frames must not keep an older one waiting forever. */
     if (!connection_memory_admits(&channel->memory, bytes, is_idle,
                                   channel_waiting_bytes(channel))) {
@@ -668,7 +668,7 @@ static struct bytes consume(struct channel *channel, struct bytes input)
             shorten_frame(channel);
         } else if (is_full) {
             deliver(channel); /* CHN-1 */
-        } else if (needs_buffer(channel)) {
+        } else if (channel_needs_buffer(channel)) {
             may_continue = grow_frame(channel, input.count);
         } else if (input.count == 0) {
             may_continue = false;
@@ -685,7 +685,7 @@ static void keep_leftover(struct channel *channel, struct bytes rest)
 {
     channel->leftover = io_alloc_raw(io_of(channel), rest.count, alignof(max_align_t));
     if (!channel->leftover) {
-        host_disconnect(channel, "the node is out of memory");
+        channel_disconnect(channel, "the node is out of memory");
         return;
     }
     memcpy(channel->leftover, rest.data, rest.count);
@@ -727,7 +727,7 @@ static void on_tls_failed(struct channel *channel)
      * the channel is rejecting. A plaintext client has had no request delivered. */
     bool is_plaintext = tls_is_plaintext(channel->stream.tls);
     if (!is_plaintext) {
-        host_disconnect(channel, error.message);
+        channel_disconnect(channel, error.message);
     }
     dequeue(channel, channel->unsent_bytes);
     channel->first_sent = 0;
@@ -735,7 +735,7 @@ static void on_tls_failed(struct channel *channel)
         channel_reject(channel, &error);
     }
     ASSERT(channel->state == CHANNEL_REJECTING);
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
 }
 
 static void on_tls_established(struct channel *channel)
@@ -744,7 +744,7 @@ static void on_tls_established(struct channel *channel)
     channel->stream.is_handshaking = false;
     channel->stream.is_writable = true;
     channel->request = (struct progress){.bytes = 0};
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
     if (channel->state != CHANNEL_OPEN || !channel->service) {
         return;
     }
@@ -776,7 +776,7 @@ static void handshake_done(struct io_job *job)
         processor->handshake_error != 0 || tls_is_established(channel->stream.tls);
     channel->stream.is_readable |= channel->has_handshake_ended;
     schedule_read(channel);
-    schedule_flush(channel);
+    channel_schedule_flush(channel);
 }
 
 void channel_start_handshake(struct channel *channel)
@@ -816,7 +816,7 @@ static size_t read_once(struct channel *channel)
     }
     if (error != 0) {
         channel->has_input_ended = true;
-        schedule_flush(channel);
+        channel_schedule_flush(channel);
     }
     if (error != 0 && channel->state == CHANNEL_OPEN) {
         channel_finish(channel, CHANNEL_ENDING_MS, socket_error_text(error));
@@ -838,7 +838,7 @@ static size_t read_once(struct channel *channel)
 size_t channel_read(struct channel *channel)
 {
     size_t bytes = 0;
-    if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
+    if (channel->state == CHANNEL_OPEN && channel_needs_buffer(channel)) {
         const uint8_t *data = channel->leftover ? channel->leftover : channel->prefix;
         struct bytes rest =
             consume(channel, (struct bytes){data + channel->leftover_used,
@@ -877,7 +877,7 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     channel->session =
         channel->protocol->open(processor->broker, &channel_host, channel, channel->address);
     if (!channel->session) {
-        host_disconnect(channel, "the node is out of memory");
+        channel_disconnect(channel, "the node is out of memory");
     } else if (channel->protocol->service_session) {
         channel->service = channel->protocol->service_session(channel->session);
         channel->service->listener = channel->rules;
@@ -885,105 +885,5 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
             session_set_certificate(channel->service, NULL);
         }
         apply_quota(channel);
-    }
-}
-
-/* -- Timeouts -- */
-
-/* Advance @progress by one tick. Fail if the client takes more than @deadline_ms to do @action. */
-static enum pyr_err progress_tick(struct progress *progress,
-                                  const char *action,
-                                  uint32_t deadline_ms,
-                                  struct pyr_error *reterr)
-{
-    progress->age_ms += CHANNEL_TICK_MS;
-    progress->slow_ms += CHANNEL_TICK_MS;
-    if (progress->age_ms > deadline_ms) {
-        return err_set(reterr, PYR_ERR_TIMEOUT, "the client did not %s within %" PRIu32 " ms",
-                       action, deadline_ms);
-    }
-    return PYR_OK;
-}
-
-static enum pyr_err tick_input(struct channel *channel, struct pyr_error *reterr)
-{
-    bool is_paused = needs_buffer(channel) || channel->stream.is_readable ||
-                     channel->processor->handshake == channel;
-    channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
-    channel->silent_ms = is_paused || channel->pending_count > 0 || channel->stream.is_handshaking
-                             ? 0
-                             : channel->silent_ms + CHANNEL_TICK_MS;
-    if (channel->silent_ms > channel->protocol->idle_ms) {
-        return err_set(reterr, PYR_ERR_TIMEOUT,
-                       "idle timeout: nothing was received for %" PRIu32 " ms",
-                       channel->protocol->idle_ms);
-    }
-    if (channel->stream.is_handshaking && !is_paused) {
-        return progress_tick(&channel->request, "complete the TLS handshake", CHANNEL_HANDSHAKE_MS,
-                             reterr);
-    }
-    if (!is_logged_in(channel)) {
-        channel->login_ms += is_paused || channel->pending_count > 0 ? 0 : CHANNEL_TICK_MS;
-        if (channel->service->user || channel->login_ms > CHANNEL_LOGIN_MS) {
-            return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
-                           channel->service->user ? "the user's credential was deleted or changed"
-                                                  : "the client did not log in in time");
-        }
-    }
-    if (is_paused || channel->prefix_count == 0) {
-        return PYR_OK;
-    }
-    return progress_tick(&channel->request, "send its request", CHANNEL_FRAME_MS, reterr);
-}
-
-static enum pyr_err tick_output(struct channel *channel, struct pyr_error *reterr)
-{
-    uint32_t idle_ms = channel->protocol->idle_ms;
-    channel->unwritten_ms += CHANNEL_TICK_MS;
-    if (!channel->first || channel->stream.is_writable || channel->stream.is_handshaking) {
-        return PYR_OK;
-    }
-    if (channel->unwritten_ms > idle_ms) {
-        return err_set(reterr, PYR_ERR_TIMEOUT,
-                       "write timeout: the client has read nothing for %" PRIu32 " ms", idle_ms);
-    }
-    /* A Kafka consumer may leave a response unread while its application is busy. */
-    return progress_tick(&channel->response, "read its response", MAX(idle_ms, CHANNEL_FRAME_MS),
-                         reterr);
-}
-
-static void release_nothing(struct response *response)
-{
-    (void)response;
-}
-
-void channel_tick(struct channel *channel)
-{
-    const struct protocol *protocol = channel->protocol;
-    struct pyr_error error;
-    if (channel->state == CHANNEL_OPEN) {
-        follow_account(channel);
-    }
-    socket_memory_tick(&channel->socket);
-    reclaim_count(channel);
-    connection_memory_settle(&channel->memory);
-    if (channel->state != CHANNEL_OPEN) {
-        channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;
-        schedule_flush(channel);
-    } else if (tick_output(channel, &error) != PYR_OK) {
-        host_disconnect(channel, error.message);
-        /* Close at once, because the client is not reading its responses. */
-        channel->ending_ms = 0;
-    } else if (tick_input(channel, &error) != PYR_OK) {
-        channel_reject(channel, &error);
-    } else if (channel->stream.has_hung_up && channel->paused_ms > CHANNEL_HUNG_UP_MS) {
-        channel_finish(channel, 0, "closed by the other end while reading was paused");
-    } else if (protocol->keepalive.count > 0 && !channel->first &&
-               channel->unwritten_ms >= protocol->idle_ms / TRANSPORT_HEARTBEATS) {
-        channel->keepalive = (struct response){.pieces = &protocol->keepalive,
-                                               .piece_count = 1,
-                                               .bytes = protocol->keepalive.count,
-                                               .release = release_nothing};
-        host_send(channel, &channel->keepalive);
     }
 }

@@ -5,6 +5,7 @@ server_lib = static_library('server', files(
   'access_setup.c',
   'certificates.c',
   'channel.c',
+  'channel_timeouts.c',
   'channel_stream.c',
   'reclaim.c',
   'request_pool.c',
