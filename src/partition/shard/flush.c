@@ -26,13 +26,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "base/mutant.h"
-#include "base/time_units.h"
+#include "partition/shard/flush_parts.h"
 #include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
-#include "partition/state/clock_record.h"
-#include "record/batch.h"
-#include "segment/bypass.h"
 #include "segment/remove.h"
 #include "segment/repair/mirror.h"
 
@@ -209,131 +205,6 @@ void shard_dirty(struct shard *shard, struct partition *partition)
     }
 }
 
-/* -- Selecting the batches of one write -- */
-
-/* A segment write takes whole batches from the cache, and holds references to their cache chunks
- * until it completes. */
-
-/* Return the offset up to which @partition can be written to its segments right now (PAR-13). */
-static int64_t write_end(const struct partition *partition)
-{
-    int64_t end = flush_end(partition);
-    if (partition->bypass_pending != 0 && !MUTANT(bypass_flushed_early)) {
-        end = MIN(partition->offset_durable, end);
-        end = MIN(partition->offset_durable_before, end);
-    }
-    /* If the newest batches were written directly to the segment (bypassing the WAL), leave them
-     * for the next flush. Their last disk block is only partly filled, and the next direct write
-     * can then complete that block. */
-    if (partition->offset_durable_before > partition->offset_written &&
-        segment_bypass_ends_after(partition->segments, partition->cached.bytes_unwritten)) {
-        end = MIN(partition->offset_durable_before, end);
-    }
-    return MAX(end, partition->offset_written);
-}
-
-/* Return the batches of @chunk that are ready to be written to a segment. */
-static struct bytes span_of(const struct partition *partition, const struct cache_chunk *chunk)
-{
-    ASSERT(chunk->log == &partition->cached);
-
-    int64_t end = write_end(partition);
-    size_t bytes_end = chunk->bytes_used;
-    if (chunk->offset_end > end) {
-        /* Only the first unflushed chunk can be partly flushed. */
-        int64_t first = chunk->bytes_written > 0 ? partition->offset_written : chunk->offset_first;
-        struct cache_cursor cursor = {chunk->serial, chunk->bytes_written, first};
-        if (first < end) {
-            (void)cache_chunk_slice(chunk, first, end, &cursor);
-        }
-        bytes_end = cursor.position;
-    }
-    ASSERT(bytes_end >= chunk->bytes_written); /* PAR-9 */
-    return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
-}
-
-/* Return the largest segment size that this disk allows, regardless of the log's settings. Space is
- * freed only in whole segments, so the active segments of all logs together must take only a small
- * part of the disk. */
-static uint64_t segment_bytes_max(const struct partition *partition)
-{
-    const struct shard *shard = partition->shard;
-    if (shard->disk_total_bytes == 0) {
-        return UINT64_MAX;
-    }
-    uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
-    uint64_t bytes = shard->disk_total_bytes / logs / 8;
-    if ((uint64_t)segment_log_end(partition->segments).bytes >= bytes) {
-        /* Let a large log have larger segments, so that it needs fewer files. */
-        bytes += segment_log_bytes(partition->segments) / 16;
-    }
-    return MAX(bytes, ROLL_BYTES_MIN);
-}
-
-/* Return the batches of @span that fit in @bytes_max, but at least one. PAR-14: include the rest of
- * an atomic append. */
-static struct bytes limit_span(const struct partition *partition,
-                               struct bytes span,
-                               size_t bytes_max)
-{
-    struct bytes limited = span;
-    (void)batches_limit(&limited, bytes_max);
-    if (!partition->is_replicated && batches_whole_appends(limited) < limited.count) {
-        limited.count += batches_first_append(bytes_after(span, limited.count)).count;
-    }
-    return limited;
-}
-
-/* Take references to the cached batches for one segment write. There must be at least one. */
-static void parts_acquire(struct partition *partition, size_t bytes_max, struct work_parts *parts)
-{
-    size_t bytes = 0;
-    parts->count = 0;
-    struct cache_chunk *chunk = cache_unwritten(&partition->cached);
-    while (chunk && parts->count < FLUSH_PARTS_MAX && bytes < bytes_max) {
-        struct bytes span = span_of(partition, chunk);
-        if (span.count > bytes_max - bytes) {
-            span = limit_span(partition, span, bytes_max - bytes);
-        }
-        if (parts->count > 0 && span.count > bytes_max - bytes) {
-            break; /* The next batch does not fit in this write. */
-        }
-        if (span.count > 0) {
-            cache_chunk_acquire(chunk);
-            parts->chunks[parts->count] = chunk;
-            parts->spans[parts->count] = span;
-            parts->count++;
-            bytes += span.count;
-        }
-        bool is_whole = span.data + span.count == chunk->data + chunk->bytes_used;
-        chunk = is_whole ? chunk->next : NULL;
-    }
-    ASSERT(parts->count > 0);
-}
-
-/* Return the time that the log had recorded, for retention, as of the first batch in @parts. The
- * segment write finds later times in the control batches within @parts. */
-static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
-{
-    if (!partition->is_replicated) {
-        return partition->clock.newest_ms;
-    }
-    struct bytes first = parts->spans[0];
-    struct batch_header header = batch_header_of(first);
-    first.count = header.bytes;
-    return clock_after_batches(first, partition->flush.clock_written_ms);
-}
-
-static void parts_release(struct work_parts *parts)
-{
-    ASSERT(parts->count <= FLUSH_PARTS_MAX);
-
-    for (size_t index = 0; index < parts->count; index++) {
-        cache_chunk_release(parts->chunks[index]);
-    }
-    parts->count = 0;
-}
-
 /* -- One append -- */
 
 int64_t flush_end(const struct partition *partition)
@@ -415,7 +286,7 @@ static void append_apply(struct shard *shard, struct work *work)
     uint64_t bytes = work->as.append.bytes_taken;
     bool is_cut_short = work->as.append.is_cut_short || work->parts.count == FLUSH_PARTS_MAX;
     enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
-    parts_release(&work->parts);
+    flush_parts_release(&work->parts);
     if (!flush_check_result(partition, err, &error)) {
         return; /* The log still has unflushed data, so a later step retries the flush. */
     }
@@ -464,7 +335,7 @@ static void append_apply(struct shard *shard, struct work *work)
 /* Prepare @work as a job that writes the batches in work->parts to the log's segments. */
 static bool plan_write(struct partition *partition, struct work *work)
 {
-    int64_t clock_ms = parts_clock(partition, &work->parts);
+    int64_t clock_ms = flush_parts_clock(partition, &work->parts);
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < work->parts.count && err == PYR_OK; index++) {
@@ -475,7 +346,7 @@ static bool plan_write(struct partition *partition, struct work *work)
                                   work->parts.count, clock_ms, &error);
     }
     if (err != PYR_OK) {
-        parts_release(&work->parts);
+        flush_parts_release(&work->parts);
         on_plan_error(partition->shard, err, &error);
         return false;
     }
@@ -487,16 +358,16 @@ static bool plan_write(struct partition *partition, struct work *work)
 
 bool flush_plan_append(struct partition *partition, struct work *work)
 {
-    if (partition->works[WORK_APPEND] || partition->offset_written == write_end(partition)) {
+    if (partition->works[WORK_APPEND] || partition->offset_written == flush_write_end(partition)) {
         return false;
     }
-    uint64_t segment_bytes = segment_bytes_max(partition);
+    uint64_t segment_bytes = flush_segment_bytes_max(partition);
     if ((uint64_t)segment_log_end(partition->segments).bytes >= segment_bytes) {
         segment_log_roll_soon(partition->segments);
     }
     /* Use small writes on a full disk, so that a little free space is enough to make progress. */
     bool is_small = partition->shard->is_disk_full || segment_bytes < FLUSH_BYTES_MAX;
-    parts_acquire(partition, is_small ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX, &work->parts);
+    flush_parts_acquire(partition, is_small ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX, &work->parts);
     return plan_write(partition, work);
 }
 
@@ -763,7 +634,7 @@ static bool flush_can_start(const struct partition *partition)
     bool is_busy = partition->works[WORK_APPEND] ||
                    segment_log_is_installing(partition->segments) ||
                    segment_recreate_is_due(partition->segments);
-    return !is_busy && partition->offset_written < write_end(partition);
+    return !is_busy && partition->offset_written < flush_write_end(partition);
 }
 
 /* Return the first log that is due for a flush to its segments and is not being flushed already.

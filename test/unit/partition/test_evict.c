@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests chunk allocation in partition/cache/cache.c: memory reuse across chunk sizes, and both
- * memory limits.
+ * Tests chunk allocation in partition/cache/chunk_alloc.c: memory reuse across chunk sizes, and
+ * both memory limits.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,8 +10,7 @@
 #include "io/budget.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
-/* NOLINTNEXTLINE(bugprone-suspicious-include): the test needs the internals of the cache. */
-#include "partition/cache/cache.c"
+#include "partition/cache/chunk_alloc.h"
 
 #define KIBI ((size_t)1 << 10)
 #define MEBI ((size_t)1 << 20)
