@@ -32,8 +32,8 @@ test_env = {
 }
 
 # These suites need more packages than those of `tools/setup.sh test`, or the whole machine. They run only if --suite names them.
-optional_suites = ['lint', 'web', 'model', 'clients', 'margins', 'soak', 'mutants', 'coverage', 'fuzzers', 'debian', 'filesystems',
-  'foreign', 'clocks', 'upgrade', 'manual', 'guest', 'interop']
+optional_suites = ['lint', 'analysis', 'web', 'model', 'clients', 'margins', 'soak', 'mutants', 'coverage', 'fuzzers', 'debian',
+  'filesystems', 'foreign', 'clocks', 'upgrade', 'manual', 'guest', 'interop']
 
 # The setups, for `meson test --setup=NAME`. A `short` run leaves out the slow cases. The percentage scales the iterations of
 # randomized and exhaustive tests. Time limits only catch hangs: the shortest is ten minutes.

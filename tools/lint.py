@@ -3,14 +3,14 @@
 """Run one of the checks that need a compiler or a linter. Prints one TAP case per file.
 
     tools/lint.py format       clang-format would change nothing
-    tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of the release build
-    tools/lint.py analyzer     the same with the static analyzer's full path budget (several times slower)
+    tools/lint.py clang-tidy   the checks in .clang-tidy but the static analyzer, using the compile commands of the release build
+    tools/lint.py analyzer     clang's static analyzer on src/
     tools/lint.py cppcheck     cppcheck on src/
     tools/lint.py ruff         ruff would reformat no Python file, and finds nothing with the rules in .ruff.toml
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
     tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
 
-clang-tidy and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
+clang-tidy, the analyzer and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
 the file, the project headers that it includes, the compiler flags, the linter's version and checks, and this script.
 
 Debian 12 has no package of ruff, so the first run installs it from PyPI into ~/.cache/pyralog/ruff-VERSION.
@@ -229,19 +229,20 @@ def joined_file(paths):
         yield joined.name
 
 
-def tidy_group(paths, flags, nodes):
-    """Return clang-tidy's findings in each of @paths."""
-    is_clean = False
+def tidy_group(paths, flags):
+    """Return clang-tidy's findings in each of @paths, without those of the analyzer."""
     if len(paths) > 1:
         with joined_file(paths) as joined:
             # gcc checks each file for shadowed names.
-            is_clean = not run_clang_tidy(joined, [*flags, "-Wno-shadow", f"-iquote{paths[0].parent}"], "-clang-analyzer-*")
-    # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
-    if not is_in_src(paths[0]):
-        return ["" if is_clean else run_clang_tidy(path, flags, "-clang-analyzer-*") for path in paths]
-    budget = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
-    checks = "-bugprone-*,-cert-*,-misc-*,-performance-*,-readability-*" if is_clean else ""
-    return [run_clang_tidy(path, [*flags, *budget], checks) for path in paths]
+            if not run_clang_tidy(joined, [*flags, "-Wno-shadow", f"-iquote{paths[0].parent}"], "-clang-analyzer-*"):
+                return [""] * len(paths)
+    return [run_clang_tidy(path, flags, "-clang-analyzer-*") for path in paths]
+
+
+def analyze_group(paths, flags):
+    """Return the static analyzer's findings in each of @paths."""
+    budget = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={TIDY_NODES}")
+    return [run_clang_tidy(path, [*flags, *budget], "-bugprone-*,-cert-*,-misc-*,-performance-*,-readability-*") for path in paths]
 
 
 def check_files(tap, commands, settings, check_group):
@@ -273,7 +274,8 @@ def compiled_files():
         yield row, [path for path in map(Path.resolve, paths) if ROOT in path.parents and RELEASE not in path.parents]
 
 
-def check_clang_tidy(tap, nodes=TIDY_NODES):
+def tidy_commands():
+    """Return the compiler flags of each file of the release build."""
     commands = {}
     for row, paths in compiled_files():
         # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
@@ -281,12 +283,21 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         flags = [flag for flag in flags if not flag.startswith(FLAGS_IGNORED)]
         for path in paths:
             commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
-    settings = run([CLANG_TIDY, "--version"])[1].partition("Host CPU")[0] + (ROOT / ".clang-tidy").read_text()
-    check_files(tap, commands, f"{settings} {nodes}", lambda paths, flags: tidy_group(paths, flags, nodes))
+    return commands
+
+
+def tidy_settings():
+    return run([CLANG_TIDY, "--version"])[1].partition("Host CPU")[0] + (ROOT / ".clang-tidy").read_text()
+
+
+def check_clang_tidy(tap):
+    check_files(tap, tidy_commands(), tidy_settings(), tidy_group)
 
 
 def check_analyzer(tap):
-    check_clang_tidy(tap, nodes=None)
+    # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
+    commands = {path: flags for path, flags in tidy_commands().items() if is_in_src(path)}
+    check_files(tap, commands, f"{tidy_settings()} analyzer", analyze_group)
 
 
 def run_cppcheck(path):

@@ -13,9 +13,11 @@ test('manual', python, args: [python_runner, 'manual'], depends: programs, proto
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
 test('abi', python, args: [files('abi.py'), 'check'], protocol: 'tap', suite: 'lint')
 test('ruff', python, args: [files('lint.py'), 'ruff'], protocol: 'tap', suite: 'lint')
-foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
+# The gate leaves out the suite `analysis`, which takes minutes without its cache.
+foreach check, suite : {
+  'clang-tidy': 'lint', 'format': 'lint', 'headers': 'lint', 'symbols': 'lint', 'analyzer': 'analysis', 'cppcheck': 'analysis'}
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
-    protocol: 'tap', suite: 'lint')
+    protocol: 'tap', suite: suite)
 endforeach
 
 # Each kind of build checks that its own instrumentation works.

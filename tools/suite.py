@@ -31,12 +31,11 @@ SKIPS_FILE = "test/skips.txt"
 Part = collections.namedtuple("Part", "kind setup suites summary")
 
 # The parts of each mode. They run one after the other, so that no compiler or simulator runs beside real nodes.
-LINT = Part("release", "full", "lint", "the style checks and linters")
 MODES = {
     "default": {"default": Part("release", "default", "", "the default tests")},
-    "lint": {"lint": LINT},
+    "lint": {"lint": Part("release", "full", "lint analysis", "the style checks, linters and static analyzers")},
     "ci": {
-        "lint": LINT,
+        "lint": Part("release", "full", "lint", "the style checks and linters"),
         "asan": Part("asan", "default", "unit fuzz", "the default unit tests and the fuzzers' corpus under ASan and UBSan"),
         "nodes": Part("release", "sampled", "cluster tools web", "the functional tests on real nodes"),
     },
@@ -52,6 +51,7 @@ MODES = {
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
         "coverage": Part("release", "full", "coverage", "the check that the tests reach 85% of the storage engine's branches"),
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
+        "analysis": Part("release", "full", "analysis", "the static analyzers of clang and cppcheck"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
         "manual": Part("release", "full", "manual", "the documentation site, its links and its search"),
         "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),
@@ -67,6 +67,7 @@ PACKAGE_LEVELS = {
     "tsan build": "ci",
     "fuzz build": "ci",
     "lint": "ci",
+    "analysis": "ci",
     "tools": "ci",
     "web": "ci",
     "model": "ci",
@@ -225,7 +226,7 @@ def parse_arguments():
             help=f"{text} (default: all parts)",
         )
     for mode, text in (
-        ("lint", "run only the style checks and linters"),
+        ("lint", "run only the style checks, linters and static analyzers"),
         ("guest", "test the packages on real kernels, under systemd and under Docker, in QEMU"),
         ("interop", "run third-party Kafka clients, tools and test suites, and test the packages"),
     ):

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [full, nodes, margins, upgrade, soak, asan, mutants, coverage, tsan, fuzzers, manual, debian, filesystems, foreign]
+        part: [full, nodes, margins, upgrade, soak, asan, mutants, coverage, tsan, analysis, fuzzers, manual, debian, filesystems, foreign]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
