@@ -191,9 +191,9 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 #define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
 #define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
 
-/* The most memory that a shard takes for its segment reads for other replicas, even if its memory
- * budget would allow more. See replica/peer_read.h. */
-#define PEER_READS_BYTES_MAX ((uint64_t)(16 * MIB))
+/* The most memory that a shard takes for the segment reads of its replicas, even if its memory
+ * budget would allow more. See replica/read_queue.h. */
+#define REPLICA_READS_BYTES_MAX ((uint64_t)(16 * MIB))
 
 /* A follower that lags by this much counts as far behind. The data that is read for it is kept out
  * of the page cache, where it would evict more useful pages. */

@@ -1,71 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/replica/peer_read.h"
 
-#include "io/budget.h"
 #include "partition/replica/internal.h"
 #include "record/batch.h"
 
-/* Make @bytes the amount of memory that is charged for the buffer of @read. */
-static void set_buffer_charge(struct peer_read *read, uint64_t bytes)
+static void start_log_read(struct queued_read *queued)
 {
-    struct shard *shard = read->replica->partition->shard;
+    struct peer_read *read = container_of(queued, struct peer_read, queued);
 
-    budget_charge(shard->io, ACCOUNT_NODE, MEMORY_REQUESTS,
-                  (int64_t)bytes - (int64_t)read->charged_bytes);
-    shard->peer_reads.bytes -= read->charged_bytes;
-    shard->peer_reads.bytes += bytes;
-    read->charged_bytes = bytes;
-}
-
-static void release_buffer(struct peer_read *read)
-{
-    log_reader_deinit(&read->log.reader);
-    set_buffer_charge(read, 0);
-}
-
-/* Return whether a read whose buffer takes @bytes may start on @shard now. */
-static bool may_start_read(const struct shard *shard, uint64_t bytes)
-{
-    uint64_t bytes_max = budget_fraction(shard->io, FRACTION_PEER_READS) / shard->dir->shards;
-
-    return shard->peer_reads.running_count == 0 ||
-           shard->peer_reads.bytes + bytes <= MIN(bytes_max, PEER_READS_BYTES_MAX);
-}
-
-void peer_read_start_waiting(struct shard *shard)
-{
-    struct shard_peer_reads *reads = &shard->peer_reads;
-
-    while (!list_is_empty(&reads->waiting)) {
-        struct peer_read *read =
-            container_of(list_first(&reads->waiting), struct peer_read, waiting_link);
-        const struct log_reader *reader = &read->log.reader;
-        uint64_t bytes = log_reader_memory_bytes(reader, reader->buffer_bytes_min);
-        if (!may_start_read(shard, bytes)) {
-            return;
-        }
-        list_remove(&read->waiting_link);
-        set_buffer_charge(read, bytes);
-        reads->running_count++;
-        log_read_start(&read->log, shard->loop);
-    }
+    log_read_start(&read->log, queued->shard->loop);
 }
 
 static void read_done(struct log_read *log)
 {
     struct peer_read *read = log->ctx;
-    struct shard *shard = read->replica->partition->shard;
-    size_t bytes_needed = log->reader.run.bytes_needed;
     ASSERT(read->replica->reads > 0);
 
-    shard->peer_reads.running_count--;
-    if (log->err == PYR_ERR_TOO_LARGE && bytes_needed > log->reader.buffer.count) {
-        /* The first batch is larger than the buffer. Wait for more memory, at the head of the
-         * queue. */
-        release_buffer(read);
-        log->reader.buffer_bytes_min = bytes_needed;
-        list_push_front(&shard->peer_reads.waiting, &read->waiting_link);
-        peer_read_start_waiting(shard);
+    if (!read_queue_finish(&read->queued, log->err)) {
         return;
     }
     partition_check_read(read->replica->partition, log);
@@ -96,17 +47,15 @@ struct peer_read *peer_read_create(struct replica *replica,
         (struct segment_read){.offset = offset, .offset_end = offset_end, .bytes_max = bytes_max};
     read->log.done = read_done;
     read->log.ctx = read;
+    read->queued = (struct queued_read){
+        .shard = partition->shard, .reader = &read->log.reader, .start = start_log_read};
     return read;
 }
 
 void peer_read_start(struct peer_read *read)
 {
-    struct shard *shard = read->replica->partition->shard;
-
-    release_buffer(read);
     read->replica->reads++;
-    list_push_back(&shard->peer_reads.waiting, &read->waiting_link);
-    peer_read_start_waiting(shard);
+    read_queue_add(&read->queued);
 }
 
 bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches)
@@ -150,7 +99,7 @@ void peer_read_free(struct peer_read *read)
     struct partition *partition = read->replica->partition;
     ASSERT(read->is_done || read->replica->reads == 0);
 
-    release_buffer(read);
+    read_queue_release(&read->queued);
     segment_log_view_release(partition->segments, &read->log.view);
     io_free(partition->shard->io, read);
 }

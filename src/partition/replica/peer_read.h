@@ -2,22 +2,14 @@
 /*
  * An asynchronous segment read on behalf of another replica: a follower that is catching up, or a
  * peer that is repairing a damaged range. Completion schedules the local replica, whose next step
- * sends the data.
- *
- * After a restart, a follower may lag in thousands of logs, and each read needs a buffer. The reads
- * of a shard therefore wait in one queue. The first one starts when its buffer fits into the
- * shard's part of the memory budget, or when no other read is running. So neither a large batch nor
- * a replica that is slow to free its buffer can block the queue. The buffers are charged to the
- * node, but the reads never wait for clients to free memory, because commits may depend on them.
+ * sends the data. The read waits for its buffer in the shard's queue (read_queue.h).
  */
 #pragma once
 
-#include "base/list.h"
-#include "partition/log/reader.h"
+#include "partition/replica/read_queue.h"
 #include "replication/message.h"
 
 struct replica;
-struct shard;
 
 struct peer_read {
     struct log_read log;
@@ -32,8 +24,7 @@ struct peer_read {
     uint64_t start_ns;
     /* Next read in the replica's list: either `repair_sources` or `orphaned_reads`. */
     struct peer_read *next;
-    struct list_node waiting_link; /* Link in the shard's queue of reads that wait for memory. */
-    uint64_t charged_bytes;        /* What is charged for the buffer; 0 until the read runs. */
+    struct queued_read queued;
     bool is_done;
 };
 
@@ -48,10 +39,6 @@ struct peer_read *peer_read_create(struct replica *replica,
 /** Start @read as soon as there is memory for it. It must not be freed until is_done is set. A
  * finished read may be started again, which drops its data. */
 void peer_read_start(struct peer_read *read);
-
-/** Start the waiting reads of @shard for which there is memory. Call this after the replicas have
- * run, because they free the buffers of the finished reads. */
-void peer_read_start_waiting(struct shard *shard);
 
 /** Complete the APPEND message read->message after @read has finished. This sets its end offset,
  * and also its epochs if the consensus state machine no longer knew them. *@ret_batches receives

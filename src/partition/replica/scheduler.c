@@ -14,7 +14,7 @@
  */
 #include "base/mutant.h"
 #include "partition/replica/internal.h"
-#include "partition/replica/peer_read.h"
+#include "partition/replica/read_queue.h"
 
 /* The shortest machine suspend that is detected. Shorter ones fit in the lease's allowance for
  * clock drift, and cannot be told apart from preemption. */
@@ -82,7 +82,7 @@ void shard_replicas_step(struct shard *shard)
 {
     bool has_more_blocked = step_replicas(&shard->blocked, FAILED_RETRIES_MAX);
     bool has_more_scheduled = step_replicas(&shard->scheduled, UINT32_MAX);
-    peer_read_start_waiting(shard);
+    read_queue_start_waiting(shard);
     if (has_more_blocked || has_more_scheduled) {
         io_timer_start(shard->loop, &shard->step_timer, io_now_mono_ns(shard->io));
     }

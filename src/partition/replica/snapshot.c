@@ -27,6 +27,7 @@
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/read_queue.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/state_file.h"
@@ -58,6 +59,7 @@ struct state_build {
     uint64_t log_bytes;   /* The size of the segments when the build started. */
     int64_t replay_start; /* replica_replay_start() at that time. */
     struct log_reader reader;
+    struct queued_read queued;
     struct segment_view view;
     struct segment_read want;
     /* The range of unreadable batches that the last read ran into, or all zeros. */
@@ -257,14 +259,36 @@ static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
     return err;
 }
 
+static void release_view(struct state_build *build)
+{
+    if (build->view.segment) {
+        segment_log_view_release(build->replica->partition->segments, &build->view);
+    }
+}
+
+/* Return whether the segment reads of @build wait in the shard's queue. Those of a replica that is
+ * being opened do not, because the node limits how many replicas it opens at once. */
+static bool uses_read_queue(const struct state_build *build)
+{
+    return build->reader.has_fixed_buffer;
+}
+
+static bool is_reading(const struct state_build *build)
+{
+    return build->task.is_running || read_queue_is_waiting(&build->queued);
+}
+
 static void on_snapshot_read(struct io_task *task)
 {
     struct state_build *build = task->job.ctx;
     struct replica *replica = build->replica;
-    if (build->view.segment) {
-        segment_log_view_release(replica->partition->segments, &build->view);
-    }
+
     replica->reads--;
+    bool was_queued = task->run == segment_read && uses_read_queue(build);
+    if (was_queued && !read_queue_finish(&build->queued, task->err)) {
+        return;
+    }
+    release_view(build);
     replica->state_retry_ns = 0;
     if (replica->partition->replica) { /* Do not schedule a replica that is still being opened. */
         replica_schedule(replica);
@@ -280,6 +304,11 @@ static void read_start(struct replica *replica,
                                    .done = on_snapshot_read};
     replica->reads++;
     io_task_start(replica->partition->shard->loop, &build->task);
+}
+
+static void start_queued_read(struct queued_read *queued)
+{
+    read_start(container_of(queued, struct state_build, queued)->replica, segment_read);
 }
 
 /* Apply the cached batches from @offset onward to the state that is being rebuilt. At the first
@@ -311,7 +340,11 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     replica->state = (struct partition_state){.io = build->state.io,
                                               .membership = &replica->membership,
                                               .seed = build->state.seed};
-    read_start(replica, segment_read);
+    if (uses_read_queue(build)) {
+        read_queue_add(&build->queued);
+    } else {
+        read_start(replica, segment_read);
+    }
     return PYR_OK;
 }
 
@@ -373,7 +406,8 @@ void replica_state_cancel_build(struct replica *replica)
     if (build) {
         io_task_wait(&build->task);
         partition_state_clear(&build->state);
-        log_reader_deinit(&build->reader);
+        read_queue_release(&build->queued);
+        release_view(build);
         io_free(replica->state.io, build->snapshot.data);
         io_free(replica->state.io, build);
         replica->build = NULL;
@@ -389,7 +423,7 @@ static enum pyr_err build_start(struct replica *replica)
         /* A build without a snapshot reads compacted segments from the beginning. */
         int64_t needed = MAX(build->want.offset, build->replay_start);
         bool is_overtaken = build->state.is_known && needed < replica_replay_start(replica);
-        if (build->task.is_running || (!build->is_stale && !is_overtaken)) {
+        if (is_reading(build) || (!build->is_stale && !is_overtaken)) {
             return PYR_OK;
         }
         replica_state_cancel_build(replica);
@@ -407,6 +441,9 @@ static enum pyr_err build_start(struct replica *replica)
     build->log_bytes = segment_log_bytes(replica->partition->segments);
     build->replay_start = replica_replay_start(replica);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
+    build->reader.has_fixed_buffer = replica->partition->replica != NULL;
+    build->queued = (struct queued_read){
+        .shard = replica->partition->shard, .reader = &build->reader, .start = start_queued_read};
     replica->build = build;
     if (!replica->partition->is_inline) {
         read_start(replica, snapshot_read);
@@ -432,7 +469,7 @@ bool replica_state_build(struct replica *replica)
 
     enum pyr_err err = build_start(replica);
     while (err == PYR_OK && !replica->state.is_known) {
-        if (replica->build->task.is_running) {
+        if (is_reading(replica->build)) {
             replica->state_retry_ns = UINT64_MAX; /* on_snapshot_read() resets this time. */
             return false;
         }

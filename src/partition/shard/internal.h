@@ -132,8 +132,8 @@ struct turn_queue {
     uint32_t taken_count;
 };
 
-/* The segment reads for other replicas. See partition/replica/peer_read.h. */
-struct shard_peer_reads {
+/* The segment reads of the replicas. See partition/replica/read_queue.h. */
+struct shard_read_queue {
     struct list waiting; /* The reads that wait for memory, in the order in which they start. */
     uint32_t running_count;
     uint64_t bytes; /* The size of the buffers of the running and the finished reads. */
@@ -347,8 +347,8 @@ struct shard {
     /* Owner: replica/timeout_queue.c. Limits how many leaders run their periodic quorum check at
      * once. */
     struct turn_queue leader_turns;
-    /* Owner: replica/peer_read.c. Limits the memory of the segment reads for other replicas. */
-    struct shard_peer_reads peer_reads;
+    /* Owner: replica/read_queue.c. Limits the memory of the segment reads of the replicas. */
+    struct shard_read_queue read_queue;
     /* Owner: cleanup/retention.c. Progress of the removal of old segments. */
     struct shard_retention retention;
     /* Owner: cleanup/compaction.c. The running compactions, and when to start more. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Lets a node catch up on many logs at once, and watches the memory that their leaders take to read
- * the segments. Covers partition/replica/peer_read.c.
+ * the segments. Covers partition/replica/peer_read.c and partition/replica/read_queue.c.
  */
 #include <stdio.h>
 
@@ -10,6 +10,7 @@
 #include "io/usage.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
 
 /* The node LAGGING is the last one, so the leaders are the nodes below it. */
@@ -167,4 +168,46 @@ TEST(catch_up_memory, reads_continue_when_no_memory_is_free_for_clients)
 
     fixture.keeps_memory_full = true;
     catch_up(&fixture);
+}
+
+static struct replica *replica_of(const struct fixture *fixture, uint32_t index)
+{
+    return hosted_find(cluster_sim_broker(fixture->cluster, 0, 0), &fixture->logs[index])->replica;
+}
+
+static bool has_all_states(const struct fixture *fixture)
+{
+    for (uint32_t index = 0; index < fixture->log_count; index++) {
+        if (!replica_of(fixture, index)->state.is_known) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Discard the producer state of every replica on node 0, as a long truncation does. Wait until it
+ * is rebuilt, and destroy the cluster. */
+static void rebuild_states(struct fixture *fixture)
+{
+    uint64_t deadline_ns = cluster_sim_now_ns(fixture->cluster) + (60 * NS_PER_S);
+
+    cluster_sim_slow_disk(fixture->cluster, 0, 100 * NS_PER_MS);
+    for (uint32_t index = 0; index < fixture->log_count; index++) {
+        partition_state_clear(&replica_of(fixture, index)->state);
+        replica_schedule(replica_of(fixture, index));
+    }
+    while (!has_all_states(fixture)) {
+        CHECK(cluster_sim_now_ns(fixture->cluster) < deadline_ns);
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+        sample_memory(fixture, io_of(fixture, 0));
+    }
+    cluster_sim_destroy(fixture->cluster);
+}
+
+TEST(catch_up_memory, reads_that_rebuild_producer_states_share_the_same_part)
+{
+    struct fixture fixture = create_lag(LOGS_MAX, 300 * KIB);
+
+    rebuild_states(&fixture);
+    assert_in_range(fixture.charged_bytes_max, 512 * KIB, 2 * MIB);
 }
