@@ -11,7 +11,7 @@ import unittest
 from pathlib import Path
 
 import harness
-from manual_page import FIRST_PORT, Page, narrow, pattern, steps
+from manual_page import FIRST_PORT, Page, pattern
 
 NAMED = re.compile(r"`(pyralog [^`]+)`|^    (pyralog [^#\n]+)|until (pyralog [^;]+);", re.M)
 JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
@@ -38,14 +38,10 @@ class Docs(unittest.TestCase):
     def follow(self, name, json_file=None):
         """Run the commands of the page @name and check their output. @json_file gets the page's first JSON block."""
         text = (harness.ROOT / name).read_text()
-        self.assertTrue(steps(text), f"{name} has no command")
         with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             if json_file:
                 Path(directory, json_file).write_text(JSON.search(text).group(1))
-            for command, expected in steps(text):
-                status, output = page.type(command)
-                self.assertEqual(status, 0, f"{name}: $ {command}\n{output}")
-                self.assertTrue(pattern(expected).fullmatch(narrow(output)), f"{name}: $ {command}\n{output}")
+            page.follow(text)
 
     def test_getting_started(self):
         """docs: the getting started guide matches the actual output"""
@@ -160,3 +156,6 @@ class Docs(unittest.TestCase):
         self.assertTrue(pattern(lines).fullmatch("topic orders\n a\n b\n copies 3; x\n"))
         self.assertFalse(pattern(lines).fullmatch("topic orders\n a\n"))
         self.assertFalse(pattern(["a", "b"]).fullmatch("a\n"))
+        with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
+            for block, failing in ("$ echo a\nb", []), ("$ false", []), ("$ true", ["true"]):
+                self.assertRaises(AssertionError, page.follow, f"```console\n{block}\n```", failing)

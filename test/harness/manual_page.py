@@ -35,6 +35,11 @@ def steps(page):
     return found
 
 
+def downloads(page):
+    """Return whether @page installs packages, so that only `--interop` can run it."""
+    return any("pip install" in command for command, _ in steps(page))
+
+
 def narrow(text):
     """Collapse runs of spaces in @text."""
     return re.sub(" +", " ", text)
@@ -58,7 +63,7 @@ class Page:
     """Runs the commands of one page."""
 
     def __init__(self, directory):
-        self.directory, self.dev = directory, None
+        self.directory, self.dev, self.seconds_max = directory, None, SECONDS_MAX
         self.ports = free_ports()
         self.port = self.ports[0].number
         self.environment = {
@@ -83,10 +88,39 @@ class Page:
             text = text.replace(f"{harness.HOST}:{self.port + number}", f"{harness.HOST}:{FIRST_PORT + number}")
         return re.sub(r"  export PYRALOG_SERVER=.*\n", "", text)
 
+    def actual(self, text):
+        """Replace the documented ports in @text with the actual ones."""
+        text = text.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
+        return re.sub(rf"(localhost|{harness.HOST}):{KAFKA_PORT}", f"{harness.HOST}:{self.port + 3}", text)
+
+    def use_clone(self):
+        """Let the commands find the clone's bindings and examples, and the library as if it were installed."""
+        build = harness.program().parents[2]
+        for name in "bindings", "examples":
+            (self.directory / name).symlink_to(harness.ROOT / name)
+        self.environment |= {
+            "PKG_CONFIG_PATH": str(build / "meson-uninstalled"),
+            "CPATH": str(harness.ROOT / "include"),
+            "LD_LIBRARY_PATH": str(build / "src" / "lib"),
+        }
+
+    def prepare(self, *commands):
+        """Run @commands, which the page does not show."""
+        for command in commands:
+            status, output = self.type(command)
+            assert status == 0, f"$ {command}\n{output}"
+
+    def follow(self, text, failing=()):
+        """Run the commands of the page @text and check their output. Those in @failing must fail, and the others succeed."""
+        assert steps(text), "the page has no command"
+        for command, expected in steps(text):
+            status, output = self.type(command)
+            assert (status != 0) == (command in failing), f"$ {command}\n{output}exit status {status}"
+            assert pattern(expected).fullmatch(narrow(output)), f"$ {command}\n{output}"
+
     def type(self, command):
         """Run @command and return its status and what it printed."""
-        command = command.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
-        command = re.sub(rf"(localhost|{harness.HOST}):{KAFKA_PORT}", f"{harness.HOST}:{self.port + 3}", command)
+        command = self.actual(command)
         if not command.startswith("pyralog dev"):
             done = subprocess.run(
                 ["bash", "-o", "pipefail", "-c", command],
@@ -96,7 +130,7 @@ class Page:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                timeout=SECONDS_MAX,
+                timeout=self.seconds_max,
                 check=False,
             )
             return done.returncode, self.printed(done.stdout)
