@@ -16,3 +16,5 @@ foreach name, cases : {
   test(name, python, args: [python_runner, name], depends: programs + completions + [pyralog_shared],
     env: in_memory + {'PYRALOG_SHORT_CASES': ' '.join(cases)}, suite: 'cluster', kwargs: cluster_test)
 endforeach
+test('recipes', python, args: [python_runner, 'recipes'], depends: programs + [pyralog_shared], env: in_memory,
+  suite: ['cluster', 'slow', 'nightly'], kwargs: cluster_test)

@@ -34,6 +34,9 @@ test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_mem
 test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], env: {'KGO_TEST_RECORDS': '30000'},
   kwargs: exclusive_test)
 test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
+# It builds the Python package in the same directory as arrow_readers and pip do.
+test('quick_starts', python, args: files('quick_starts.py'),
+  kwargs: exclusive_test + {'depends': [program_pyralog, pyralog_shared, pyralog_static]})
 test('kafka_tests', python, args: files('kafka_tests.py'), env: in_memory, kwargs: exclusive_test)
 test('migrate_kafka', python, args: files('migrate.py'), kwargs: exclusive_test)
 test('forward_kafka', python, args: files('forward.py'), kwargs: exclusive_test)

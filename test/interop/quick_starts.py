@@ -1,0 +1,83 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Follow each page of docs/quick-starts, and the recipes that download packages, against `pyralog dev`.
+
+    quick_starts.py [TEXT]...    run only the pages whose name contains one of these texts
+
+A block of code that follows the words "as `NAME`:" is saved in that file first. test/harness/manual_page.py runs the commands.
+"""
+
+import contextlib
+import os
+import re
+import sys
+import tempfile
+from pathlib import Path
+
+import interop
+import arrow_readers
+import confluent_python
+import franz_go
+from manual_page import Page, downloads
+
+DOCS = interop.ROOT / "docs"
+EXAMPLES = interop.ROOT / "examples" / "quick-start"
+FILE = re.compile(r"as `([\w.-]+)`:\n\n```\w+\n(.*?)^```$", re.S | re.M)
+LICENSE_LINE = re.compile(r"\A.*SPDX-License-Identifier.*\n")
+BUILD_SECONDS_MAX = 3600
+PAYMENTS = """{"country":"DE","total":30}\n{"country":"FR","total":12}\n{"country":"DE","total":5}"""
+# The commands that create the situation from which a recipe starts.
+SITUATIONS = {"export-to-parquet": ["pyralog topic create payments", f"echo '{PAYMENTS}' | pyralog produce payments"]}
+
+
+def environment(name, directory):
+    """Return the variables that pin the versions for the page @name, and keep its compilers' output for the next run."""
+    constraints = directory / "constraints.txt"
+    constraints.write_text("\n".join([f"confluent-kafka=={confluent_python.VERSION}", *arrow_readers.PACKAGES]))
+    variables = {
+        "PIP_CONSTRAINT": str(constraints),
+        "PYRALOG_BUILD": str(interop.harness.program().parents[2]),
+        "CARGO_TARGET_DIR": str(interop.CACHE / "quick-start-rust"),
+        "MAVEN_OPTS": os.environ.get("MAVEN_OPTS", "") + " -Djansi.noreset=true",  # Or Maven ends its output with an escape code.
+    }
+    if name == "go":
+        go, go_variables = franz_go.install_go(interop.cached(f"quick-start-{franz_go.TOOLCHAIN}", lambda _: None))
+        variables |= go_variables | {"PATH": f"{Path(go).parent}:{interop.harness.program().parent}:{os.environ['PATH']}"}
+    return variables
+
+
+def follow(path):
+    text = path.read_text()
+    with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
+        page.use_clone()
+        page.seconds_max = BUILD_SECONDS_MAX
+        page.environment |= environment(path.stem, page.directory)
+        for name, code in FILE.findall(text):
+            (page.directory / name).write_text(page.actual(code))
+        page.prepare("pyralog dev", *SITUATIONS.get(path.stem, []))
+        page.follow(text)
+
+
+def check_code(path):
+    shown = dict(FILE.findall(path.read_text()))
+    files = {file.name: LICENSE_LINE.sub("", file.read_text()) for file in (EXAMPLES / path.stem).iterdir()}
+    assert shown == files, f"the code in {path} differs from the files in {EXAMPLES / path.stem}"
+
+
+def main():
+    report = interop.Report(sys.argv[1:])
+    for path in sorted(DOCS.glob("quick-starts/*.md")):
+        if report.wants(path.stem):
+            with report.case(f"quick start: {path.stem}"):
+                check_code(path)
+                follow(path)
+    for path in sorted(DOCS.glob("recipes/*.md")):
+        if report.wants(path.stem) and downloads(path.read_text()):
+            with report.case(f"recipe: {path.stem}"):
+                follow(path)
+    print(f"1..{report.count}")
+    return 1 if report.has_failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
