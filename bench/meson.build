@@ -8,12 +8,8 @@ bench_lib = static_library('bench', 'common/bench.c', 'common/device.c', 'common
   'tables/contender_disk.c', dependencies: [base_dep, dep_threads, dep_math])
 bench_dep = declare_dependency(link_with: bench_lib, dependencies: [base_dep, dep_threads, dep_math])
 
-embedded_lib = static_library('bench_embedded', 'log/embedded.c', dependencies: [bench_dep, embed_dep])
-foreach name : ['bench_log', 'bench_recovery', 'bench_rotation']
-  executable(name, 'log' / name + '.c', link_with: embedded_lib, dependencies: [bench_dep, embed_dep])
-endforeach
+executable('bench_log', 'log/bench_log.c', dependencies: [bench_dep, embed_dep])
 executable('bench_device', 'log/bench_device.c', dependencies: bench_dep)
-executable('bench_validate', 'cluster/bench_validate.c', dependencies: [bench_dep, record_dep])
 executable('bench_node', 'cluster/bare.c', 'cluster/bench_node.c', dependencies: [bench_dep, record_dep, wire_dep])
 if cc.has_header('valgrind/callgrind.h')
   bench_instructions = executable('bench_instructions', 'cluster/bench_instructions.c', dependencies: cluster_sim_dep)
@@ -27,7 +23,6 @@ endif
 executable('bench_kv', 'tables/bench_kv.c', dependencies: [bench_dep, embed_dep])
 executable('bench_served', 'tables/bench_served.c', dependencies: [bench_dep, wire_dep])
 
-executable('peer_hash', 'tables/peer_hash.c', dependencies: bench_dep)
 if dep_peer_rdkafka.found()
   executable('peer_kafka', 'peers/kafka.c', dependencies: [bench_dep, dep_peer_rdkafka])
   executable('peer_client_cpu', 'peers/client_cpu.c', dependencies: [bench_dep, client_dep, dep_peer_rdkafka])

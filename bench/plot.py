@@ -1,61 +1,64 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Draw the latency percentiles of the headline results as an SVG chart."""
+"""Draw all published results as one SVG chart: a line for each row, and a mark for each case on a logarithmic scale."""
 
 import math
 
-COLORS = {"Pyralog": "#d9480f", "Kafka": "#495057", "synced Kafka": "#adb5bd"}
-LEGEND = {"Pyralog": "Pyralog (fsync)", "Kafka": "Kafka (no fsync)", "synced Kafka": "Kafka with flush.messages=1"}
-PANEL_WIDTH, MARGIN, HEADER = 380, 16, 44
-PERCENTILES = {"p50": "p50", "p90": "p90", "p99": "p99", "p999": "p99.9", "worst": "max"}
-CURVE_PANEL_HEIGHT, CURVE_HEIGHT, CURVE_STEP = 210, 130, 68
+WIDTH, LEFT, RIGHT, TOP, STEP = 760, 250, 730, 76, 17
+LIMIT = 30  # A result that is further from its reference is drawn at the edge.
+TICKS = {1 / LIMIT: f"≥{LIMIT}×", 1 / 10: "10×", 1 / 3: "3×", 1: "equal", 3: "3×", 10: "10×", LIMIT: f"≥{LIMIT}×"}
+LEGEND = {True: "Target met", False: "Target missed", None: "No target"}
+HEAD = """<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" role="img" aria-labelledby="title">
+<!-- SPDX-License-Identifier: Apache-2.0 -->
+<title id="title">How many times better or worse Pyralog is than the reference, in each case of each benchmark</title>
+<style>
+svg {{ --back: #fff; --card: #f0f2f5; --ink: #1b1f27; --soft: #667085; --line: #d0d5dd; --bad: #c2410c; --good: #15803d; }}
+@media (prefers-color-scheme: dark) {{
+  svg {{ --back: #0f1218; --card: #1c212c; --ink: #e6e9ef; --soft: #8b94a7; --line: #363e4f; --bad: #fb923c; --good: #4ade80; }} }}
+text {{ font: 13px system-ui, sans-serif; fill: var(--ink); }}
+.head {{ font-weight: 600; }} .soft {{ fill: var(--soft); }} .middle {{ text-anchor: middle; }}
+.back {{ fill: var(--back); }} .worse {{ fill: var(--card); }} .grid {{ stroke: var(--line); }} .equal {{ stroke: var(--ink); }}
+.met {{ fill: var(--good); opacity: 0.8; }} .missed {{ stroke: var(--bad); stroke-width: 2.2; }} .other {{ fill: none; stroke: var(--soft); }}
+</style>
+<rect class="back" width="{width}" height="{height}" rx="8"/>"""
 
 
-def text(x, y, words, attributes=""):
-    return f'<text x="{x}" y="{y}" {attributes}>{words}</text>'
+def text(x, y, words, style=""):
+    return f'<text x="{x}" y="{y}" class="{style}">{words}</text>'
 
 
-def start_chart(panels_height, caption):
-    width, height = 2 * (PANEL_WIDTH + MARGIN), HEADER + panels_height
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">',
-        f'<rect width="{width}" height="{height}" fill="white"/>',
-        text(width - MARGIN, 25, caption, 'text-anchor="end"'),
+def position(times):
+    share = math.log(min(max(times, 1 / LIMIT), LIMIT), LIMIT)
+    return round((LEFT + RIGHT) / 2 + share * (RIGHT - LEFT) / 2)
+
+
+def mark(x, y, is_met):
+    if is_met is False:
+        return f'<path class="missed" d="M{x - 4} {y - 4}l8 8m0 -8l-8 8"/>'
+    return f'<circle class="{"met" if is_met else "other"}" cx="{x}" cy="{y}" r="{4.5 if is_met else 3.5}"/>'
+
+
+def draw(areas, points):
+    """Return the chart. @areas is {area: {row: title}}, and @points is {row: [(times better, whether the target is met)]}."""
+    parts, y = [], TOP
+    for area, titles in areas.items():
+        y += STEP + 4
+        parts.append(text(14, y, area, "head"))
+        for row, title in titles.items():
+            y += STEP
+            parts += [text(14, y, row, "soft"), text(50, y, title), f'<path class="grid" d="M{LEFT} {y - 4}H{RIGHT}"/>']
+            parts += [mark(position(times), y - 4, is_met) for times, is_met in points[row]]
+            if not points[row]:
+                parts.append(text(position(1) + 8, y - 6, "not measured", "soft"))
+    bottom = y + 8
+    frame = [
+        HEAD.format(width=WIDTH, height=bottom + 28),
+        f'<rect class="worse" x="{LEFT}" y="{TOP}" width="{position(1) - LEFT}" height="{bottom - TOP}"/>',
+        text((LEFT + position(1)) // 2, TOP - 26, "← Worse than the reference", "head middle"),
+        text((RIGHT + position(1)) // 2, TOP - 26, "Better than the reference →", "head middle"),
     ]
-    for index, side in enumerate(COLORS):
-        x = MARGIN + index * 160
-        parts += [f'<rect x="{x}" y="14" width="12" height="12" fill="{COLORS[side]}"/>', text(x + 18, 25, LEGEND[side])]
-    return parts
-
-
-def latency_panel(x, y, title, curves):
-    """Draw @curves on a logarithmic scale. They are {side: [(lowest, median, highest) in us for each percentile]}."""
-    exponents = [math.log10(value) for curve in curves.values() for point in curve for value in point]
-    low, high = math.floor(min(exponents)), math.floor(max(exponents)) + 1
-    columns, bottom = [x + 70 + index * CURVE_STEP for index in range(len(PERCENTILES))], y + 44 + CURVE_HEIGHT
-
-    def level(value):
-        return round(bottom - CURVE_HEIGHT * (math.log10(value) - low) / (high - low))
-
-    nodes, _, load = title.partition(", ")
-    parts = [text(x, y + 12, nodes.capitalize(), 'font-weight="bold"'), text(x, y + 28, load, 'font-size="12"')]
-    parts += [text(column, bottom + 18, name, 'text-anchor="middle"') for column, name in zip(columns, PERCENTILES.values())]
-    for value in (10**exponent for exponent in range(low, high + 1)):
-        parts += [
-            f'<path d="M{columns[0]} {level(value)}H{columns[-1]}" stroke="#dee2e6"/>',
-            text(columns[0] - 6, level(value) + 4, f"{value / 1e3:g} ms", 'text-anchor="end"'),
-        ]
-    for side, curve in curves.items():
-        lowest, median, highest = ([f"{column},{level(value)}" for column, value in zip(columns, values)] for values in zip(*curve))
-        parts += [
-            f'<polygon points="{" ".join(lowest + highest[::-1])}" fill="{COLORS[side]}" opacity="0.15"/>',
-            f'<polyline points="{" ".join(median)}" fill="none" stroke="{COLORS[side]}" stroke-width="2"/>',
-        ]
-    return parts
-
-
-def latency_chart(panels):
-    """Return a chart of @panels, which is {title: curves}."""
-    parts = start_chart(math.ceil(len(panels) / 2) * CURVE_PANEL_HEIGHT, "Shaded: range of the runs")
-    for index, (title, curves) in enumerate(panels.items()):
-        parts += latency_panel(MARGIN + index % 2 * PANEL_WIDTH, HEADER + index // 2 * CURVE_PANEL_HEIGHT, title, curves)
-    return "\n".join([*parts, "</svg>\n"])
+    for times, label in TICKS.items():
+        frame.append(f'<path class="{"equal" if times == 1 else "grid"}" d="M{position(times)} {TOP}V{bottom}"/>')
+        frame += [text(position(times), level, label, "soft middle") for level in (TOP - 6, bottom + 17)]
+    for index, (is_met, label) in enumerate(LEGEND.items()):
+        frame += [mark(20, 20 + index * STEP, is_met), text(32, 24 + index * STEP, label)]
+    return "\n".join([*frame, *parts, "</svg>\n"])

@@ -11,10 +11,8 @@
  * bench/cluster/nodes.py starts the nodes and sets these variables:
  *
  *   PYRALOG_NODE=127.0.0.1:9192    the leader
- *   PYRALOG_LOG=<32 hex digits>    the log id of each partition, separated by commas
- *   PYRALOG_SHARD_KEY=123          the shard key of partition 0
- *   PYRALOG_SYNC=always            the topic's sync policy, for the output
- *   PYRALOG_ACKS=all               or `leader`, to acknowledge from the leader's memory
+ *   PYRALOG_LOG=<32 hex digits>    the partition's log id
+ *   PYRALOG_SHARD_KEY=123          the partition's shard key
  *   PYRALOG_PROCESSES=11,12,13     the process ids of the nodes
  *   PYRALOG_COPIES=3               the number of replicas on this device
  */
@@ -31,7 +29,6 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "base/prng.h"
 #include "cluster/bare.h"
 #include "common/bench.h"
 #include "common/device.h"
@@ -41,15 +38,11 @@
 enum {
     CLIENTS_MAX = 64,
     WINDOW = 8,
-    WINDOW_MAX = 16,
     VALUE_BYTES = 100,
     BATCH_SPACE = 160 * KIB,
     RESPONSE_SPACE = 8 * KIB,
     SETTLE_SECONDS = 3, /* The write cache reaches the segments within this time. */
-    ACKS_LEADER = 1,
     ACKS_ALL = 2,
-    LEVEL_LEADER = 1,
-    READ_RECORDS = 20000, /* Reads choose among this many newest records. */
     TIMEOUT_MS = 30000,
     HEX = 16,
     PINGS = 2000,
@@ -60,7 +53,6 @@ enum {
 #define NS_A_MS     UINT64_C(1000000)
 #define NS_A_SECOND UINT64_C(1000000000)
 #define WARM_NS     NS_A_SECOND
-#define BURST_NS    (100 * NS_A_MS) /* Fills a fifth of the cache at 5 million records/s. */
 
 /* The workload of a case. */
 struct load {
@@ -68,9 +60,6 @@ struct load {
     uint32_t records; /* Records per batch. */
     uint32_t window;  /* Batches in flight per connection. */
     uint64_t pace_ns; /* Interval between a connection's batches; 0 sends after each response. */
-    bool is_early;    /* Use acks=leader, which does not wait for fsync. */
-    bool is_burst;    /* Run for BURST_NS only. */
-    bool is_reading;  /* Read records that the previous workload appended. */
 };
 
 /* One connection. A request's correlation id is its index in sent_ns. */
@@ -79,7 +68,7 @@ struct client {
     struct log_id log;
     uint32_t shard_key;
     size_t received_bytes; /* Bytes in the receive buffer. */
-    uint64_t sent_ns[WINDOW_MAX];
+    uint64_t sent_ns[WINDOW];
     uint64_t due_ns;   /* When rate-limited: the scheduled time of the next batch. */
     bool is_idle;      /* No request is in flight. */
     size_t send_bytes; /* Bytes in the send buffer. */
@@ -89,37 +78,27 @@ struct client {
 
 struct run {
     struct bytes batch;
-    bool is_synced; /* Acknowledgements must report a durable replica. */
     uint64_t pace_ns;
     struct histogram *latency;
     uint64_t counted_from_ns;
     uint64_t response_count; /* Responses since counted_from_ns. */
     uint64_t pongs;
-    bool is_reading;
-    int64_t offset_last; /* Offset of the last acknowledged append. */
-    struct prng prng;
     struct client clients[CLIENTS_MAX];
 };
 
 static uint64_t responses_total; /* Includes those that arrive during a warm-up. */
 
-/* Choose the partition of @client, which is connection number @index. */
-static void choose_partition(struct client *client, uint32_t index)
+static void set_partition(struct client *client)
 {
-    const char *list = bench_setting("PYRALOG_LOG");
-    size_t stride = 2 * sizeof client->log.value + 1;
-    if ((strlen(list) + 1) % stride != 0) {
-        bench_fail("PYRALOG_LOG: '%s' is not a list of log ids", list);
+    const char *digits = bench_setting("PYRALOG_LOG");
+    if (strlen(digits) != 2 * sizeof client->log.value) {
+        bench_fail("PYRALOG_LOG: '%s' is not a log id", digits);
     }
-    /* Shards get connections and partitions in turn. Mix the order, so that half of the connections
-     * of a node with two shards use a partition of the other shard. */
-    uint32_t partition = (index ^ (index >> 1)) % (uint32_t)((strlen(list) + 1) / stride);
-    const char *digits = list + (partition * stride);
     for (size_t at = 0; at < sizeof client->log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
         client->log.value[at] = (uint8_t)strtoul(pair, NULL, HEX);
     }
-    client->shard_key = (uint32_t)strtoul(bench_setting("PYRALOG_SHARD_KEY"), NULL, 10) + partition;
+    client->shard_key = (uint32_t)strtoul(bench_setting("PYRALOG_SHARD_KEY"), NULL, 10);
 }
 
 /* Connect to @address, "127.0.0.1:9192". */
@@ -172,29 +151,16 @@ static void send_all(struct client *client)
     client->send_bytes = 0;
 }
 
-/* Issue the next request. Appends are sent immediately; reads are sent together after the pending
- * responses are handled. */
 static void issue_request(struct run *run, struct client *client, uint64_t slot)
 {
     struct wire_message message = {.version = WIRE_VERSION_MIN,
                                    .shard = client->shard_key,
                                    .correlation = slot};
     client->sent_ns[slot] = bench_now_ns();
-    if (run->is_reading) {
-        int64_t first = run->offset_last > READ_RECORDS ? run->offset_last - READ_RECORDS : 0;
-        message.kind = WIRE_FETCH;
-        message.as.fetch =
-            (struct wire_fetch){.log = client->log,
-                                .offset = prng_between(&run->prng, first, run->offset_last),
-                                .bytes_max = 1,
-                                .level = LEVEL_LEADER};
-        queue_message(client, &message);
-        return;
-    }
     message.kind = WIRE_PRODUCE;
     message.payload = run->batch;
     message.as.produce = (struct wire_produce){.log = client->log,
-                                               .acks = run->is_synced ? ACKS_ALL : ACKS_LEADER,
+                                               .acks = ACKS_ALL,
                                                .timeout_ms = TIMEOUT_MS,
                                                .token = -1,
                                                .expected_end = -1};
@@ -202,22 +168,18 @@ static void issue_request(struct run *run, struct client *client, uint64_t slot)
     send_all(client);
 }
 
-/* Return whether @message is a produce or fetch response. Exit if it reports a failure. */
-static bool is_response(struct run *run, const struct wire_message *message)
+/* Return whether @message is a produce response. Exit if it reports a failure. */
+static bool is_response(const struct wire_message *message)
 {
     const struct wire_produce_response *response = &message->as.produce_response;
-    if (message->kind == WIRE_FETCH_RESPONSE && message->payload.count == 0) {
-        bench_fail("fetch returned no data, error %d", (int)message->as.fetch_response.error);
-    }
     if (message->kind != WIRE_PRODUCE_RESPONSE) {
-        return message->kind == WIRE_FETCH_RESPONSE;
+        return false;
     }
-    if (response->error != PYR_OK || (run->is_synced && response->replicas_durable == 0)) {
+    if (response->error != PYR_OK || response->replicas_durable == 0) {
         bench_fail("produce: error %d, %u durable copies: %.*s", (int)response->error,
                    response->replicas_durable, (int)response->message.count,
                    (const char *)response->message.data);
     }
-    run->offset_last = response->offset;
     return true;
 }
 
@@ -229,10 +191,10 @@ static void handle_response(struct run *run, struct client *client, struct bytes
     struct pyr_error error;
     bench_must(wire_decode(frame, &space, &message, &error), &error, "decode");
     run->pongs += message.kind == WIRE_PONG;
-    if (!is_response(run, &message)) {
+    if (!is_response(&message)) {
         return; /* A response to the hello or to a ping. */
     }
-    ASSERT(message.correlation < WINDOW_MAX);
+    ASSERT(message.correlation < WINDOW);
     client->is_idle = true;
     responses_total++;
     uint64_t now_ns = bench_now_ns();
@@ -269,7 +231,6 @@ static void receive_responses(struct run *run, struct client *client)
     }
     memmove(client->responses, client->responses + at, client->received_bytes - at);
     client->received_bytes -= at;
-    send_all(client);
 }
 
 /* Build a batch of @records records in static memory. */
@@ -360,28 +321,22 @@ static double load_run(const struct bench_options *options,
                        struct histogram *latency)
 {
     static struct run run;
-    int64_t offset_last = run.offset_last;
     memset(&run, 0, sizeof run); /* A compound literal of this size would overflow the stack. */
-    run.is_reading = load.is_reading;
-    run.offset_last = offset_last;
-    run.prng = prng_of(1, 1);
     run.batch = batch_of(load.records);
-    run.is_synced = strcmp(bench_setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early;
     run.pace_ns = load.pace_ns;
     run.latency = latency;
     run.counted_from_ns = UINT64_MAX;
     for (uint32_t index = 0; index < load.clients; index++) {
         client_open(&run, index);
-        choose_partition(&run.clients[index], index);
+        set_partition(&run.clients[index]);
         run.clients[index].due_ns = bench_now_ns() + load.pace_ns * index / load.clients;
         run.clients[index].is_idle = true;
         for (uint32_t slot = 0; slot < load.window && load.pace_ns == 0; slot++) {
             issue_request(&run, &run.clients[index], slot);
         }
-        send_all(&run.clients[index]);
     }
-    uint64_t span_ns = load.is_burst ? BURST_NS : (uint64_t)(options->seconds * 1e9);
-    clients_serve(&run, &load, bench_now_ns() + (load.is_burst ? BURST_NS / 10 : WARM_NS));
+    uint64_t span_ns = (uint64_t)(options->seconds * 1e9);
+    clients_serve(&run, &load, bench_now_ns() + WARM_NS);
     run.counted_from_ns = bench_begin();
     clients_serve(&run, &load, run.counted_from_ns + span_ns);
     span_ns = bench_end(run.counted_from_ns);
@@ -398,7 +353,7 @@ static void measure(const char *name, const struct bench_options *options, struc
     bench_print(&(struct bench_result){.name = name,
                                        .value = rate,
                                        .unit = "records/s",
-                                       .sync = bench_setting("PYRALOG_SYNC"),
+                                       .sync = "always",
                                        .latency = latency});
     free(latency);
 }
@@ -429,8 +384,8 @@ static uint64_t ping_ns(void)
     return median_ns;
 }
 
-/* Return the given percentile of the device's durable write latency. */
-static uint64_t write_ns(const struct bench_options *options, double percent)
+/* Return the median time of a durable write to the device. */
+static uint64_t write_ns(const struct bench_options *options)
 {
     struct device device;
     struct histogram *times = bench_histogram();
@@ -438,7 +393,7 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     for (int count = 0; count < WRITES; count++) {
         histogram_record(times, device_write(&device, WRITE_BYTES), 1);
     }
-    uint64_t found_ns = histogram_percentile(times, percent);
+    uint64_t found_ns = histogram_percentile(times, 50);
     device_close(&device, options);
     free(times);
     return found_ns;
@@ -451,7 +406,7 @@ static void one(const char *name, const struct bench_options *options)
     struct histogram *latency = bench_histogram();
     struct bench_result figure = {.name = name,
                                   .unit = "records/s",
-                                  .sync = bench_setting("PYRALOG_SYNC"),
+                                  .sync = "always",
                                   .latency = latency};
     figure.value = load_run(options, one_producer, latency);
     bench_print(&figure);
@@ -460,7 +415,7 @@ static void one(const char *name, const struct bench_options *options)
     figure.unit = "us";
     if (strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0) {
         figure.against = "device write + round trip";
-        figure.against_value = (double)(write_ns(options, 50) + ping_ns()) / 1e3;
+        figure.against_value = (double)(write_ns(options) + ping_ns()) / 1e3;
     }
     bench_print(&figure);
     free(latency);
@@ -509,28 +464,9 @@ static void batches(const char *name, const struct bench_options *options)
     measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW});
 }
 
-static void many_batches(const char *name, const struct bench_options *options)
-{
-    measure(name, options, (struct load){.clients = 16, .records = 100, .window = WINDOW});
-}
-
-/* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
-static void paced_batches(const char *name, const struct bench_options *options)
-{
-    const struct load load = {.clients = 8, .records = 100, .window = 1, .pace_ns = 8 * NS_A_MS};
-    measure(name, options, load);
-}
-
 static void large_batches(const char *name, const struct bench_options *options)
 {
     const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
-    measure(name, options, load);
-}
-
-/* A burst fits in the cache, so only the WAL write counts. */
-static void burst(const char *name, const struct bench_options *options)
-{
-    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
     measure(name, options, load);
 }
 
@@ -545,8 +481,7 @@ static void run_bare(const char *name,
     bare_start(&bare, options);
     if (setenv("PYRALOG_NODE", bare.address, 1) != 0 ||
         setenv("PYRALOG_LOG", "00000000000000000000000000000000", 1) != 0 ||
-        setenv("PYRALOG_SHARD_KEY", "0", 1) != 0 || setenv("PYRALOG_SYNC", "always", 1) != 0 ||
-        setenv("PYRALOG_ACKS", "all", 1) != 0) {
+        setenv("PYRALOG_SHARD_KEY", "0", 1) != 0) {
         bench_fail("setenv: %s", strerror(errno));
     }
     run_case(name, options);
@@ -573,65 +508,6 @@ static void large_batches_bare(const char *name, const struct bench_options *opt
     run_bare(name, options, large_batches, true);
 }
 
-/* Append records one by one, and let @load read them. */
-static void reads(const char *name, const struct bench_options *options, struct load load)
-{
-    struct histogram *latency = bench_histogram();
-    (void)load_run(&(struct bench_options){0},
-                   (struct load){.clients = CLIENTS_MAX, .records = 1, .window = 1}, latency);
-    histogram_clear(latency);
-    load.records = 1;
-    load.is_reading = true;
-    double rate = load_run(options, load, latency);
-    bench_print(&(
-        struct bench_result){.name = name, .value = rate, .unit = "records/s", .latency = latency});
-    bench_print(&(struct bench_result){.name = "p50",
-                                       .value = (double)histogram_percentile(latency, 50) / 1e3,
-                                       .unit = "us",
-                                       .against = "round trip",
-                                       .against_value = (double)ping_ns() / 1e3});
-    free(latency);
-}
-
-static void single_reads(const char *name, const struct bench_options *options)
-{
-    reads(name, options, (struct load){.clients = 1, .window = 1});
-}
-
-static void deep_reads(const char *name, const struct bench_options *options)
-{
-    reads(name, options, (struct load){.clients = 1, .window = WINDOW_MAX});
-}
-
-static void many_reads(const char *name, const struct bench_options *options)
-{
-    reads(name, options, (struct load){.clients = CLIENTS_MAX, .window = 1});
-}
-
-/* Measure the cost of fsync at half the maximum load, by comparing acks=all with acks=leader. */
-static void half(const char *name, const struct bench_options *options)
-{
-    struct load load = {.clients = CLIENTS_MAX, .records = 1, .window = 1};
-    struct histogram *latencies[] = {bench_histogram(), bench_histogram(), bench_histogram()};
-    double best = load_run(options, load, latencies[0]);
-    load.pace_ns = (uint64_t)(2 * 1e9 * CLIENTS_MAX / best);
-    (void)load_run(options, load, latencies[1]);
-    load.is_early = true;
-    (void)load_run(options, load, latencies[2]);
-    uint64_t early_ns = histogram_percentile(latencies[2], 99);
-    bench_print(&(struct bench_result){
-        .name = name,
-        .value = (double)histogram_percentile(latencies[1], 99) / 1e3,
-        .unit = "us",
-        .sync = bench_setting("PYRALOG_SYNC"),
-        .latency = latencies[1],
-        .against = "p99 without sync + 2 device writes at their p99",
-        .against_value = (double)(early_ns + 2 * write_ns(options, 99)) / 1e3});
-    for (int index = 0; index < 3; index++) {
-        free(latencies[index]);
-    }
-}
-
 /* Measure the nodes' CPU time per record at a fixed rate, so that all runs batch alike. */
 static void server_cpu(const char *name, const struct bench_options *options)
 {
@@ -648,7 +524,7 @@ static void server_cpu(const char *name, const struct bench_options *options)
     bench_print(&(struct bench_result){.name = name,
                                        .value = cores / rate * 1e6,
                                        .unit = "us",
-                                       .sync = bench_setting("PYRALOG_SYNC")});
+                                       .sync = "always"});
     free(latency);
 }
 
@@ -672,7 +548,7 @@ static void device_bytes(const char *name, const struct bench_options *options)
     bench_print(&(struct bench_result){.name = name,
                                        .value = (node_written_bytes() - before) / appended,
                                        .unit = "bytes per byte",
-                                       .sync = bench_setting("PYRALOG_SYNC")});
+                                       .sync = "always"});
     free(latency);
 }
 
@@ -687,7 +563,7 @@ static void device_flushes(const char *name, const struct bench_options *options
     bench_print(&(struct bench_result){.name = name,
                                        .value = (double)flushes / (double)(responses_total - first),
                                        .unit = "flushes",
-                                       .sync = bench_setting("PYRALOG_SYNC")});
+                                       .sync = "always"});
     free(latency);
 }
 
@@ -703,16 +579,9 @@ int main(int argument_count, char **arguments)
         {"batches of 100, 8 in flight", batches},
         {"batches of 100, 8 in flight, a bare server", batches_bare},
         {"batches of 100, 8 in flight, a bare replicator", batches_bare},
-        {"16 producers, batches of 100", many_batches},
         {"batches of 1000, 8 in flight", large_batches},
         {"batches of 1000, 8 in flight, a bare server", large_batches_bare},
         {"batches of 1000, 8 in flight, a bare replicator", large_batches_bare},
-        {"100,000 records/s by batches of 100", paced_batches},
-        {"a burst of batches of 1000", burst},
-        {"single reads", single_reads},
-        {"single reads, 16 in flight", deep_reads},
-        {"single reads, 64 connections", many_reads},
-        {"half load, p99", half},
         {"server CPU per record", server_cpu},
         {"device bytes per byte appended", device_bytes},
         {"cache flushes per batch", device_flushes},

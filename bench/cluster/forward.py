@@ -2,11 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Row F1: how fast does `pyralog forward` deliver a backlog to Apache Kafka, and in how much memory?
 
-    bench/cluster/forward.py DIRECTORY SECONDS link|tuned|memory|RECORD_BYTES
+    bench/cluster/forward.py DIRECTORY SECONDS link|RECORD_BYTES
 
     link          over 10 Mbit/s with a round trip of 100 ms, for SECONDS in each mode
-    tuned         the same, but the kernel sizes the broker's receive buffers, which by default hold less than one round trip
-    memory        the peak resident memory over loopback, with 1 and with 200 partitions
     RECORD_BYTES  over loopback, against MirrorMaker 2
 
 The values are random, so they do not compress. A rate counts only their bytes, once a read_committed consumer can see them.
@@ -29,21 +27,19 @@ import harness  # noqa: E402
 import kafka_raw  # noqa: E402
 import link  # noqa: E402
 
-SECONDS, SECONDS_MAX = 15, 240
+SECONDS_MAX = 240
 LINK_BYTES_PER_SECOND, LINK_DELAY_S, LINK_WARM_UP_S = 1_250_000, 0.05, 3
 CENTER = f"{link.NEAR}:9092"  # The namespace is private, so the port is free.
-LINK_SETTINGS = {"link": {}, "tuned": {"socket.receive.buffer.bytes": -1}}
 PARTITIONS = 6
 BACKLOGS = {100: 4_000_000, 1000: 1_000_000}  # The number of records for each size.
 MODES = {"at least once": [], "exactly once": ["--exactly-once"]}
-MEMORY_PARTITIONS = {"1 partition": 1, "200 partitions": 200}
 # The options of Kafka's own connect-mirror-maker.sh.
 JVM_FOR_MIRROR_MAKER = [*(word for word in apache_kafka.JVM_FOR_BENCHMARKS if not word.startswith("-Xm")), "-Xms256m", "-Xmx2g"]
 
 
 @contextlib.contextmanager
-def start_center(parent, settings):
-    with apache_kafka.Cluster(1, {"transaction.state.log.num.partitions": 1} | settings, apache_kafka.JVM_FOR_BENCHMARKS, parent) as kafka:
+def start_center(parent):
+    with apache_kafka.Cluster(1, {"transaction.state.log.num.partitions": 1}, apache_kafka.JVM_FOR_BENCHMARKS, parent) as kafka:
         with open(kafka.directory / "1.properties", "a") as properties:  # The last value of a key counts.
             properties.write(
                 f"listeners=PLAINTEXT://{kafka.bootstrap},CONTROLLER://{kafka.controller},SITES://{CENTER}\n"
@@ -205,26 +201,13 @@ def over_loopback(center, parent, record_bytes):
     yield {"case": "memory", "value": ours[1], "unit": "MiB", "against": "MirrorMaker 2", "against_value": theirs[1]}
 
 
-def memory(center, parent):
-    record_bytes = 1000
-    for case, partitions in MEMORY_PARTITIONS.items():
-        with start_site(parent, partitions, BACKLOGS[record_bytes], record_bytes) as site, forward(center, site, case, partitions) as copy:
-            copy.await_count(BACKLOGS[record_bytes])
-            yield {"case": case, "value": copy.peak_mib(), "unit": "MiB"}
-
-
 def main(parent, seconds, case):
     apache_kafka.install()
     if case.isdigit():
         apache_kafka.install(apache_kafka.CONNECTORS_RELEASE)
     link.isolate()
-    with start_center(parent, LINK_SETTINGS.get(case, {})) as kafka, kafka_raw.Connection(kafka.bootstrap) as center:
-        if case in LINK_SETTINGS:
-            results = over_link(center, parent, int(seconds))
-        elif case == "memory":
-            results = memory(center, parent)
-        else:
-            results = over_loopback(center, parent, int(case))
+    with start_center(parent) as kafka, kafka_raw.Connection(kafka.bootstrap) as center:
+        results = over_link(center, parent, int(seconds)) if case == "link" else over_loopback(center, parent, int(case))
         for result in results:
             print(json.dumps(result | {"sync": "always"}), flush=True)
 

@@ -15,8 +15,6 @@ import tempfile
 from pathlib import Path
 
 PROGRAM = "bench_instructions"
-DURATION_MS = 2000
-RELEASE_INSTRUCTIONS = 154074  # The count of release 0.2.0 (commit 5af9034a) with 100 partitions, built with gcc 12 for x86-64.
 NODE, SIMULATOR = "node", "simulator"
 
 
@@ -68,19 +66,6 @@ def measure(program, partitions, duration_ms, keep=None):
             check=True,
         ).stdout
         return round(count_in_nodes(profile.read_text(encoding="utf-8")) / int(records))
-
-
-def run(program, partitions):
-    """Return the result for bench/run."""
-    return [
-        {
-            "case": partitions,
-            "value": measure(program, partitions, DURATION_MS),
-            "unit": "instructions",
-            "against": "release 0.2.0 with 100 partitions",
-            "against_value": RELEASE_INSTRUCTIONS,
-        }
-    ]
 
 
 if __name__ == "__main__":

@@ -4,15 +4,21 @@
 
     unshare --map-root-user --net bench/cluster/links.py DIRECTORY SECONDS idle|ROUND_TRIP_MS
 
-The nodes reach each other through the TUN device of long_link.py, so the kernel's TCP sees the delay, and counts whole IP packets. Clients
-use loopback. The device has no limit on its rate and loses nothing, but the process behind it shares the cores with the nodes.
+The nodes reach each other through a TUN device that returns each packet after a delay, with its two addresses swapped.
+So the kernel's TCP sees the delay, and counts whole IP packets. Clients use loopback. The device has no limit on its rate and loses
+nothing, but the process behind it shares the cores with the nodes.
 """
 
+import collections
 import contextlib
+import fcntl
 import json
+import multiprocessing
 import os
+import select
 import socket
 import statistics
+import struct
 import subprocess
 import sys
 import tempfile
@@ -24,14 +30,34 @@ sys.dont_write_bytecode = True
 sys.path[:0] = [str(Path(__file__).resolve().parents[2] / directory) for directory in ("bench", "test/harness")]
 import clients  # noqa: E402
 import harness  # noqa: E402
-from cluster.long_link import FAR, NEAR, create_link  # noqa: E402
 
-SECONDS = 5
-IDLE_PARTITIONS, IDLE_SECONDS = 100, 60
+NEAR, FAR = "10.9.0.1", "10.9.0.2"
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
+IDLE_PARTITIONS = 100
 SETTLE_SECONDS = 45  # By then, the nodes have closed the connections that only replication uses.
 ROUND_TRIPS_ALLOWED = 1.2
 LATENCY_LOADS = {"1 producer": "--size=100B", "2,000 records/s": "--size=100B --rate=2000 --threads=32 --async=8"}
 BULK_LOAD = "--batch=64 --size=16000B --async=16"
+
+
+def reflect(device, delay_s):
+    """Swapping the addresses leaves the checksums valid."""
+    queue = collections.deque()
+    while True:
+        if select.select([device], [], [], max(queue[0][0] - time.monotonic(), 0) if queue else None)[0]:
+            packet = os.read(device, 1 << 16)
+            queue.append((time.monotonic() + delay_s, packet[:12] + packet[16:20] + packet[12:16] + packet[20:]))
+        while queue and queue[0][0] <= time.monotonic():
+            os.write(device, queue.popleft()[1])
+
+
+def create_link(delay_s):
+    """Make FAR an address of this machine that packets reach after @delay_s."""
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"far", IFF_TUN | IFF_NO_PI))
+    for words in "link set lo up", f"address add {NEAR} peer {FAR} dev far", "link set far mtu 65000 txqueuelen 5000 up":
+        subprocess.run(["ip", *words.split()], check=True)
+    multiprocessing.Process(target=reflect, args=[device, delay_s], daemon=True).start()
 
 
 @contextlib.contextmanager
@@ -55,12 +81,12 @@ def link_bytes():
     return int(line.partition(":")[2].split()[0])
 
 
-def idle(parent):
+def idle(parent, seconds):
     create_link(0)
     with nodes_at(FAR, parent, IDLE_PARTITIONS):
         time.sleep(SETTLE_SECONDS)
         before, start = link_bytes(), time.monotonic()
-        time.sleep(IDLE_SECONDS)
+        time.sleep(seconds)
         return [{"case": "traffic", "value": (link_bytes() - before) / (time.monotonic() - start) * 86400 / 1e9, "unit": "GB/day"}]
 
 
@@ -122,7 +148,7 @@ def apart(round_trip_ms, parent, seconds):
                 "value": latencies[name],
                 "unit": "us",
                 "sync": "always",
-                "against": "loopback plus 1.2 round trips",
+                "against": "loopback + 1.2 round trips",
                 "against_value": near_latencies[name] + ROUND_TRIPS_ALLOWED * round_trip_us,
             }
             for name in LATENCY_LOADS
@@ -132,16 +158,14 @@ def apart(round_trip_ms, parent, seconds):
             "value": rate,
             "unit": "bytes/s",
             "sync": "always",
-            "against": "the lower of loopback and plain TCP",
+            "against": "the lower of loopback and TCP",
             "against_value": min(near_rate, tcp_rate),
-            "loopback": near_rate,
-            "plain_tcp": tcp_rate,
         },
     ]
 
 
 def main(parent, seconds, case):
-    for result in idle(parent) if case == "idle" else apart(float(case), parent, int(seconds)):
+    for result in idle(parent, int(seconds)) if case == "idle" else apart(float(case), parent, int(seconds)):
         print(json.dumps(result))
 
 

@@ -8,8 +8,6 @@ The nodes keep their files in a subdirectory that is removed afterward.
 """
 
 import contextlib
-import functools
-import json
 import os
 import shutil
 import socket
@@ -24,33 +22,13 @@ import wire
 
 TOPIC = "bench"
 RUN_IN_RECORDS = 8_000_000  # At 110 bytes each, these fill 13 WAL files.
-# A case of pyralog-load that appends a million records, and then reads them over and over.
-READ_RECORDS = "--count=1000000 --batch=1000 --async=8; --mode=read"
-CONFIGS = harness.ROOT / "configs"
-
-
-def preset(name):
-    """Return the settings of configs/@name.json as dotted keys, without the node's identity."""
-    text = "".join(line for line in (CONFIGS / f"{name}.json").open(encoding="utf-8") if not line.startswith("//"))
-    settings = {}
-
-    def walk(row, path):
-        for key, value in row.items():
-            if isinstance(value, dict):
-                walk(value, [*path, key])
-            elif path != ["node"]:
-                settings[".".join([*path, key])] = value
-
-    walk(json.loads(text), [])
-    return settings
 
 
 @contextlib.contextmanager
-def up(count, directory, sync="always", config=None, more=None, is_table=False, partitions=1):
-    """Start @count nodes with the preset @config and the settings @more, and create a topic or table with @count replicas
-    and policy @sync. Yield the environment that identifies its leader and logs. Several @partitions need a single node."""
-    place = Path(directory) / f"nodes-{os.getpid()}"
-    settings = {**(preset(config) if config else {}), **(more or {})}
+def up(count, directory, more=None, is_table=False):
+    """Start @count nodes with the settings @more, and create a topic or table with @count replicas and the sync policy `always`.
+    Yield the environment that identifies its leader and log."""
+    place, settings = Path(directory) / f"nodes-{os.getpid()}", dict(more or {})
     with contextlib.ExitStack() as closing:
         closing.callback(shutil.rmtree, place, ignore_errors=True)
         for name in [name for name, value in settings.items() if value == "{collector}"]:
@@ -60,17 +38,10 @@ def up(count, directory, sync="always", config=None, more=None, is_table=False, 
         cluster = closing.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
         cluster.start()
         if is_table:
-            cluster.type("topic", "create", TOPIC, "--table", "--partitions=1", f"--sync={sync}").check_returncode()
+            cluster.type("topic", "create", TOPIC, "--table", "--partitions=1", "--sync=always").check_returncode()
         else:
-            clients.create_topic(cluster, TOPIC, partitions, {} if config else {"pyralog.sync": sync})
-        row = harness.wait_for("the topic is led", lambda: led(cluster))
-        policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
-        environment = environment_of(
-            cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader"
-        )
-        for number in range(1, partitions):
-            environment["PYRALOG_LOG"] += "," + harness.wait_for("the topic is led", functools.partial(led, cluster, number))["log"].hex()
-        yield environment
+            clients.create_topic(cluster, TOPIC, 1, {"pyralog.sync": "always"})
+        yield environment_of(cluster, harness.wait_for("the topic is led", lambda: led(cluster)))
 
 
 @contextlib.contextmanager
@@ -133,21 +104,19 @@ def is_leader(system, port):
         return False
 
 
-def led(cluster, number=0):
+def led(cluster):
     """Return the partition's metadata once its listed leader really leads; bench_node does not retry."""
-    row = clients.find_partition(cluster, TOPIC, number)
+    row = clients.find_partition(cluster, TOPIC, 0)
     own = cluster.nodes[row["leader"]].status()["partitions"]
-    return row if any(one["topic"] == TOPIC and one["partition"] == number and one["role"] == "leader" for one in own) else None
+    return row if any(one["topic"] == TOPIC and one["role"] == "leader" for one in own) else None
 
 
-def environment_of(cluster, row, sync="always", acks="all"):
+def environment_of(cluster, row):
     """Return the environment that points bench_node at the partition @row."""
     return {
         "PYRALOG_NODE": str(cluster.nodes[row["leader"]].client),
         "PYRALOG_BOOTSTRAP": cluster.kafka_bootstrap,
         "PYRALOG_LOG": row["log"].hex(),
-        "PYRALOG_SYNC": sync,
-        "PYRALOG_ACKS": acks,
         "PYRALOG_SHARD_KEY": str(wire.crc32c(TOPIC.encode())),
         "PYRALOG_COPIES": str(len(cluster.nodes)),
         "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process),

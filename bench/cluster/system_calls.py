@@ -46,5 +46,4 @@ def run(execute, bench_node, environment):
         if records < RATE_RATIO_MIN * slow_records:
             raise harness.ClusterError(f"cannot tell calls per record from calls per second at only {records:.0f} records/s")
         per_record = (calls - slow_calls) / (records - slow_records)
-        yield {"case": f"per record, {age}", "value": round(per_record, 1), "unit": "calls"}
-        yield {"case": f"per second besides, {age}", "value": round(calls - per_record * records), "unit": "calls"}
+        yield {"case": age, "value": round(per_record, 1), "unit": "calls/record", "sync": "always"}

@@ -20,8 +20,7 @@ import harness
 
 BYTES_PER_S, BATCH_BYTES, STREAM_BYTES = 20_480_000, 20 << 10, 128 << 10
 FILE_BYTES, COMBINED_MAX = 64 << 20, 100
-SECONDS = 120
-PERCENTILES = {"p50": 500, "p90": 900, "p99": 990, "p99.9": 999}
+PERCENTILES = {"p99": 990, "p99.9": 999}
 
 
 def paced_writes(path, write_bytes, flags, bytes_per_s, seconds):

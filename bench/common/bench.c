@@ -4,14 +4,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -58,12 +56,6 @@ static double seconds_of(const char *text)
     return (double)seconds;
 }
 
-static bool is_wanted(const char *name, const char *wanted)
-{
-    size_t bytes = strcspn(wanted, ":");
-    return strlen(name) == bytes && strncmp(name, wanted, bytes) == 0;
-}
-
 static int run_cases(const struct bench_options *options,
                      const char *wanted,
                      const struct bench_case *cases,
@@ -71,7 +63,7 @@ static int run_cases(const struct bench_options *options,
 {
     size_t run_count = 0;
     for (size_t index = 0; index < case_count; index++) {
-        if (!wanted || is_wanted(cases[index].name, wanted)) {
+        if (!wanted || strcmp(cases[index].name, wanted) == 0) {
             cases[index].run(cases[index].name, options);
             run_count++;
         }
@@ -88,8 +80,6 @@ static bool read_argument(const char *argument, struct bench_options *options, c
 {
     const char *value = option_value(argument, "--case");
     if (value) {
-        const char *colon = strchr(value, ':');
-        options->settings = colon ? colon + 1 : "";
         *wanted = value;
         return true;
     }
@@ -110,7 +100,7 @@ int bench_main(int argument_count,
                const struct bench_case *cases,
                size_t case_count)
 {
-    struct bench_options options = {.dir = ".", .seconds = 2, .settings = ""};
+    struct bench_options options = {.dir = ".", .seconds = 2};
     const char *wanted = NULL;
     if (argument_count == 2 && strcmp(arguments[1], "--list") == 0) {
         for (size_t row = 0; row < case_count; row++) {
@@ -142,9 +132,8 @@ void bench_print(const struct bench_result *figure)
         json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->sync));
     }
     if (figure->latency && figure->latency->count > 0) {
-        strbuf_format(&text, ",\"p50\":%.4g,\"p90\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
+        strbuf_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
                       (double)histogram_percentile(figure->latency, 50) / NS_A_US,
-                      (double)histogram_percentile(figure->latency, 90) / NS_A_US,
                       (double)histogram_percentile(figure->latency, 99) / NS_A_US,
                       (double)histogram_percentile(figure->latency, 99.9) / NS_A_US,
                       (double)figure->latency->max / NS_A_US);
@@ -280,11 +269,6 @@ uint64_t bench_io_counter(const char *process, const char *label)
     return strtoull(found + strlen(label), NULL, 10);
 }
 
-void bench_use(uint64_t value)
-{
-    __asm__ volatile("" : : "r"(value) : "memory");
-}
-
 void bench_path(const struct bench_options *options, const char *name, char *path, size_t bytes)
 {
     int count = snprintf(path, bytes, "%s/%s", options->dir, name);
@@ -352,21 +336,4 @@ uint64_t bench_server_cpu_ns(void)
         next = end + (*end == ',');
     }
     return sum_ns;
-}
-
-void bench_crash(const struct bench_options *options,
-                 void (*child_main)(const struct bench_options *options))
-{
-    pid_t child = fork();
-    if (child < 0) {
-        bench_fail("fork: %s", strerror(errno));
-    }
-    if (child == 0) {
-        child_main(options);
-    }
-    int status = 0;
-    if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
-        WTERMSIG(status) != SIGKILL) {
-        bench_fail("the child process exited before it was killed");
-    }
 }

@@ -6,8 +6,8 @@
  * once per repetition, takes medians, and adds the row, target and machine. A case alternates with
  * its reference measurement in the same run, so that noise affects both.
  *
- * To keep results valid, benchmarks pre-fault memory (bench_warm_memory), write to preallocated
- * files (device.h), and keep the compiler from removing the work (bench_use).
+ * To keep results valid, benchmarks pre-fault memory (bench_warm_memory) and write to preallocated
+ * files (device.h).
  *
  * Threads: only the main thread may print or allocate.
  */
@@ -22,9 +22,8 @@
 
 /* Command-line options. */
 struct bench_options {
-    const char *dir;      /* Existing directory on the device to measure. */
-    double seconds;       /* Measurement time per case. */
-    const char *settings; /* The text after the colon in --case=NAME:SETTINGS; may be empty. */
+    const char *dir; /* Existing directory on the device to measure. */
+    double seconds;  /* Measurement time per case. */
 };
 
 /* One result. */
@@ -93,9 +92,6 @@ void bench_warm_memory(const struct bench_options *options, size_t bytes_count);
 /** Return the number after @label in /proc/@process/io, or exit. */
 uint64_t bench_io_counter(const char *process, const char *label);
 
-/** Keep the compiler from dropping the computation of @value. Any thread. */
-void bench_use(uint64_t value);
-
 /** Write "<dir>/<name>" to @path. */
 void bench_path(const struct bench_options *options, const char *name, char *path, size_t bytes);
 
@@ -113,7 +109,3 @@ const char *bench_setting(const char *name);
 
 /** Return the CPU time that the processes in $PYRALOG_PROCESSES have used. */
 uint64_t bench_server_cpu_ns(void);
-
-/** Run @child_main in a child process, and wait until it has killed itself with SIGKILL. */
-void bench_crash(const struct bench_options *options,
-                 void (*child_main)(const struct bench_options *options));

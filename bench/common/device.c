@@ -28,12 +28,7 @@ void device_open_new(struct device *device, const struct bench_options *options)
     if (fallocate(fd, 0, 0, (off_t)DEVICE_FILE_BYTES) != 0 || fsync(fd) != 0) {
         bench_fail("allocate '%s': %s", path, strerror(errno));
     }
-    int fd_cached = open(path, O_RDWR | O_CLOEXEC);
-    if (fd_cached < 0) {
-        bench_fail("open '%s': %s", path, strerror(errno));
-    }
     *device = (struct device){.fd = fd,
-                              .fd_cached = fd_cached,
                               .end = DEVICE_FILE_BYTES,
                               .is_growing = true,
                               .buffer = bench_memory(DEVICE_WRITE_BYTES_MAX)};
@@ -101,15 +96,12 @@ static uint64_t device_advance(struct device *device, size_t bytes_count)
     return position;
 }
 
-/* Write the next @bytes_count bytes to @fd with @flags, and return the nanoseconds it took. */
-static uint64_t write_next(struct device *device, int fd, size_t bytes_count, int flags)
+uint64_t device_write(struct device *device, size_t bytes_count)
 {
-    ASSERT(fd >= 0);
-
     struct iovec piece = {.iov_base = device->buffer, .iov_len = bytes_count};
     off_t position = (off_t)device_advance(device, bytes_count);
     uint64_t start_ns = bench_now_ns();
-    ssize_t written = pwritev2(fd, &piece, 1, position, flags);
+    ssize_t written = pwritev2(device->fd, &piece, 1, position, RWF_DSYNC);
     uint64_t end_ns = bench_now_ns();
     if (written != (ssize_t)bytes_count) {
         bench_fail("write to the device: %s", written < 0 ? strerror(errno) : "short write");
@@ -117,19 +109,8 @@ static uint64_t write_next(struct device *device, int fd, size_t bytes_count, in
     return end_ns - start_ns;
 }
 
-uint64_t device_write(struct device *device, size_t bytes_count)
-{
-    return write_next(device, device->fd, bytes_count, RWF_DSYNC);
-}
-
-uint64_t device_write_cached(struct device *device, size_t bytes_count)
-{
-    return write_next(device, device->fd_cached, bytes_count, 0);
-}
-
 void device_close(struct device *device, const struct bench_options *options)
 {
-    (void)close(device->fd_cached);
     (void)close(device->fd);
     free(device->buffer);
     bench_remove(options, DEVICE_NAME);

@@ -24,7 +24,6 @@
 /* An open file on the device. */
 struct device {
     int fd;            /* Opened with O_DIRECT. */
-    int fd_cached;     /* Opened without O_DIRECT. */
     uint64_t position; /* Position of the next write. */
     uint64_t end;      /* End of the allocated blocks. */
     bool is_growing;   /* At `end`, allocate more blocks instead of starting over. */
@@ -44,9 +43,6 @@ uint64_t device_flush_count(const struct bench_options *options);
 
 /** Write @bytes_count bytes, a multiple of the block, durably. Return the nanoseconds it took. */
 uint64_t device_write(struct device *device, size_t bytes_count);
-
-/** Write @bytes_count bytes to the page cache without syncing. Return the nanoseconds it took. */
-uint64_t device_write_cached(struct device *device, size_t bytes_count);
 
 /** Close and remove the file. */
 void device_close(struct device *device, const struct bench_options *options);

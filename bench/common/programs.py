@@ -11,15 +11,29 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import forward, instructions, links, system_calls, tail, to_arrow
+from cluster import forward, links, shards, system_calls, tail, tiering, tls, to_arrow
 from compat.programs import RELEASES, build_commit
 from tables import from_python, sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve()
-LOAD, TCP, SQL, TAIL, LINKS, FORWARD = "pyralog-load", "plain TCP", "pyralog sql", "tail", "links", "forward"
-PYTHON, ARROW = "from Python", "read_arrow"
-SECONDS, SECONDS_MAX = 2, 600
+LOAD = "pyralog-load"
+SECONDS_MAX = 900
+# The measurements in Python. Each takes a case, a directory, seconds and the nodes' environment.
+SCRIPTS = {
+    "tcp": lambda _case, _directory, seconds, _nodes: run_tcp(seconds),
+    "sql": lambda _case, _directory, _seconds, nodes: sql.run(BUILD / "src" / "cli" / "pyralog", nodes["PYRALOG_NODE"]),
+    "from_python": lambda _case, directory, *_: run_from_python(directory),
+    "to_arrow": lambda _case, directory, *_: to_arrow.run(execute, BUILD, directory),
+    "tail": lambda _case, directory, seconds, _nodes: tail.run(directory, seconds),
+    "tls": lambda _case, directory, *_: tls.run(directory),
+    "shards": lambda case, directory, seconds, _nodes: shards.run(directory, int(case), seconds),
+    "tiering": lambda case, directory, *_: tiering.run(directory, case),
+    "links": lambda case, directory, seconds, _nodes: results_of(
+        ["unshare", "--map-root-user", "--net", sys.executable, links.__file__, directory, str(seconds), case]
+    ),
+    "forward": lambda case, directory, seconds, _nodes: results_of([sys.executable, forward.__file__, directory, str(seconds), case]),
+}
 
 
 class Failure(Exception):
@@ -57,7 +71,7 @@ def execute(words, seconds_max=None, environment=None):
 
 def build(names):
     """Build pyralog, pyralog-load and the programs @names. Return the names of those that this machine cannot build."""
-    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD, PYTHON, ARROW}
+    names = set(names) - {LOAD, *SCRIPTS}
 
     def unknown():
         targets = {line.split(":")[0] for line in execute(["ninja", "-C", BUILD, "-t", "targets", "all"]).splitlines()}
@@ -75,35 +89,28 @@ def build(names):
     return missing
 
 
-def run(name, case, options, environment=None, seconds=None, wrapper=()):
-    """Run @case of the program @name, under the command @wrapper. Return its results, which each have a case, value and unit."""
-    seconds = seconds or options.seconds or {TAIL: tail.SECONDS, LINKS: links.SECONDS, FORWARD: forward.SECONDS}.get(name, SECONDS)
-    if name == LOAD:
-        return run_load(case, options.dir, environment or {}, seconds, wrapper)
-    if name == SQL:
-        return list(sql.run(BUILD / "src" / "cli" / "pyralog", environment["PYRALOG_NODE"]))
-    if name == PYTHON:
-        old_build = build_commit(RELEASES["0.4.0"], "release").parents[2]
-        return list(from_python.run(execute, {ROOT: BUILD, old_build.parent: old_build}, options.dir))
-    if name == ARROW:
-        return list(to_arrow.run(execute, BUILD, options.dir))
-    if name == TAIL:
-        return tail.run(options.dir, seconds)
-    if name == instructions.PROGRAM:
-        return instructions.run(BUILD / "bench" / name, case)
-    if name == TCP:
-        return run_tcp(seconds)
-    if case == system_calls.CASE:
-        return list(system_calls.run(execute, [BUILD / "bench" / name, f"--seconds={seconds}"], environment))
-    words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]
-    if name == LINKS:
-        words = ["unshare", "--map-root-user", "--net", sys.executable, links.__file__, options.dir, str(seconds), case]
-    if name == FORWARD:
-        words = [sys.executable, forward.__file__, options.dir, str(seconds), case]
+def results_of(words, environment=None):
     try:
         return [json.loads(line) for line in execute(words, SECONDS_MAX, environment).splitlines()]
     except ValueError as error:
-        raise Failure(f"{name} --case='{case}': {error}") from error
+        raise Failure(f"{' '.join(map(str, words))}: {error}") from error
+
+
+def run(name, case, directory, seconds, environment=None, wrapper=()):
+    """Run @case of the program @name, under the command @wrapper. Return its results, which each have a case, value and unit."""
+    seconds, environment = seconds or 1, environment or {}
+    if name == LOAD:
+        return run_load(case, directory, environment, seconds, wrapper)
+    if name in SCRIPTS:
+        return list(SCRIPTS[name](case, directory, seconds, environment))
+    if case == system_calls.CASE:
+        return list(system_calls.run(execute, [BUILD / "bench" / name, f"--seconds={seconds}"], environment))
+    return results_of([*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={directory}", f"--seconds={seconds}"], environment)
+
+
+def run_from_python(directory):
+    old_build = build_commit(RELEASES["0.4.0"], "release").parents[2]
+    return from_python.run(execute, {ROOT: BUILD, old_build.parent: old_build}, directory)
 
 
 def run_load(case, directory, environment, seconds, wrapper):

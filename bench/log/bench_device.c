@@ -2,8 +2,7 @@
 /*
  * What does a durable write cost on the raw device? This is the reference for all durable appends.
  *
- * It writes five sizes to a preallocated file (device.h), one write at a time. bench/run warns if
- * the first result deviates from this machine's entry in bench/baseline/.
+ * It writes three sizes to a preallocated file (device.h), one write at a time.
  *
  * File systems without O_DIRECT are rejected. Results are too good on a device whose volatile cache
  * ignores flushes.
@@ -50,20 +49,10 @@ static void one_4_kib(const char *name, const struct bench_options *options)
     one_outstanding(name, options, 4 * KIB_BYTES);
 }
 
-static void one_64_kib(const char *name, const struct bench_options *options)
-{
-    one_outstanding(name, options, 64 * KIB_BYTES);
-}
-
 /* The size of a batch of 1000 records of 100 bytes. */
 static void one_108_kib(const char *name, const struct bench_options *options)
 {
     one_outstanding(name, options, 108 * KIB_BYTES);
-}
-
-static void one_256_kib(const char *name, const struct bench_options *options)
-{
-    one_outstanding(name, options, 256 * KIB_BYTES);
 }
 
 static void one_1_mib(const char *name, const struct bench_options *options)
@@ -75,9 +64,7 @@ int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
         {"durable 4 KiB, 1 outstanding", one_4_kib},
-        {"durable 64 KiB, 1 outstanding", one_64_kib},
         {"durable 108 KiB, 1 outstanding", one_108_kib},
-        {"durable 256 KiB, 1 outstanding", one_256_kib},
         {"durable 1 MiB, 1 outstanding", one_1_mib},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);

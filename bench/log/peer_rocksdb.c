@@ -14,7 +14,7 @@
 #include "common/bench.h"
 #include "common/team.h"
 
-enum { KEY_BYTES = 8, VALUE_BYTES = 92, BATCH_RECORDS = 1000 };
+enum { KEY_BYTES = 8, VALUE_BYTES = 92, THREADS = 64 };
 
 #define MEMTABLE_BYTES ((size_t)1 << 30)
 #define DIR_NAME       "rocksdb"
@@ -75,69 +75,29 @@ static void put_one(void *ctx, uint64_t member, uint64_t round)
     must(message);
 }
 
-static void put_batch(void *ctx, uint64_t member, uint64_t round)
-{
-    struct peer *peer = ctx;
-    (void)member;
-    (void)round;
-    rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
-    uint64_t key_first = atomic_fetch_add(&peer->next_key, BATCH_RECORDS);
-    for (uint64_t index = 0; index < BATCH_RECORDS; index++) {
-        char key[KEY_BYTES];
-        put_be64(key, key_first + index);
-        rocksdb_writebatch_put(batch, key, sizeof key, (const char *)peer->value, VALUE_BYTES);
-    }
-    char *message = NULL;
-    rocksdb_write(peer->db, peer->durable, batch, &message);
-    must(message);
-    rocksdb_writebatch_destroy(batch);
-}
-
-static void run(const char *name,
-                const struct bench_options *options,
-                uint64_t threads,
-                team_step step,
-                uint64_t records_a_step)
+static void many_threads(const char *name, const struct bench_options *options)
 {
     struct peer peer;
     peer_open(&peer, options);
     struct histogram *latency = bench_histogram();
-    uint64_t spent_ns = team_run(&(struct team_options){.members = threads,
+    uint64_t spent_ns = team_run(&(struct team_options){.members = THREADS,
                                                         .seconds = options->seconds,
-                                                        .step = step,
+                                                        .step = put_one,
                                                         .ctx = &peer},
                                  latency);
-    bench_print(
-        &(struct bench_result){.name = name,
-                               .value = bench_rate(latency->count * records_a_step, spent_ns),
-                               .unit = "records/s",
-                               .sync = "always",
-                               .latency = latency});
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = bench_rate(latency->count, spent_ns),
+                                       .unit = "records/s",
+                                       .sync = "always",
+                                       .latency = latency});
     free(latency);
     peer_close(&peer, options);
-}
-
-static void one_thread(const char *name, const struct bench_options *options)
-{
-    run(name, options, 1, put_one, 1);
-}
-
-static void many_threads(const char *name, const struct bench_options *options)
-{
-    run(name, options, 64, put_one, 1);
-}
-
-static void batches(const char *name, const struct bench_options *options)
-{
-    run(name, options, 1, put_batch, BATCH_RECORDS);
 }
 
 int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
-        {"always, 1 thread, 100 B", one_thread},
         {"always, 64 threads, 100 B", many_threads},
-        {"always, batches of 1000, 100 B", batches},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

@@ -10,7 +10,7 @@
  * Both producers are idempotent, wait for all replicas, copy each record, linger for 5 ms, fill
  * batches of up to 1 MB (64 KiB with a pace), and report each record to a callback on the
  * application's thread. Both consumers are in a group, and verify checksums. A paced case subtracts
- * the time of its own loop. For a profile, --case=NAME:alone leaves out librdkafka.
+ * the time of its own loop.
  *
  *   PYRALOG_NODE=127.0.0.1:9192         a node's port for native clients
  *   PYRALOG_BOOTSTRAP=127.0.0.1:9092    its Kafka port
@@ -475,14 +475,13 @@ static void compare(const char *name,
                     struct load load)
 {
     double ours = measure_on_new_topic(&native, load, measure, options->seconds);
-    bool is_alone = strcmp(options->settings, "alone") == 0;
-    double theirs = is_alone ? 0 : measure_on_new_topic(&kafka, load, measure, options->seconds);
+    double theirs = measure_on_new_topic(&kafka, load, measure, options->seconds);
     bench_print(
         &(struct bench_result){.name = name,
                                .value = ours,
                                .unit = measure == measure_idle ? "% of a core" : "ns/record",
                                .sync = "always",
-                               .against = is_alone ? NULL : kafka.name,
+                               .against = kafka.name,
                                .against_value = theirs});
 }
 

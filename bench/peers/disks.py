@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """The experiments behind rows C1 to C6, D3 and D4: nodes on modeled disks (test/harness/modeled_disk.py). bench/run calls measure().
 
-Each run of each side starts a new server on a new disk, and measures the load there. For the figures of a used node, it then
-measures the load again with a new topic. Before that, the node has taken more than its disk can write for one or two runs.
+Each run starts a new server on a new disk. A used node has first taken more than its disk can write for two runs, with topics that
+were then deleted.
 """
 
 import collections
 import concurrent.futures
 import contextlib
 import functools
-import json
+import itertools
 import statistics
 import time
 
@@ -26,14 +26,15 @@ MODELS = {
     "small volume": modeled_disk.VOLUME._replace(size_bytes=12 << 30),
     "card": modeled_disk.CARD,
 }
-SIDES = {"io_uring": kafka.OURS, "POSIX backend": kafka.POSIX, "Kafka": kafka.UNSYNCED, "synced Kafka": kafka.SYNCED}
-SIDES |= dict.fromkeys(RELEASES, kafka.OURS)
+SIDES = {"io_uring": kafka.OURS, kafka.POSIX: kafka.POSIX, kafka.UNSYNCED: kafka.UNSYNCED} | dict.fromkeys(RELEASES, kafka.OURS)
 # Where an experiment runs: each node has its own disk, and believes that it has that many cores. It may have a second disk for its WAL.
 Cell = collections.namedtuple("Cell", "model nodes partitions cores has_wal_disk", defaults=(1, 16, 2, False))
+# A key of SIDES, NEW or USED, and a method of Nodes with its arguments.
+Trial = collections.namedtuple("Trial", "cell side age load")
 # Two cores cannot fill three volumes, so their time passes this much more slowly. The figures are converted back.
 CLUSTER_SLOWDOWN = 4
 NEW, USED = "new", "used"
-SECONDS, LEAD_IN_SECONDS = 60, 20
+LEAD_IN_SECONDS = 20
 PRODUCERS = 4  # With so many, their requests in flight do not limit the rate.
 OVERLOAD, RECORD_BYTES = 1.25, 1000  # The producer offers this multiple of the device's rate.
 TRICKLE_PER_S, TRICKLE_BYTES, SYNC_INTERVAL_MS, IDLE_CONSUMERS = 10, 200, 10_000, 10
@@ -47,12 +48,11 @@ SECONDS_PER_DAY = 86400
 
 
 class Nodes:
-    """The @servers of @side, on new disks whose time is slowed by @slowdown. Each public method is a load, which returns its figures by
+    """The @servers, on new disks whose time is slowed by @slowdown. Each public method is a load, which returns its figures by
     name. The figures of disks are per node, and add up its disks."""
 
-    def __init__(self, clients, side, servers, cell, slowdown):
-        self.clients, self.side, self.servers, self.cell, self.slowdown = clients, side, servers, cell, slowdown
-        self.seconds = clients.options.seconds or SECONDS
+    def __init__(self, clients, servers, cell, slowdown, seconds):
+        self.clients, self.servers, self.cell, self.slowdown, self.seconds = clients, servers, cell, slowdown, seconds
         self.model = servers.disks[0].model
 
     def _counts(self):
@@ -65,7 +65,6 @@ class Nodes:
 
     @contextlib.contextmanager
     def _topic(self, partition_count, configs=None):
-        configs = ({"flush.messages": "1"} if self.side == kafka.SYNCED else {}) | (configs or {})
         with self.servers.topic(partition_count, configs) as topic:
             self._drain()
             yield topic
@@ -102,7 +101,7 @@ class Nodes:
             "rate": more
             | kafka.figure(payload_bytes / seconds * self.slowdown, "bytes/s")
             | {"against": "the device", "against_value": self.model.bytes_per_s * self.slowdown},
-            "bytes written per byte": more | kafka.figure(counts.written_bytes / payload_bytes, "bytes/byte"),
+            "bytes written": more | kafka.figure(counts.written_bytes / payload_bytes, "per byte"),
         }
 
     def _steady(self, topic, *load):
@@ -117,7 +116,7 @@ class Nodes:
 
     def _per_day(self, topic, *load):
         line, counts = self._steady(topic, *load)
-        return {"written per day": line | kafka.figure(counts.written_bytes / self.seconds * SECONDS_PER_DAY / 1e9, "GB")}
+        return {"written": line | kafka.figure(counts.written_bytes / self.seconds * SECONDS_PER_DAY / 1e9, "GB/day")}
 
     def bulk(self):
         with self._topic(self.cell.partitions) as topic:
@@ -146,20 +145,18 @@ class Nodes:
         retention = {name: str(int(value) * self.slowdown) for name, value in kafka.RETENTION.items()}
         with self._topic(self.cell.partitions, retention) as topic:
             line, _ = self._steady(topic, "pipe", rate, RECORD_BYTES, "random", PRODUCERS)
-        return {"p99": line | kafka.figure(line["p99"], "us")}
+        return {"p99": line | kafka.figure(line["p99"] / 1000, "ms")}
 
     def light(self):
         with self._topic(self.cell.partitions) as topic:
             line, counts = self._steady(topic, "pipe", LIGHT_BYTES_PER_S // self.slowdown // RECORD_BYTES, RECORD_BYTES, "random", 1)
         return {
-            "device requests": line | kafka.figure(line["requests_per_s"], "requests/s"),
-            "bytes written per byte": line | kafka.figure(counts.written_bytes / line["bytes"], "bytes/byte"),
+            "requests": line | kafka.figure(line["requests_per_s"], "per second"),
+            "bytes written": line | kafka.figure(counts.written_bytes / line["bytes"], "per byte"),
         }
 
     def trickle(self, has_sync_interval):
-        configs = {"flush.ms": str(SYNC_INTERVAL_MS)}
-        if not self.servers.is_kafka:
-            configs = {"pyralog.sync": "batch", "pyralog.sync.interval.ms": str(SYNC_INTERVAL_MS)}
+        configs = {"pyralog.sync": "batch", "pyralog.sync.interval.ms": str(SYNC_INTERVAL_MS)}
         with self._topic(1, configs if has_sync_interval else None) as topic:
             return self._per_day(topic, "produce", TRICKLE_PER_S, TRICKLE_BYTES, "random")
 
@@ -179,16 +176,15 @@ class Nodes:
         return {"p99": line | kafka.figure(line["p99"], "us") | {"against": "a bare durable write", "against_value": round(1000 * bare_ms)}}
 
 
-def run_side(clients, side, experiment, ages):
-    """Run @experiment on a new server of @side, and return its figures for each of @ages."""
-    cell, name, *arguments = experiment
+def run_trials(clients, trials, seconds):
+    """Run @trials, which differ only in their loads, on one new server. Return the figures of each."""
+    cell, side, age, _ = trials[0]
     slowdown = clients.options.slowdown or (CLUSTER_SLOWDOWN if cell.nodes > 1 else 1)
     mount = functools.partial(modeled_disk.ModeledDisk, model=MODELS[cell.model].slowed(slowdown))
-    settings = {key: json.loads(value) for key, value in (text.split("=", 1) for text in clients.options.set)}
-    system = kafka.UNSYNCED if SIDES[side] == kafka.SYNCED else SIDES[side]
+    settings = dict(clients.options.settings)
     if cell.has_wal_disk:
         settings["storage.wal.dir"] = lambda node: str(node.directory / "wal")
-    with kafka.Servers(system, cell.nodes, clients.directory, mount=mount, overrides=settings) as servers:
+    with kafka.Servers(SIDES[side], cell.nodes, clients.directory, mount=mount, overrides=settings) as servers:
         for node in servers.cluster.nodes.values() if cell.has_wal_disk else ():
             servers.disks.append(mount(node.directory / "wal"))
             servers.cluster.disks[node.number, "wal"] = servers.disks[-1]  # The cluster closes it.
@@ -198,30 +194,27 @@ def run_side(clients, side, experiment, ages):
             if side == "0.3.0":  # It refuses a directory that is not empty.
                 (node.directory / "data" / "lost+found").rmdir()
         servers.cluster.launch()
-        nodes, figures = Nodes(clients, SIDES[side], servers, cell, slowdown), {}
-        if NEW in ages:
-            figures[NEW] = getattr(nodes, name)(*arguments)
-        if USED in ages:
-            if NEW not in ages or name not in ("bulk", "overload"):
-                nodes.wear_in()
-            figures[USED] = getattr(nodes, name)(*arguments)
-        return figures
+        nodes = Nodes(clients, servers, cell, slowdown, seconds)
+        if age == USED:
+            nodes.wear_in()
+        return {trial: getattr(nodes, trial.load[0])(*trial.load[1:]) for trial in trials}
 
 
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, like kafka.measure()."""
     apache_kafka.install()
     programs.execute(["ninja", "-C", build, modeled_disk.PROGRAM])
-    groups = collections.defaultdict(list)
-    for entry in entries:
-        groups[entry["on_disk"]].append(entry)
+    wanted = dict.fromkeys(entry[name] for entry in entries for name in ("on_disk", "peer_on_disk") if name in entry)
+    results = collections.defaultdict(dict)  # The figures of each trial, by the number of the run.
     with contextlib.closing(kafka.Clients(options, build)) as clients:
         clients.use_java("DiskLoad.java")
-        for experiment, group in groups.items():
-            runs = {entry["side"]: [] for entry in group}
-            for number in range(options.runs):
-                for side, figures in runs.items():
-                    log(f"{group[0]['row']}: {', '.join(map(str, (*experiment[0], *experiment[1:])))}: {side}: run {number + 1}")
-                    figures.append(run_side(clients, side, experiment, {entry["age"] for entry in group if entry["side"] == side}))
-            for entry in group:
-                yield entry, [(figures[entry["age"]][entry["figure"]] | {"sync": entry["sync"]}, None) for figures in runs[entry["side"]]]
+        for entry in entries:
+            ours, theirs = entry["on_disk"], entry.get("peer_on_disk")
+            for number, trial in itertools.product(range(entry["runs"]), filter(None, (ours, theirs))):
+                if trial not in results[number]:
+                    log(f"{entry['row']}: {entry['case']}: {trial.side}: run {number + 1}")
+                    # Wearing a node in takes long, so the loads for a used node share one.
+                    trials = [other for other in wanted if other[:3] == trial[:3]] if trial.age == USED else [trial]
+                    results[number] |= run_trials(clients, trials, entry["seconds"])
+            figure, sync = entry["figure"], {"sync": entry.get("sync", "always")}
+            yield entry, [(results[run][ours][figure] | sync, theirs and results[run][theirs][figure]) for run in range(entry["runs"])]

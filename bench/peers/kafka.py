@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows K1 to K13, which compare Pyralog with Apache Kafka. bench/run calls measure().
+"""The experiments behind the K rows, which compare Pyralog with Apache Kafka, and behind M1. bench/run calls measure().
 
 An experiment runs once against one side, and returns its figures by name. The sides alternate. Both clusters stay up for
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
@@ -8,7 +8,6 @@ flush.messages=1 on the topic.
 
 import collections
 import contextlib
-import functools
 import itertools
 import json
 import os
@@ -18,16 +17,13 @@ import time
 from pathlib import Path
 
 import apache_kafka
-import clients
 import harness
 import kafka_wire
-import proxy
-import wire
 from common import programs
 
 KAFKA_RELEASE = apache_kafka.RELEASE
-OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
-HUNDRED, POSIX = "100 partitions", "the POSIX backend"
+OURS, UNSYNCED, SYNCED, POSIX = "Pyralog", "Kafka", "synced Kafka", "POSIX backend"
+FEW, HUNDRED, LIMITED, UNLIMITED = "10 partitions", "100 partitions", "a limit of 256 MiB", "no limit"
 # The cases of kafka.c that produce, and the partition counts of their topics.
 LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1, "one batch": 1}
 # The loads of Pipeline.java: partitions, records per second (0 is full speed), keys, and topic settings.
@@ -36,12 +32,11 @@ PIPELINES = {
     "full speed": (100, 0, 1 << 20, RETENTION),
     "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
     "one active partition": (1000, 500, 1, None),
-    "rolling restart": (12, 500, 1 << 20, None),
 }
-# The loads of K13. They run for longer, because Pyralog flushes each of so many partitions only every 30 s.
+# The loads of K13. Their lead-in is longer, because Pyralog flushes each of so many partitions only every 30 s.
 # Kafka creates a topic with at most 10,000 metadata records, one of which is for the topic itself.
 MANY_PARTITIONS = {f"{count:,} active partitions": (min(count, 9990), 5000, 1 << 20, None) for count in (2000, 10000)}
-MANY_LEAD_IN_SECONDS, MANY_SECONDS = 40, 60
+MANY_LEAD_IN_SECONDS = 40
 PIPELINES |= MANY_PARTITIONS
 # The loads of Pipeline.java that use transactions, and their numbers of producers. They have one group.
 TRANSACTIONAL, TRANSACTION_RECORDS = {"1 transactional producer": 1, "16 transactional producers": 16}, 10
@@ -49,11 +44,9 @@ PIPELINES |= dict.fromkeys(TRANSACTIONAL, (3, 0, 1 << 20, None))
 GROUPS, LEAD_IN_SECONDS = 2, 4
 # The loads that measure latency. On one node, the server and the client get different cores, because a waiting librdkafka spins.
 PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition", *MANY_PARTITIONS)
-SECONDS, PIPELINE_SECONDS, BULK_SECONDS = 10, 15, 60
 TAIL_MB, COLD_MB = 100, 500
-QUEUE_RECORDS = 1_000_000
+QUEUE_RECORDS, QUEUE_CONSUMERS = 1_000_000, 8
 PARTITIONS_PER_TOPIC = 1000
-IN_FLIGHT = 5  # The limit of an idempotent Kafka producer. Kafka consumers send one fetch at a time.
 SLOW_SECONDS_MAX = 1800
 TOPIC_PREFIX, TOPIC_NUMBERS = f"pyralog-bench-{os.urandom(6).hex()}", itertools.count()
 TOPIC_EXISTS, REFUSALS = 36, {29: "not authorized", 31: "not authorized", 40: "invalid settings", 44: "against its policy"}
@@ -87,7 +80,7 @@ class Servers(contextlib.ExitStack):
     @mount, if given, is called with each data directory, and returns the disk that it has mounted there. @overrides are more settings
     for Pyralog."""
 
-    def __init__(self, side, count, directory, apart_ms=0, mount=None, overrides=None):
+    def __init__(self, side, count, directory, mount=None, overrides=None):
         super().__init__()
         self.numbers, self.is_kafka = range(1, count + 1), side == UNSYNCED
         if self.is_kafka:
@@ -100,7 +93,6 @@ class Servers(contextlib.ExitStack):
                 "add.partitions.to.txn.retry.backoff.ms": 2,
             }
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
-            relay = self.relay_brokers() if apart_ms else None
             self.disks = [mount(self.cluster.directory / f"data{number}") for number in self.numbers] if mount else []
             for disk in self.disks:
                 self.callback(disk.close)
@@ -113,47 +105,13 @@ class Servers(contextlib.ExitStack):
             settings = {"storage.delete_grace_ms": 0}  # Otherwise the topics of finished measurements would fill the disk.
             settings |= {"storage.backend": "posix"} if side == POSIX else {}
             settings |= overrides or {}
-            self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=bool(apart_ms), keep=place))
+            limit = 256 << 20 if side == LIMITED else None
+            self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place, memory_bytes=limit))
             if mount:
                 self.cluster.disks |= {number: mount(node.data) for number, node in self.cluster.nodes.items()}
             self.disks = list(self.cluster.disks.values())
-            relay = self.cluster.network
             self.addresses = {number: node.kafka_address for number, node in self.cluster.nodes.items()}
         self.bootstrap = ",".join(self.addresses.values())
-        if relay:
-            relay.between(relay.nodes, relay.nodes, "open", apart_ms / 2)
-
-    def relay_brokers(self):
-        """Give each broker a listener for replication, advertise it at a port of the relay, and return the relay."""
-        ports = {number: harness.Port() for number in self.numbers}
-        relay = self.enter_context(contextlib.closing(proxy.Network({number: port.number for number, port in ports.items()})))
-        for number, port in ports.items():
-            self.callback(port.holder.close)
-            path, relayed = self.cluster.directory / f"{number}.properties", relay.ports[number % len(ports) + 1, number]
-            settings = dict(line.split("=", 1) for line in path.read_text().splitlines())
-            apache_kafka.write_properties(
-                path,
-                settings
-                | {
-                    "listeners": f"{settings['listeners']},PEER://{port}",
-                    "inter.broker.listener.name": "PEER",
-                    "advertised.listeners": f"PLAINTEXT://{self.cluster.ports[number]},PEER://{harness.HOST}:{relayed}",
-                    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT",
-                },
-            )
-        return relay
-
-    def restart(self, number):
-        """Shut a node down cleanly, and start it again."""
-        if self.is_kafka:
-            self.cluster.processes[number].terminate()
-            self.cluster.processes[number].wait(apache_kafka.START_SECONDS_MAX)
-        else:
-            self.cluster.stop(number)
-        self.cluster.launch(number)
-        harness.wait_for(
-            f"node {number} is ready", lambda: self.cluster.is_ready(number) if self.is_kafka else self.cluster.nodes[number].is_ready()
-        )
 
     def pids(self):
         return [
@@ -288,9 +246,9 @@ def for_existing(entries, options):
         for entry in entries
         if entry.get("experiment", [""])[0] in ("produce", "pipeline", "queue", "consume")
         and "cold" not in entry["experiment"]
-        and entry["against"] != POSIX
+        and entry["against"] not in (POSIX, UNLIMITED)
         and entry["figure"] not in ("server CPU", "memory")
-        and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)
+        and entry["nodes"] == min(ours, 3)
     ]
 
 
@@ -353,9 +311,11 @@ class Experiments(Clients):
 
     def __init__(self, entries, options, build, log):
         super().__init__(options, build)
-        self.count, self.apart_ms, self.log = entries[0]["nodes"], entries[0]["apart_ms"], log
-        self.seconds, self.warm = options.seconds or SECONDS, {}
-        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline", "queue")})
+        self.count, self.log, self.warm = entries[0]["nodes"], log, {}
+        self.has_consumers = any(entry["experiment"][0] == "consume" for entry in entries)
+        # Thousands of partitions take too long to create for a warm-up, and K9's load runs the same code.
+        loads = {entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline", "queue")}
+        self.loads = sorted({("pipeline", "5,000 records/s") if load[-1] in MANY_PARTITIONS else load for load in loads})
 
     def close(self):
         super().close()
@@ -363,25 +323,25 @@ class Experiments(Clients):
 
     def servers(self, side):
         """Return the warm cluster of @side. On first use, start it and run the loads against it in turn."""
-        side = {UNSYNCED: UNSYNCED, SYNCED: UNSYNCED, POSIX: POSIX}.get(side, OURS)
+        side = {UNSYNCED: UNSYNCED, SYNCED: UNSYNCED, POSIX: POSIX, LIMITED: LIMITED}.get(side, OURS)
         if side not in self.warm:
             self.log(f"warming up {side}")
             if address := self.options.pyralog if side == OURS else self.options.kafka:
                 self.warm[side] = servers = ExistingServers(address)
             else:
-                self.warm[side] = servers = self.closing.enter_context(Servers(side, self.count, self.directory, self.apart_ms))
+                self.warm[side] = servers = self.closing.enter_context(Servers(side, self.count, self.directory))
                 servers.cluster.launch()
             loads, seconds = self.loads or [("produce", case) for case in LOADS], self.options.warm_up
             if side != UNSYNCED:  # Pyralog has no compiler to warm up, but needs to create its WAL files.
                 loads, seconds = [("produce", "bulk, 1 KB")], min(seconds, 10)
-            for name, case in loads if seconds else []:
-                getattr(self, name)(side, case, max(seconds // len(loads) - 1, 1))
-            for case in ("full speed", *MANY_PARTITIONS) if side == OURS and seconds else []:
-                if ("pipeline", case) in self.loads:  # The Java client compiles for over a minute.
-                    self.pipeline(side, case, max(self.options.warm_up // 3, 1))
-            with servers.topic(megabytes=TAIL_MB if seconds else 0) as topic:
-                for _ in range(seconds // 10):
-                    self.client(servers, topic, "consume", 1)
+            end = time.monotonic() + seconds
+            while time.monotonic() < end:
+                for name, *arguments in loads:
+                    getattr(self, name)(side, max(seconds // len(loads) - 1, 1), *arguments)
+            if self.has_consumers:
+                with servers.topic(megabytes=TAIL_MB) as topic:
+                    for _ in range(seconds // 10):
+                        self.client(servers, topic, "consume", 1)
         return self.warm[side]
 
     @contextlib.contextmanager
@@ -394,31 +354,25 @@ class Experiments(Clients):
         yield
         pin(own + servers.pids(), cores)
 
-    def produce(self, side, case, seconds=None):
+    def produce(self, side, seconds, case):
         servers = self.servers(side)
         with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic, self.pinned(servers, case):
-            return self.client(
-                servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS)
-            )
+            return self.client(servers, topic, case, seconds)
 
-    def pipeline(self, side, case, seconds=None, meanwhile=None):
-        """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""
+    def pipeline(self, side, seconds, case):
+        """Run a load of Pipeline.java."""
         servers, (partition_count, rate, keys, configs) = self.servers(side), PIPELINES[case]
-        lead_in, default = (MANY_LEAD_IN_SECONDS, MANY_SECONDS) if case in MANY_PARTITIONS else (LEAD_IN_SECONDS, PIPELINE_SECONDS)
-        seconds, partition_count = seconds or self.options.seconds or default, {FEW: 10, HUNDRED: 100}.get(side, partition_count)
+        lead_in = MANY_LEAD_IN_SECONDS if case in MANY_PARTITIONS and side != HUNDRED else LEAD_IN_SECONDS
+        partition_count = {FEW: 10, HUNDRED: 100}.get(side, partition_count)
         self.use_java("Pipeline.java")
         with servers.topic(partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
             on_error.callback(self.java.kill)  # Otherwise its producer could create the deleted topic again.
             self.ask_java(servers.bootstrap, topic, rate, keys, 1 if case in TRANSACTIONAL else GROUPS, TRANSACTIONAL.get(case, 0))
-            time.sleep(min(seconds, lead_in))
+            time.sleep(min(2 * seconds, lead_in))
             self.ask_java("begin")
             before_ns, client_before_ns = servers.cpu_ns(), cpu_ns_of(self.java.pid)
-            if meanwhile:
-                meanwhile(servers, topic)
-            else:
-                time.sleep(seconds)
+            time.sleep(seconds)
             cpu_ns, line = servers.cpu_ns() - before_ns, self.ask_java("end")
-            memory = figure(servers.resident_mib(), "MiB")
             line["client_cores"] = round((cpu_ns_of(self.java.pid) - client_before_ns) / line["ns"], 2)
             self.ask_java()
             on_error.pop_all()
@@ -428,30 +382,17 @@ class Experiments(Clients):
             "rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
             "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
             "server CPU": figure(cpu_ns / line["records"], "ns/record"),
-            "memory": memory,
         }
 
-    def queue(self, side, consumer_count, warm_up_seconds=0):
-        """Have a share group work off a backlog, and repeat that until @warm_up_seconds have passed."""
-        servers, end, line = self.servers(side), time.monotonic() + warm_up_seconds, None
+    def queue(self, side, seconds):
+        """Have a share group work off a backlog."""
+        servers = self.servers(side)
         self.use_java("ShareQueue.java")
-        while not line or time.monotonic() < end:
-            with servers.topic() as topic:
-                line = self.ask_java(servers.bootstrap, topic, consumer_count, QUEUE_RECORDS, warm_up_seconds or self.seconds)
+        with servers.topic() as topic:
+            line = self.ask_java(servers.bootstrap, topic, QUEUE_CONSUMERS, QUEUE_RECORDS, seconds)
         return {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s")}
 
-    def rolling_restart(self, side):
-        """Restart the nodes in turn under a light load. The first is left out, because it is Kafka's only controller."""
-
-        def restart(servers, topic):
-            for number in servers.numbers[1:]:
-                servers.restart(number)
-                servers.wait_in_sync(topic)
-                time.sleep(3)  # The clients' longest backoff is 1 s.
-
-        return self.pipeline(side, "rolling restart", meanwhile=restart)
-
-    def consume(self, side, source):
+    def consume(self, side, _seconds, source):
         """Read records that were just written, or that are neither in the page cache nor in Pyralog's own cache."""
         servers = self.servers(side)
         with servers.topic(megabytes=COLD_MB if source == "cold" else TAIL_MB) as topic:
@@ -463,7 +404,7 @@ class Experiments(Clients):
                         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
             return self.client(servers, topic, "consume", 1)
 
-    def failover(self, side):
+    def failover(self, side, _seconds):
         import rdkafka  # Loads the library, which the other rows of bench/run do not need.
 
         servers = self.servers(side)
@@ -484,7 +425,7 @@ class Experiments(Clients):
             servers.wait_in_sync(topic)
         return {"time": figure(seconds, "s")}
 
-    def start(self, side):
+    def start(self, side, idle_seconds):
         """Start a new cluster. Kafka's step of formatting its directories is not counted."""
         self.close()
         with Servers(side, self.count, self.directory) as servers:
@@ -492,10 +433,10 @@ class Experiments(Clients):
             servers.cluster.launch()
             servers.write_everywhere({servers.create(): 1})
             seconds = time.monotonic() - begin
-            time.sleep(self.seconds)
+            time.sleep(idle_seconds)
             return {"time": figure(seconds, "s"), "memory": figure(servers.resident_mib(), "MiB")}
 
-    def partitions(self, side):
+    def partitions(self, side, seconds):
         """Fill a new cluster with partitions. Creation and restart end when each partition has acknowledged a record."""
         self.close()
         with Servers(side, self.count, self.directory) as servers:
@@ -505,10 +446,10 @@ class Experiments(Clients):
             begin = time.monotonic()
             servers.write_everywhere(counts := {servers.create(size): size for size in sizes})
             figures = {"create": figure(time.monotonic() - begin, "s")}
-            time.sleep(2 * self.seconds)
+            time.sleep(2 * seconds)
             before_ns = servers.cpu_ns()
-            time.sleep(self.seconds)
-            figures["idle CPU"] = figure((servers.cpu_ns() - before_ns) / 1e9 / self.seconds, "cores")
+            time.sleep(seconds)
+            figures["idle CPU"] = figure((servers.cpu_ns() - before_ns) / 1e9 / seconds, "cores")
             figures["memory"] = figure(servers.resident_mib(), "MiB")
             figures["disk"] = figure(
                 int(subprocess.run(["du", "-sk", servers.cluster.directory], capture_output=True, check=False).stdout.split()[0]) / 1024,
@@ -520,89 +461,40 @@ class Experiments(Clients):
             servers.write_everywhere(counts)
             return figures | {"restart": figure(time.monotonic() - begin, "s")}
 
-    def protocol(self, side, record_count):
-        """Produce and fetch prebuilt batches over one of Pyralog's two protocols, with the same minimal client."""
-        servers, data = self.servers(OURS), batch_of(record_count, 100)
-        with servers.topic() as topic:
-            if side == NATIVE:
-                log = clients.find_partition(servers.cluster, topic, 0)["log"]
-                connection, byte_order = servers.cluster.connect(1, 60), "little"
-                produce = wire.encode("PRODUCE", {"log": log, "acks": 2, "timeout_ms": 30000, "token": -1, "expected_end": -1}, data)
 
-                def fetch(offset):
-                    return wire.encode("FETCH", {"log": log, "offset": offset, "bytes_max": len(data), "level": 1})
-            else:
-                connection, byte_order = kafka_wire.Connection(servers.bootstrap), "big"
-                produce = kafka_wire.frame(
-                    "Produce", 11, {"Acks": -1, "TimeoutMs": 30000, "TopicData": [{"Name": topic, "PartitionData": [{"Records": data}]}]}
-                )
-
-                def fetch(offset):
-                    return kafka_wire.frame(
-                        "Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": [{"FetchOffset": offset, "PartitionMaxBytes": len(data)}]}]}
-                    )
-
-            with contextlib.closing(connection):
-                exchange = functools.partial(self.exchange, servers, connection.socket, byte_order)
-                count, produce_ns = exchange([produce] * IN_FLIGHT, 0)
-                listed = servers.call(1, "ListOffsets", 1, ReplicaId=-1, Topics=[{"Name": topic, "Partitions": [{"Timestamp": -1}]}])
-                if (end := listed["Topics"][0]["Partitions"][0]["Offset"]) != 1 + count * record_count:
-                    raise harness.ClusterError(f"{side}: {count} batches of {record_count} records end at offset {end}")
-                _, fetch_ns = exchange([fetch(end - record_count)], len(data))
-        return {"produce": figure(produce_ns, "ns/batch"), "fetch": figure(fetch_ns, "ns/batch")}
-
-    def exchange(self, servers, connection, byte_order, requests, response_bytes_min):
-        """Send @requests together and await their responses, over and over. Return their number and the server's CPU time for each."""
-        sent, count, space = b"".join(requests), 0, bytearray(1 << 20)
-        source, before_ns, end = connection.makefile("rb", 1 << 16), servers.cpu_ns(), time.monotonic() + self.seconds
-        with source:
-            while time.monotonic() < end:
-                connection.sendall(sent)
-                for _ in requests:
-                    while (prefix := source.read(4)) == bytes(4):  # An empty frame is a keepalive of the native protocol.
-                        pass
-                    if source.readinto(memoryview(space)[: int.from_bytes(prefix, byte_order)]) <= response_bytes_min:
-                        raise harness.ClusterError("a response is missing or too short")
-                count += len(requests)
-        return count, (servers.cpu_ns() - before_ns) / count
-
-
-# In this order: the loads need warm servers, the next two restart servers, and the last two start clusters of their own.
-RESTARTING = ["rolling_restart", "failover", "start", "partitions"]
-ORDER = ["protocol", "produce", "pipeline", "queue", "consume", *RESTARTING]
+# In this order: the loads need warm servers, the failover restarts one, and the last two start clusters of their own.
+RESTARTING = ["failover", "start", "partitions"]
+ORDER = ["produce", "pipeline", "queue", "consume", *RESTARTING]
 
 
 def allowance(entry, options):
     """Measure the time of the bare durable writes that the target of @entry allows."""
     count, case = entry.get("writes") or (0, None)
-    return {"allowance": count * programs.run("bench_device", case, options, seconds=1)[0]["p50"]} if count else {}
+    return {"allowance": count * programs.run("bench_device", case, options.dir, 1)[0]["p50"]} if count else {}
 
 
 def measure_group(experiments, group, options, log):
     """Run the experiment that the entries @group share, and yield like measure()."""
     name, *arguments = group[0]["experiment"]
-    sides, runs = dict.fromkeys([OURS, *(entry["against"] for entry in group)]), [[] for _ in group]
+    pairs = [(entry.get("side", OURS), OURS if entry["against"] == UNLIMITED else entry["against"]) for entry in group]
+    sides, runs = dict.fromkeys(side for pair in pairs for side in pair), [[] for _ in group]
     for side in sides if name not in RESTARTING else []:
         experiments.servers(side)  # Kafka's warm-up also warms up the Java client, which the first run of Pyralog needs too.
-    for number in range(options.restarts or options.runs if name in RESTARTING else options.runs):
+    for number in range(group[0]["runs"]):
         for side in sides:
             log(f"{group[0]['row']}: {group[0]['case']}: {side}: run {number + 1}")
-            sides[side] = getattr(experiments, name)(side, *arguments)
-        for entry, pairs in zip(group, runs):
-            pairs.append(
-                (
-                    sides[OURS][entry["figure"]] | {"sync": "as configured" if options.pyralog else "always"} | allowance(entry, options),
-                    sides[entry["against"]][entry["figure"]],
-                )
-            )
+            sides[side] = getattr(experiments, name)(side, group[0]["seconds"], *arguments)
+        for entry, (ours, theirs), results in zip(group, pairs, runs):
+            sync = {"sync": "as configured" if options.pyralog else "always"}
+            results.append((sides[ours][entry["figure"]] | sync | allowance(entry, options), sides[theirs][entry["figure"]]))
     yield from zip(group, runs)
 
 
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, which are pairs of our figure and the peer's."""
     apache_kafka.install()
-    for shape in sorted({(entry["nodes"], entry["apart_ms"]) for entry in entries}):
-        chosen, groups = [entry for entry in entries if (entry["nodes"], entry["apart_ms"]) == shape], collections.defaultdict(list)
+    for count in sorted({entry["nodes"] for entry in entries}):
+        chosen, groups = [entry for entry in entries if entry["nodes"] == count], collections.defaultdict(list)
         for entry in sorted(chosen, key=lambda entry: ORDER.index(entry["experiment"][0])):
             groups[entry["experiment"]].append(entry)
         with contextlib.closing(Experiments(chosen, options, build, log)) as experiments:

@@ -2,8 +2,8 @@
 /*
  * What is the put, get and scan throughput of an embedded table under the workloads of contender.h?
  *
- * Every put is written to the log. The table is reopened before reads, so its contents come from
- * its snapshot and log. It is unordered for "get" and "put", and ordered for all other cases.
+ * Every put is written to the log. The table is ordered only in the cases that scan it or measure
+ * its files.
  *
  * An empty table is opened with pre-faulted memory (memory_warm_bytes); the stores that it is
  * compared with have no such option.
@@ -37,7 +37,7 @@ static void open_table(struct pyralog_table *pyralog_table,
     bench_path(options, DIR_NAME, path, sizeof path);
     struct pyr_kv_options kv_options;
     pyr_kv_options_init(&kv_options);
-    kv_options.sync = pyralog_table->plan.sync;
+    kv_options.sync = PYR_SYNC_OS;
     kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
     kv_options.write_through = pyralog_table->plan.write_through;
     kv_options.is_ordered = pyralog_table->plan.is_ordered;
@@ -135,14 +135,6 @@ static void ours_settle(void *store)
     bench_must(pyr_log_sync(pyr_kv_log(pyralog_table->kv), &error), &error, "sync");
 }
 
-static uint64_t ours_bytes(void *store)
-{
-    const struct pyralog_table *pyralog_table = store;
-    struct pyr_kv_stat stat;
-    pyr_kv_stat(pyralog_table->kv, &stat);
-    return stat.bytes;
-}
-
 static void *ours_reader_open(void *store)
 {
     const struct pyralog_table *pyralog_table = store;
@@ -166,23 +158,6 @@ static const uint8_t *ours_get_sized(void *reader, const uint8_t *key, size_t ke
 static const uint8_t *ours_get(void *reader, const uint8_t *key)
 {
     return ours_get_sized(reader, key, CONTENDER_KEY_BYTES);
-}
-
-static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES])
-{
-    struct pyr_kv_key wanted[CONTENDER_BATCH];
-    struct pyr_kv_entry entries[CONTENDER_BATCH];
-    for (size_t index = 0; index < CONTENDER_BATCH; index++) {
-        wanted[index] = (struct pyr_kv_key){keys[index], CONTENDER_KEY_BYTES};
-    }
-    if (pyr_kv_get_many(reader, wanted, CONTENDER_BATCH, entries, NULL) != PYR_OK) {
-        bench_fail("cannot look up a batch of keys");
-    }
-    uint64_t sum = 0;
-    for (size_t index = 0; index < CONTENDER_BATCH; index++) {
-        sum += *(const uint8_t *)entries[index].value;
-    }
-    return sum;
 }
 
 static void ours_put_alone(void *store,
@@ -227,23 +202,9 @@ static void ours_remove(void *store, const uint8_t *key)
     bench_must(err == PYR_ERR_NOT_FOUND ? PYR_OK : err, &error, "delete");
 }
 
-static uint64_t ours_scan_some(void *reader, const uint8_t *key, uint64_t count)
+static uint64_t ours_scan(void *reader)
 {
-    const struct pyr_kv_range range = {.first = {key, CONTENDER_KEY_BYTES}};
-    struct pyr_error error;
-    bench_must(pyr_kv_scan(reader, &range, &error), &error, "scan");
-    struct pyr_kv_entry entry;
-    uint64_t seen = 0;
-    while (seen < count && pyr_kv_next(reader, &entry)) {
-        bench_use(*(const uint8_t *)entry.value);
-        seen++;
-    }
-    return seen;
-}
-
-static uint64_t ours_scan(void *reader, bool is_back)
-{
-    const struct pyr_kv_range range = {.is_backward = is_back};
+    const struct pyr_kv_range range = {0};
     struct pyr_error error;
     bench_must(pyr_kv_scan(reader, &range, &error), &error, "scan");
     struct pyr_kv_entry entry;
@@ -265,18 +226,15 @@ int main(int argument_count, char **arguments)
         .settle = ours_settle,
         .shut = ours_shut,
         .reopen = ours_reopen,
-        .bytes = ours_bytes,
         .reader_open = ours_reader_open,
         .reader_close = ours_reader_close,
         .get = ours_get,
         .put_sized = ours_put_sized,
         .get_sized = ours_get_sized,
-        .get_batch = ours_get_batch,
         .scan = ours_scan,
         .put_alone = ours_put_alone,
         .put_batch = ours_put_batch,
         .remove = ours_remove,
-        .scan_some = ours_scan_some,
     };
     return contender_main(argument_count, arguments, &pyralog_table);
 }

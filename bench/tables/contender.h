@@ -3,13 +3,11 @@
  * Key-value workloads shared by Pyralog's table and the stores it is compared with.
  *
  * Each store's program supplies open, put, get and scan callbacks. All use the same 16-byte keys,
- * 100-byte values and access order, except that the "mix" case uses values of 100 B to 10 KB and
- * one case reads 1 MiB values. contender_disk.h has further cases.
+ * 100-byte values and access order. contender_disk.h has further cases.
  *
- * Keys are drawn before timing starts, either uniformly or from a Zipf distribution with exponent
- * 0.99. Reads start after background work has finished, touch each value, and fail on a missing
- * key. Reads are timed by thread CPU time, to exclude other load; writes by wall time, since they
- * involve other threads and the disk.
+ * Keys are drawn uniformly, and no write waits for fsync. Reads start after background work has
+ * finished, touch each value, and fail on a missing key. Reads are timed by thread CPU time, to
+ * exclude other load; writes by wall time, since they involve other threads and the disk.
  */
 #pragma once
 
@@ -20,13 +18,11 @@
 #define CONTENDER_KEY_BYTES     ((size_t)16)
 #define CONTENDER_VALUE_BYTES   ((size_t)100)
 #define CONTENDER_KEY_BYTES_MAX ((size_t)32)
-#define CONTENDER_BATCH         64 /* Keys per batched get. */
 
 /* Parameters for opening a store. */
 struct contender_plan {
     uint64_t keys;
     bool is_ordered;
-    enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
     bool write_through; /* A put must survive a kill of the process. */
     /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
     uint64_t memory_bytes;
@@ -36,7 +32,7 @@ struct contender_plan {
 
 /* The operations of a key-value store. Unsupported ones are NULL. */
 struct contender {
-    const char *dir_name; /* The store's directory or file, or NULL if it has none. */
+    const char *dir_name; /* The store's directory or file. */
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     /* Return a second table in @store, which can be passed to `put`, and closes with @store. */
@@ -45,16 +41,12 @@ struct contender {
     void (*settle)(void *store); /* Wait for background work after the last put. */
     void (*shut)(void *store);   /* Close the store but keep its files. */
     void (*reopen)(void *store, const struct bench_options *options); /* Open it again. */
-    uint64_t (*bytes)(void *store); /* Return the memory in use. */
     void *(*reader_open)(void *store);
     void (*reader_close)(void *reader);
     /* Return NULL if the key is missing. */
     const uint8_t *(*get)(void *reader, const uint8_t *key);
-    /* Return the sum of the first bytes of CONTENDER_BATCH values. */
-    uint64_t (*get_batch)(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES]);
-    uint64_t (*scan)(void *reader, bool is_back); /* Scan all keys and return the count. */
-    /* For multithreaded cases and any value size: put in its own transaction; make new writes
-     * visible to a reader; scan up to @count keys from @key and return the count. */
+    uint64_t (*scan)(void *reader); /* Scan all keys and return the count. */
+    /* Put a value of any size in its own transaction. */
     void (*put_alone)(void *store, const uint8_t *key, const uint8_t *value, size_t value_bytes);
     /* Put the @count consecutive @keys atomically. */
     void (*put_batch)(void *store,
@@ -63,11 +55,10 @@ struct contender {
                       const uint8_t *value,
                       size_t value_bytes);
     void (*remove)(void *store, const uint8_t *key);
-    void (*refresh)(void *reader);
+    void (*refresh)(void *reader); /* Make new writes visible to @reader. */
     /* Like put and get, for a key of up to CONTENDER_KEY_BYTES_MAX. */
     void (*put_sized)(void *store, const uint8_t *key, size_t key_bytes, const uint8_t *value);
     const uint8_t *(*get_sized)(void *reader, const uint8_t *key, size_t key_bytes);
-    uint64_t (*scan_some)(void *reader, const uint8_t *key, uint64_t count);
 };
 
 /** Write the key with @number to @key. Consecutive numbers are far apart in key order. */

@@ -72,8 +72,8 @@ static void print_rate(const char *name, double rate)
 
 void contender_write_through(const struct contender *contender, const struct bench_options *options)
 {
-    void *store = contender->open(
-        options, (struct contender_plan){.keys = KEYS, .sync = PYR_SYNC_OS, .write_through = true});
+    void *store =
+        contender->open(options, (struct contender_plan){.keys = KEYS, .write_through = true});
     uint64_t begin_ns = bench_begin();
     put_all(contender, store);
     print_rate("put", bench_rate(KEYS, bench_end(begin_ns)));
@@ -84,10 +84,7 @@ void contender_write_through(const struct contender *contender, const struct ben
 
 enum { LIVE_BYTES = KEYS * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES) };
 
-static const struct contender_plan space_plan = {.keys = KEYS,
-                                                 .is_ordered = true,
-                                                 .sync = PYR_SYNC_OS,
-                                                 .is_cold = true};
+static const struct contender_plan space_plan = {.keys = KEYS, .is_ordered = true, .is_cold = true};
 
 /* Close @store, and print its disk space in comparison with @live_bytes. */
 static void report_space(const struct contender *contender,
@@ -230,7 +227,7 @@ static double full_scan_rate(const struct contender *contender, void *store)
 {
     void *reader = contender->reader_open(store);
     uint64_t begin_ns = bench_begin();
-    if (contender->scan(reader, false) != LARGE_KEYS) {
+    if (contender->scan(reader) != LARGE_KEYS) {
         bench_fail("a scan has missed keys");
     }
     double rate = bench_rate(LARGE_KEYS, bench_end(begin_ns));
@@ -238,30 +235,21 @@ static double full_scan_rate(const struct contender *contender, void *store)
     return rate;
 }
 
-static int compare_keys(const void *left, const void *right)
-{
-    return memcmp(left, right, CONTENDER_KEY_BYTES);
-}
-
 static void *load_large(const struct contender *contender,
                         const struct bench_options *options,
-                        struct contender_load load)
+                        size_t batch_keys)
 {
     const uint64_t memory_bytes = (uint64_t)LARGE_KEYS * LARGE_VALUE_BYTES / TIMES_MEMORY;
     void *store = contender->open(options, (struct contender_plan){.keys = LARGE_KEYS,
                                                                    .is_ordered = true,
-                                                                   .sync = PYR_SYNC_OS,
                                                                    .memory_bytes = memory_bytes});
     uint8_t *keys = bench_memory(LARGE_KEYS * CONTENDER_KEY_BYTES);
     for (uint64_t number = 0; number < LARGE_KEYS; number++) {
         contender_key(number, keys + number * CONTENDER_KEY_BYTES);
     }
-    if (load.is_in_order) {
-        qsort(keys, LARGE_KEYS, CONTENDER_KEY_BYTES, compare_keys);
-    }
-    for (size_t first = 0; first < LARGE_KEYS; first += load.batch_keys) {
+    for (size_t first = 0; first < LARGE_KEYS; first += batch_keys) {
         contender->put_batch(store, keys + first * CONTENDER_KEY_BYTES,
-                             MIN(load.batch_keys, LARGE_KEYS - first), filler, sizeof filler);
+                             MIN(batch_keys, LARGE_KEYS - first), filler, sizeof filler);
     }
     free(keys);
     contender->settle(store);
@@ -270,9 +258,9 @@ static void *load_large(const struct contender *contender,
 
 void contender_larger_than_memory(const struct contender *contender,
                                   const struct bench_options *options,
-                                  struct contender_load load)
+                                  size_t batch_keys)
 {
-    void *store = load_large(contender, options, load);
+    void *store = load_large(contender, options, batch_keys);
     uint64_t state = 1;
 
     (void)sleep(2); /* Background work may go on. */

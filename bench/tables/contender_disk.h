@@ -6,12 +6,6 @@
 
 #include "tables/contender.h"
 
-/* How a table is loaded. */
-struct contender_load {
-    size_t batch_keys; /* Keys in each write. */
-    bool is_in_order;  /* The keys ascend. Otherwise their order is random. */
-};
-
 typedef void (*contender_step_fn)(const struct contender *contender,
                                   const struct bench_options *options);
 
@@ -29,7 +23,8 @@ void contender_write_through(const struct contender *contender,
  * contender_run_in_child. */
 void contender_space(const struct contender *contender, const struct bench_options *options);
 
-/** Measure reads of a table with values of 1 KiB that is four times as large as its memory. */
+/** Measure reads of a table with values of 1 KiB that is four times as large as its memory. It
+ * is loaded in random order, with @batch_keys keys in each write. */
 void contender_larger_than_memory(const struct contender *contender,
                                   const struct bench_options *options,
-                                  struct contender_load load);
+                                  size_t batch_keys);

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Row E7: the time of a get and of a scanned row from Python, against the package of version 0.4.0.
+"""Rows E7 and E5: the time of a get, of a scanned row and of opening a table from Python, against the package of version 0.4.0.
 
 run() builds both packages, and starts this file as a program with each of them.
 """
@@ -14,11 +14,11 @@ from pathlib import Path
 
 PYTHON = "/usr/bin/python3"  # It has Debian's cffi and setuptools.
 KEYS, VALUE, BATCH, ROUNDS = 200_000, b"v" * 100, 1000, 3
-FIGURES = ("get", "scanned row")
+FIGURES = ("get", "scanned row", "open")
 
 
 def measure(directory):
-    """Return the nanoseconds of CPU time for each of FIGURES."""
+    """Return the nanoseconds for each of FIGURES. Opening is timed by wall time, and the others by CPU time."""
     import pyralog
 
     keys = [b"%016d" % number for number in range(KEYS)]
@@ -31,7 +31,11 @@ def measure(directory):
         assert all(table[key] == VALUE for key in keys)
         middle = time.thread_time_ns()
         assert sum(entry.value == VALUE for entry in table.scan()) == KEYS
-        return (middle - begin) / KEYS, (time.thread_time_ns() - middle) / KEYS
+        get_ns, row_ns = (middle - begin) / KEYS, (time.thread_time_ns() - middle) / KEYS
+    begin = time.monotonic_ns()
+    with pyralog.Store(directory) as store:
+        assert store.table("bench", sync="os")[keys[0]] == VALUE
+        return get_ns, row_ns, time.monotonic_ns() - begin
 
 
 def run(execute, builds, directory):
@@ -48,7 +52,7 @@ def run(execute, builds, directory):
         ]
     for index, figure in enumerate(FIGURES):
         ours, theirs = (statistics.median(times[index] for times in side) / 1000 for side in zip(*rounds))
-        yield {"case": figure, "value": ours, "unit": "us", "against": "version 0.4.0", "against_value": theirs}
+        yield {"case": figure, "value": ours, "unit": "us", "sync": "os", "against": "version 0.4.0", "against_value": theirs}
 
 
 if __name__ == "__main__":

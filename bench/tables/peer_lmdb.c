@@ -3,7 +3,7 @@
  * Runs the key-value workloads of contender.h against LMDB.
  *
  * Bulk puts use unsynced transactions of 1000 (MDB_NOSYNC and a writable map), LMDB's fastest mode,
- * and a reader keeps one transaction open. In the multithreaded and sync policy cases, each put is
+ * and a reader keeps one transaction open. In the cases of contender_disk.h, each put is
  * its own transaction. LMDB has no memory limit, and its mapped pages stay cached for a cold get.
  */
 #include <lmdb.h>
@@ -57,8 +57,7 @@ static void lmdb_reopen(void *store, const struct bench_options *options)
     bench_path(options, DIR_NAME, path, sizeof path);
     must(mdb_env_create(&lmdb->env));
     must(mdb_env_set_mapsize(lmdb->env, lmdb->plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
-    unsigned unsynced = lmdb->plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
-    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | unsynced | MDB_NOTLS, 0600));
+    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | MDB_NOSYNC | MDB_WRITEMAP | MDB_NOTLS, 0600));
     MDB_txn *txn = NULL;
     must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
     must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));
@@ -194,25 +193,7 @@ static void lmdb_refresh(void *opened)
     must(mdb_txn_renew(reader->txn));
 }
 
-static uint64_t lmdb_scan_some(void *opened, const uint8_t *key, uint64_t count)
-{
-    const struct lmdb_reader *reader = opened;
-    MDB_cursor *cursor = NULL;
-    must(mdb_cursor_open(reader->txn, reader->table, &cursor));
-    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
-    MDB_val data;
-    uint64_t seen = 0;
-    int error = mdb_cursor_get(cursor, &name, &data, MDB_SET_RANGE);
-    while (error == 0 && seen < count) {
-        bench_use(*(const uint8_t *)data.mv_data);
-        seen++;
-        error = mdb_cursor_get(cursor, &name, &data, MDB_NEXT);
-    }
-    mdb_cursor_close(cursor);
-    return seen;
-}
-
-static uint64_t lmdb_scan(void *opened, bool is_back)
+static uint64_t lmdb_scan(void *opened)
 {
     const struct lmdb_reader *reader = opened;
     MDB_cursor *cursor = NULL;
@@ -220,7 +201,7 @@ static uint64_t lmdb_scan(void *opened, bool is_back)
     MDB_val name;
     MDB_val data;
     uint64_t seen = 0; /* The first byte of every value is 1. */
-    while (mdb_cursor_get(cursor, &name, &data, is_back ? MDB_PREV : MDB_NEXT) == 0) {
+    while (mdb_cursor_get(cursor, &name, &data, MDB_NEXT) == 0) {
         seen += *(const uint8_t *)data.mv_data;
     }
     mdb_cursor_close(cursor);
@@ -247,7 +228,6 @@ int main(int argument_count, char **arguments)
         .put_batch = lmdb_put_batch,
         .remove = lmdb_remove,
         .refresh = lmdb_refresh,
-        .scan_some = lmdb_scan_some,
     };
     return contender_main(argument_count, arguments, &lmdb);
 }

@@ -3,7 +3,7 @@
  * Runs the key-value workloads of contender.h against RocksDB.
  *
  * It uses no compression, a Bloom filter of 10 bits per key, and a block cache that holds all data.
- * Data is flushed and compacted before reads. The WAL is enabled, and synced only under `always`.
+ * Data is flushed and compacted before reads. The WAL is enabled, but not synced.
  * With a memory limit, two memtables share a quarter of it and the block cache has the rest. The
  * filters and block indexes stay in memory and are not counted, which favors RocksDB.
  */
@@ -79,7 +79,6 @@ static void *rocks_open(const struct bench_options *options, struct contender_pl
     rocksdb_options_set_block_based_table_factory(rocks->options, table);
     rocks_reopen(rocks, options);
     rocks->writing = rocksdb_writeoptions_create();
-    rocksdb_writeoptions_set_sync(rocks->writing, plan.sync == PYR_SYNC_ALWAYS);
     rocks->reading = rocksdb_readoptions_create();
     return rocks;
 }
@@ -179,42 +178,17 @@ static const uint8_t *rocks_get(void *opened, const uint8_t *key)
                          : NULL;
 }
 
-static uint64_t rocks_scan_some(void *opened, const uint8_t *key, uint64_t count)
-{
-    const struct rocks_reader *reader = opened;
-    rocksdb_iterator_t *iterator =
-        rocksdb_create_iterator(reader->rocks->db, reader->rocks->reading);
-    uint64_t seen = 0;
-    rocksdb_iter_seek(iterator, (const char *)key, CONTENDER_KEY_BYTES);
-    while (seen < count && rocksdb_iter_valid(iterator)) {
-        size_t bytes = 0;
-        bench_use(*(const uint8_t *)rocksdb_iter_value(iterator, &bytes));
-        seen++;
-        rocksdb_iter_next(iterator);
-    }
-    rocksdb_iter_destroy(iterator);
-    return seen;
-}
-
-static uint64_t rocks_scan(void *opened, bool is_back)
+static uint64_t rocks_scan(void *opened)
 {
     const struct rocks_reader *reader = opened;
     rocksdb_iterator_t *iterator =
         rocksdb_create_iterator(reader->rocks->db, reader->rocks->reading);
     uint64_t seen = 0; /* The first byte of every value is 1. */
-    if (is_back) {
-        rocksdb_iter_seek_to_last(iterator);
-    } else {
-        rocksdb_iter_seek_to_first(iterator);
-    }
+    rocksdb_iter_seek_to_first(iterator);
     while (rocksdb_iter_valid(iterator)) {
         size_t bytes = 0;
         seen += *(const uint8_t *)rocksdb_iter_value(iterator, &bytes);
-        if (is_back) {
-            rocksdb_iter_prev(iterator);
-        } else {
-            rocksdb_iter_next(iterator);
-        }
+        rocksdb_iter_next(iterator);
     }
     rocksdb_iter_destroy(iterator);
     return seen;
@@ -237,7 +211,6 @@ int main(int argument_count, char **arguments)
         .put_alone = rocks_put_alone,
         .put_batch = rocks_put_batch,
         .remove = rocks_remove,
-        .scan_some = rocks_scan_some,
     };
     return contender_main(argument_count, arguments, &rocks);
 }

@@ -2,7 +2,7 @@
 /*
  * Runs the key-value workloads of contender.h against SQLite.
  *
- * It uses a table without row ids, prepared statements, a WAL that is synced only under `always`,
+ * It uses a table without row ids, prepared statements, a WAL that is not synced,
  * and a page cache that holds all data unless there is a memory limit. Bulk puts use transactions
  * of 1000. All threads share one connection with an exclusive lock, which is fastest for one
  * thread, so the cases with several threads say little about SQLite.
@@ -32,7 +32,6 @@ struct lite {
 struct lite_reader {
     const struct lite *lite;
     sqlite3_stmt *get;
-    sqlite3_stmt *scan_some;
 };
 
 static void must(int result)
@@ -74,9 +73,9 @@ static void lite_reopen(void *store, const struct bench_options *options)
     (void)snprintf(
         text, sizeof text,
         "PRAGMA page_size = %d; PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL;"
-        "PRAGMA synchronous = %s; PRAGMA cache_size = -%d;"
+        "PRAGMA synchronous = OFF; PRAGMA cache_size = -%d;"
         "CREATE TABLE IF NOT EXISTS t (k BLOB PRIMARY KEY, v BLOB) WITHOUT ROWID",
-        page_bytes, plan->sync == PYR_SYNC_ALWAYS ? "FULL" : "OFF", (int)(bytes / KIB));
+        page_bytes, (int)(bytes / KIB));
     execute(lite, text);
     lite->put = prepare(lite, "INSERT INTO t VALUES (?1, ?2) ON CONFLICT DO UPDATE SET v = ?2");
     lite->remove = prepare(lite, "DELETE FROM t WHERE k = ?");
@@ -175,7 +174,6 @@ static void *lite_reader_open(void *store)
     }
     reader->lite = store;
     reader->get = prepare(store, "SELECT v FROM t WHERE k = ?");
-    reader->scan_some = prepare(store, "SELECT v FROM t WHERE k >= ? ORDER BY k");
     return reader;
 }
 
@@ -183,7 +181,6 @@ static void lite_reader_close(void *opened)
 {
     struct lite_reader *reader = opened;
     must(sqlite3_finalize(reader->get));
-    must(sqlite3_finalize(reader->scan_some));
     free(reader);
 }
 
@@ -201,30 +198,14 @@ static const uint8_t *lite_get(void *opened, const uint8_t *key)
     return sqlite3_step(reader->get) == SQLITE_ROW ? sqlite3_column_blob(reader->get, 0) : NULL;
 }
 
-/* Read up to @count rows of @statement, and return their number. */
-static uint64_t read_rows(sqlite3_stmt *statement, uint64_t count)
+static uint64_t lite_scan(void *opened)
 {
-    uint64_t seen = 0;
-    for (; seen < count && sqlite3_step(statement) == SQLITE_ROW; seen++) {
-        bench_use(*(const uint8_t *)sqlite3_column_blob(statement, 0));
+    const struct lite_reader *reader = opened;
+    sqlite3_stmt *statement = prepare(reader->lite, "SELECT v FROM t ORDER BY k");
+    uint64_t seen = 0; /* The first byte of every value is 1. */
+    while (sqlite3_step(statement) == SQLITE_ROW) {
+        seen += *(const uint8_t *)sqlite3_column_blob(statement, 0);
     }
-    must(sqlite3_reset(statement));
-    return seen;
-}
-
-static uint64_t lite_scan_some(void *opened, const uint8_t *key, uint64_t count)
-{
-    const struct lite_reader *reader = opened;
-    bind_key(reader->scan_some, key);
-    return read_rows(reader->scan_some, count);
-}
-
-static uint64_t lite_scan(void *opened, bool is_back)
-{
-    const struct lite_reader *reader = opened;
-    sqlite3_stmt *statement = prepare(reader->lite, is_back ? "SELECT v FROM t ORDER BY k DESC"
-                                                            : "SELECT v FROM t ORDER BY k");
-    uint64_t seen = read_rows(statement, UINT64_MAX);
     must(sqlite3_finalize(statement));
     return seen;
 }
@@ -247,7 +228,6 @@ int main(int argument_count, char **arguments)
         .put_batch = lite_put_batch,
         .remove = lite_remove,
         .refresh = lite_refresh,
-        .scan_some = lite_scan_some,
     };
     return contender_main(argument_count, arguments, &lite);
 }

@@ -7,11 +7,9 @@ timed as a whole `pyralog sql` process. Both systems must return the same result
 
 import json
 import random
-import resource
 import sqlite3
 import statistics
 import subprocess
-import sys
 import time
 
 SALES, CUSTOMERS, ROUNDS = 200_000, 20_000, 3
@@ -56,13 +54,9 @@ def make_tables():
 
 
 def timed(action, *arguments):
-    """Return the elapsed and the CPU milliseconds of @action, and its result. The CPU time does not include the node's."""
-
-    def clocks():
-        return time.monotonic(), time.process_time() + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-
-    before, result = clocks(), action(*arguments)
-    return *(1000 * (end - start) for start, end in zip(before, clocks())), result
+    """Return the milliseconds that @action takes, and its result."""
+    begin, result = time.monotonic(), action(*arguments)
+    return 1000 * (time.monotonic() - begin), result
 
 
 def run(program, server):
@@ -87,8 +81,6 @@ def run(program, server):
             )
             for _ in range(ROUNDS)
         ]
-        assert rounds[0][0][2].split()[-len(rounds[0][1][2]) :] == [",".join(map(str, row)) for row in rounds[0][1][2]], rounds[0]
-        for clock, name in (1, "client CPU"), (0, "elapsed"):
-            ours, theirs, scan = (statistics.median(one[clock] for one in side) for side in zip(*rounds))
-            print(f"{case}, {name}: {ours:.0f} ms, plain SQLite {theirs:.0f} ms, scan {scan:.0f} ms", file=sys.stderr)
-        yield {"case": case, "value": ours, "unit": "ms", "against": "3 x plain SQLite + one scan", "against_value": 3 * theirs + scan}
+        assert rounds[0][0][1].split()[-len(rounds[0][1][1]) :] == [",".join(map(str, row)) for row in rounds[0][1][1]], rounds[0]
+        ours, theirs, scan = (statistics.median(ms for ms, _ in side) for side in zip(*rounds))
+        yield {"case": case, "value": ours, "unit": "ms", "against": "3 × SQLite + a scan", "against_value": 3 * theirs + scan}

@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests two measures that keep a lagging follower's catch-up from slowing down clients: bypassing the page cache,
 and short scheduler time slices. Also tests that a consumer of old records leaves the caches to the newest ones.
-
-bench/cluster/failover.py measures their effect.
 """
 
 import ctypes

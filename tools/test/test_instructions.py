@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Guards the instructions per record of row I1 (bench/cluster/instructions.py) with a short run."""
+"""Guards the instructions per record (bench/cluster/instructions.py) with a short run."""
 
 import os
 import sys
