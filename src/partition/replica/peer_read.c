@@ -47,8 +47,9 @@ struct peer_read *peer_read_create(struct replica *replica,
         (struct segment_read){.offset = offset, .offset_end = offset_end, .bytes_max = bytes_max};
     read->log.done = read_done;
     read->log.ctx = read;
-    read->queued = (struct queued_read){
-        .shard = partition->shard, .reader = &read->log.reader, .start = start_log_read};
+    read->queued = (struct queued_read){.shard = partition->shard,
+                                        .reader = &read->log.reader,
+                                        .start = start_log_read};
     return read;
 }
 

@@ -13,8 +13,9 @@
 #include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
 
-/* The node LAGGING is the last one, so the leaders are the nodes below it. */
-enum { NODES = 3, LAGGING = 2, LOGS_MAX = 64, VALUE_BYTES_MAX = 1800 * KIB };
+/* The node LAGGING is the last one, so the leaders are the nodes below it. VALUE_BYTES_MAX nearly
+ * fills the largest batch that the smallest budget allows. */
+enum { NODES = 3, LAGGING = 2, LOGS_MAX = 64, VALUE_BYTES_MAX = (3 * MIB) - KIB };
 
 struct fixture {
     struct cluster_sim *cluster;
@@ -159,7 +160,7 @@ TEST(catch_up_memory, batches_larger_than_that_part_are_read_one_at_a_time)
     struct fixture fixture = create_lag(12, VALUE_BYTES_MAX);
 
     catch_up(&fixture);
-    assert_in_range(fixture.charged_bytes_max, VALUE_BYTES_MAX, 3 * MIB);
+    assert_in_range(fixture.charged_bytes_max, VALUE_BYTES_MAX, 4 * MIB);
 }
 
 TEST(catch_up_memory, reads_continue_when_no_memory_is_free_for_clients)
