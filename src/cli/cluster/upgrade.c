@@ -59,7 +59,7 @@ const struct args_command cluster_upgrade_command = {
     .summary = "turn on new features after all nodes are upgraded",
     .usage = LINES("pyralog cluster upgrade [--dry-run]"),
     .about = LINES("Raises the cluster's feature level, which lets the nodes write new formats.",
-                   "Level 1 adds Kafka transactions. All nodes must be up and run the new version.",
+                   "All nodes must be up and run the new version.",
                    "This cannot be undone: afterward, no node can return to the old version."),
     OPTIONS(upgrade_table, struct upgrade_options),
     .examples = LINES("pyralog cluster upgrade --dry-run", "pyralog cluster upgrade"),
