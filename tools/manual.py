@@ -44,8 +44,8 @@ def run_mkdocs(site, directory):
 
 
 def trim_search_index(directory):
-    """Leave out the source files and the sections on single wire messages, which would hide the guides in the results."""
-    prefixes = (f"{pages.SOURCE}/", "reference/formats/wire.html#")
+    """Leave out the source files, the internals and the formats, which would hide the guides in the results."""
+    prefixes = (f"{pages.SOURCE}/", "internals/", "reference/formats/")
     path = directory / "search/search_index.json"
     index = json.loads(path.read_text())
     index["docs"] = [entry for entry in index["docs"] if not entry["location"].startswith(prefixes)]

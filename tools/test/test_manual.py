@@ -81,6 +81,7 @@ class Site(unittest.TestCase):
         browser = self.open_browser(1440)
         targets = {
             "quarantin": "#quarantined-files",
+            "poison": "skip-a-bad-record.html",
             "--accept-loss": "#pyralog-topic-accept-loss",
             "limits.memory": "resources.html",
             "pyr_log_open": "#pyr_log_open",
