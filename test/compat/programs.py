@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds other versions of pyralog: an earlier one from the git history, and an imitation of the next one."""
 
+import fcntl
 import re
 import shutil
 import subprocess
@@ -31,13 +32,16 @@ def build_commit(commit, build_type="plain"):
     """Return the program of @commit, which is built on first use, or None if the git history lacks that commit."""
     name = f"{commit}-{build_type}"
     program, git = harness.ROOT / "build" / f"pyralog-{name}" / "build" / TARGET, ["git", "-C", harness.ROOT]
-    if program.exists():
-        return program
-    if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
-        return None
-    tree = empty_tree(name)
-    subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", commit]), cwd=tree, check=True)
-    return build(tree, build_type)
+    (harness.ROOT / "build").mkdir(exist_ok=True)
+    with open(harness.ROOT / "build" / f"pyralog-{name}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Several test programs may need it at once.
+        if program.exists():
+            return program
+        if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
+            return None
+        tree = empty_tree(name)
+        subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", commit]), cwd=tree, check=True)
+        return build(tree, build_type)
 
 
 def edit(path, pattern, replacement):
