@@ -6,6 +6,7 @@ foreach name : ['account', 'append', 'batch', 'config', 'consume', 'counter', 'g
   example_programs += {name: executable('example_' + name, name + '.c',
     dependencies: [pyralog_dep, dep_threads], override_options: ['c_std=c99'])}
 endforeach
+executable('example_quick_start', 'quick-start/c/quick_start.c', dependencies: pyralog_dep, override_options: ['c_std=c99'])
 
 dep_uv = dependency('libuv', required: false, method: 'pkg-config', include_type: 'system')
 if dep_uv.found()

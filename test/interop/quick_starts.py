@@ -24,6 +24,7 @@ DOCS = interop.ROOT / "docs"
 EXAMPLES = interop.ROOT / "examples" / "quick-start"
 FILE = re.compile(r"as `([\w.-]+)`:\n\n```\w+\n(.*?)^```$", re.S | re.M)
 LICENSE_LINE = re.compile(r"\A.*SPDX-License-Identifier.*\n")
+HAS_COMMITTED = "```console\n$ pyralog consume --group=billing orders\n```\n"  # The group has nothing left to read.
 BUILD_SECONDS_MAX = 3600
 PAYMENTS = """{"country":"DE","total":30}\n{"country":"FR","total":12}\n{"country":"DE","total":5}"""
 # The commands that create the situation from which a recipe starts.
@@ -46,8 +47,8 @@ def environment(name, directory):
     return variables
 
 
-def follow(path):
-    text = path.read_text()
+def follow(path, epilogue=""):
+    text = path.read_text() + epilogue
     with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
         page.use_clone()
         page.seconds_max = BUILD_SECONDS_MAX
@@ -70,7 +71,7 @@ def main():
         if report.wants(path.stem):
             with report.case(f"quick start: {path.stem}"):
                 check_code(path)
-                follow(path)
+                follow(path, HAS_COMMITTED)
     for path in sorted(DOCS.glob("recipes/*.md")):
         if report.wants(path.stem) and downloads(path.read_text()):
             with report.case(f"recipe: {path.stem}"):

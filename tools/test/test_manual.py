@@ -77,11 +77,12 @@ class Site(unittest.TestCase):
         self.assertEqual([name for name in requests if f"<code>{name}</code>" not in http_api], [])
 
     def test_search(self):
-        """manual: the search leads to a guide, a command, a setting and a function, without the network"""
+        """manual: the search leads to a guide, a recipe, a command, a setting and a function, without the network"""
         browser = self.open_browser(1440)
         targets = {
             "quarantin": "#quarantined-files",
-            "poison": "skip-a-bad-record.html",
+            "stuck": "recipes/skip-a-bad-record.html",
+            "poison": "recipes/skip-a-bad-record.html",
             "--accept-loss": "#pyralog-topic-accept-loss",
             "limits.memory": "resources.html",
             "pyr_log_open": "#pyr_log_open",
