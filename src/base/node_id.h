@@ -51,6 +51,17 @@ static inline bool storage_id_is_set(const struct storage_id *id)
  * each time the partition is assigned to the node again. */
 #define STORAGE_ID_DISK_BYTES 12
 
+/* A partition that has lost all of its replicas can get a new, empty log. The assignment epochs of
+ * that log begin at the next multiple of this number (metadata/lost_partition.h). */
+#define ASSIGNMENTS_PER_LOG (UINT32_C(1) << 16)
+
+/** Return the assignment epoch with which the log of a replica with @assignment_epoch was created.
+ * That is 0 unless the partition was recreated. */
+static inline uint32_t assignment_epoch_of_creation(uint32_t assignment_epoch)
+{
+    return assignment_epoch - (assignment_epoch % ASSIGNMENTS_PER_LOG);
+}
+
 /** Return the storage id of a replica: the disk's id @disk, combined with @assignment_epoch, which
  * tells apart successive assignments of a partition to the same node. */
 static inline struct storage_id storage_id_for_assignment(const struct storage_id *disk,

@@ -139,6 +139,13 @@ static struct node_id choose_replacement(const struct drain *drain,
     return best;
 }
 
+struct node_id cluster_choose_replacement(const struct controller_ctx *ctx,
+                                          const struct cluster_partition *partition,
+                                          struct node_id from)
+{
+    return choose_replacement(&(struct drain){.ctx = ctx}, partition, from);
+}
+
 /* Add a reassignment of @partition away from @from, if possible. Returns whether it was added.
  * Inlining this would make the stack frame of its caller too large. */
 __attribute__((noinline)) static bool add_move(struct drain *drain,

@@ -27,6 +27,12 @@
 /** Return the number of nodes in @meta that are not being decommissioned. */
 uint32_t cluster_active_node_count(const struct metadata_image *meta);
 
+/** Return the node that should take over the replica of @partition on @from, or node 0 if none
+ * can. */
+struct node_id cluster_choose_replacement(const struct controller_ctx *ctx,
+                                          const struct cluster_partition *partition,
+                                          struct node_id from);
+
 /**
  * Mark @node as decommissioning or, if @cancel is true, remove that mark. If nothing changes,
  * @ret_result has no batch to append.

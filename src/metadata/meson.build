@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 metadata_lib = static_library('metadata',
   'leader_balance.c',
+  'lost_partition.c',
   'move_throttle.c',
   'access.c',
   'check.c',

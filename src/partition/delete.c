@@ -457,13 +457,34 @@ const struct deleted *shard_deleted_first(const struct shard *shard)
     return shard->deleted;
 }
 
-void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch)
+/* Return the deleted log @id if its assignment epoch is at most @assignment_epoch, or NULL. */
+static struct deleted *find_deleted_until(struct shard *shard,
+                                          const struct log_id *id,
+                                          uint32_t assignment_epoch)
 {
     struct deleted *deleted = shard->deleted;
     while (deleted && !log_id_equal(&deleted->id, id)) {
         deleted = deleted->next;
     }
-    if (deleted && deleted->assignment_epoch <= assignment_epoch) {
+    return deleted && deleted->assignment_epoch <= assignment_epoch ? deleted : NULL;
+}
+
+void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch)
+{
+    struct deleted *deleted = find_deleted_until(shard, id, assignment_epoch);
+    if (deleted) {
         deleted_set_expired(shard, deleted);
     }
+}
+
+bool shard_deleted_quarantine(struct shard *shard,
+                              const struct log_id *id,
+                              uint32_t assignment_epoch)
+{
+    struct deleted *deleted = find_deleted_until(shard, id, assignment_epoch);
+    if (!deleted || deleted->is_removing || deleted->keeps_records) {
+        return false;
+    }
+    deleted->keeps_records = true;
+    return true;
 }

@@ -114,6 +114,13 @@ const struct deleted *shard_deleted_first(const struct shard *shard);
  * this node, is above @assignment_epoch. */
 void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch);
 
+/** Have the deleted log @id moved to quarantine/ instead of being removed, unless it is empty. Do
+ * nothing if its assignment epoch is above @assignment_epoch. Return whether this changed anything.
+ * A restart forgets the request. */
+bool shard_deleted_quarantine(struct shard *shard,
+                              const struct log_id *id,
+                              uint32_t assignment_epoch);
+
 /** Process completed I/O and start any work that is due. Call after every io_loop_dispatch(). */
 void shard_step(struct shard *shard);
 

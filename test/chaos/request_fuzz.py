@@ -55,7 +55,7 @@ WEIGHTS = {
     "TABLE_READ": 2,
     "TABLE_SCAN": 4,
 }
-DESTRUCTIVE = {"TOPIC_DELETE", "TOPIC_ALTER", "LOG_TRIM", "FORCE_RECONFIGURE", "RAISE_TOKEN"}
+DESTRUCTIVE = {"TOPIC_DELETE", "TOPIC_ALTER", "LOG_TRIM", "FORCE_RECONFIGURE", "PARTITION_RECREATE", "RAISE_TOKEN"}
 REQUESTS_PER_ROUND = 300
 WAIT_S_MAX = 60  # A node caps every timeout at this.
 SLACK_S = 60  # How much later than its timeout a response may arrive on a slow machine.

@@ -159,20 +159,20 @@ class Loss(unittest.TestCase):
         self.cluster.stop(1)
         shutil.rmtree(node.data)
         self.cluster.launch(1)
-        self.wait_why("No replica has survived", "pyralog topic delete orders")
-        for words in "elect --without=1", "elect --without=1 --accept-loss --json orders", "remove 1":
+        self.wait_why("No replica has survived", "pyralog cluster elect --without=1 orders")
+        for words in "elect --without=1 --accept-loss", "elect --without=1 orders", "remove 1":
             refused = self.cluster.type("cluster", *words.split())
             self.assertEqual(refused.returncode, 1)
-            self.assertRegex(refused.stdout + refused.stderr, f"orders-{lost}.*no replica.* has survived")
+            self.assertRegex(refused.stdout + refused.stderr, "(?i)no replica.* has survived")
         self.succeed("topic", "alter", "--replication-factor=3", "orders")
         self.wait_why("No replica has survived")
 
-        others = sorted({"0", "1", "2"} - {str(lost)})
-        self.assertEqual(sorted(self.succeed("consume", f"--partition={','.join(others)}", "orders").split()), others)
-        self.cluster.health.follow_advice()
-        self.succeed("backup", "restore", "--topic=orders", "--replicas=3", backup)
+        self.assertIn("offsets are used again", self.cluster.health.follow_advice())
         self.succeed("produce", f"-p{lost}", "orders", lines="3\n")
-        self.assertEqual(sorted(self.succeed("consume", "orders").split()), ["0", "1", "2", "3"])
+        self.assertEqual(set(self.succeed("consume", "orders").split()), {"0", "1", "2", "3"} - {str(lost)})
+        self.succeed("backup", "create", self.cluster.directory / "new-backup")
+        self.succeed("backup", "restore", "--topic=orders", "--as=old-orders", backup)
+        self.assertEqual(self.succeed("consume", f"-p{lost}", "old-orders"), f"{lost}\n")
 
     def test_advice_after_forced_election(self):
         """loss: after a forced election, `why` reports the reduced quorum, and warns against the old disks"""

@@ -139,8 +139,10 @@ uint32_t partition_election_quorum(const struct snapshot_partition *partition);
 bool partition_may_lose_records(const struct view *view,
                                 const struct snapshot_partition *partition);
 
-/** Return whether no replica of @partition has survived: each one is empty, and waits for a copy
- * from a leader. Not even a forced election can give such a partition a leader. */
+/** Return whether @replica is known to be empty, and to wait for a copy from a leader. */
+bool replica_is_blank(const struct view_replica *replica);
+
+/** Return whether no replica of @partition has survived: each one is blank. */
 bool partition_is_lost(const struct snapshot_partition *partition);
 
 /** Return whether @replica appears able to vote and accept records. */

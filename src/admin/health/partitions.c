@@ -200,12 +200,16 @@ static bool has_lost_replica(const struct view_replica *replica)
            partition->row->leaving_count == 0;
 }
 
+bool replica_is_blank(const struct view_replica *replica)
+{
+    /* A replica that does not respond may still have the records. */
+    return replica->has_response && replica->status.is_joining && !replica->status.is_written;
+}
+
 bool partition_is_lost(const struct snapshot_partition *partition)
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
-        /* A replica that does not respond may still have the records. */
-        if (!replica->has_response || !replica->status.is_joining || replica->status.is_written) {
+        if (!replica_is_blank(&partition->replicas[index])) {
             return false;
         }
     }
@@ -666,9 +670,9 @@ static void report_leaderless(const struct diagnosis *diagnosis,
         phrase_add(&failures, ", and %" PRIu32 " elections have failed", group->failed_elections);
     }
     if (partition_is_lost(partition)) {
-        bool is_internal = partition == view->meta || topic_is_own(partition->topic->name);
-        REPORT(diagnosis, is_internal ? RULE_INTERNAL_PARTITION_LOST : RULE_PARTITION_LOST, no_node,
-               what.text, format_printable(partition->topic->name).text);
+        REPORT(diagnosis, partition == view->meta ? RULE_METADATA_LOST : RULE_PARTITION_LOST,
+               no_node, what.text, format_printable(partition->topic->name).text,
+               list_unavailable(view, partition).text);
     } else if ((serving < needed || unopened.value > 0) && limited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_LACKS_FILES, limited, what.text);
     } else if (unopened.value > 0) {

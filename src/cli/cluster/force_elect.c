@@ -9,6 +9,9 @@
  * node from one that it merely cannot reach, so this command also tries to contact those nodes
  * itself. It requires --accept-loss unless the other replicas have every acknowledged record,
  * which each of them checks again with its own configuration.
+ *
+ * If no replica has survived, the controller recreates the partition instead
+ * (metadata/lost_partition.h). That gives up all its records, so the operator must name the topic.
  */
 #include <inttypes.h>
 
@@ -41,12 +44,19 @@ static const char recent_topics_hint[] =
     "Recently created topics become visible only after the metadata log has a leader.\n"
     "Once it has one, run 'pyralog why' and repeat this command if a partition has no leader.\n";
 
-static const char partition_lost_hint[] =
-    "cannot elect a leader, because no replica has survived. Run pyralog why, and see Lost "
-    "partition in docs/guides/recovery.md";
+static const char recreation_warning[] =
+    "No replica of %s has survived, so it would go on without its records.\n";
+static const char recreated_text[] =
+    "no replica has survived, so it goes on without its records, except those in an object store. "
+    "No node knows where the log ended, so its offsets are used again; see Lost partition in "
+    "docs/guides/recovery.md";
+static const char unnamed_hint[] =
+    "no replica has survived. To go on without its records, repeat this command with its name";
+static const char metadata_lost_hint[] =
+    "no replica has survived. Restore a backup into a new cluster";
 static const char no_survivor_hint[] =
     "cannot elect a leader, because each replica is on a node that is down or named by --without. "
-    "Start one of them; if all their disks are lost, see Lost partition in docs/guides/recovery.md";
+    "Start one of them; if their disks are lost, name them all";
 
 /* Parse a list of node IDs such as "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
@@ -61,8 +71,8 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
     return PYR_OK;
 }
 
-/* Print the response @text of the replica of @partition on @node. If no replica could be asked,
- * @node is 0, and @text is the reason. */
+/* Print the response @text of the replica of @partition on @node. If no replica was asked,
+ * @node is 0. */
 static void print_outcome(const struct cli_session *session,
                           const struct snapshot_partition *partition,
                           struct node_id node,
@@ -173,13 +183,33 @@ static bool is_survivor(const struct elect_options *options,
     return node && node->is_up && !is_named(options, replica->node);
 }
 
-/* Return why no replica of @partition can be asked to force an election, or NULL if one can. */
+/* Return whether each replica of @partition is blank, or on a lost node that is down. */
+static bool has_lost_all(const struct elect_options *options,
+                         const struct view *view,
+                         const struct snapshot_partition *partition)
+{
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_node *node = view_find_node(view, replica->node);
+        bool is_gone = !(node && node->is_up) && is_named(options, replica->node);
+        if (!is_gone && !replica_is_blank(replica)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Return why @partition cannot get a leader, or NULL if it can. @name is the command's operand. */
 static const char *find_obstacle(const struct elect_options *options,
                                  const struct view *view,
-                                 const struct snapshot_partition *partition)
+                                 const struct snapshot_partition *partition,
+                                 const char *name)
 {
-    if (partition_is_lost(partition)) {
-        return partition_lost_hint;
+    if (has_lost_all(options, view, partition)) {
+        if (partition == view->meta) {
+            return metadata_lost_hint;
+        }
+        return name ? NULL : unnamed_hint;
     }
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         if (is_survivor(options, view, &partition->replicas[index])) {
@@ -189,17 +219,36 @@ static const char *find_obstacle(const struct elect_options *options,
     return no_survivor_hint;
 }
 
-/* Send the forced election request to the surviving replicas of @partition. Return whether any
- * accepted it. */
-static bool partition_elect(struct cli_session *session,
-                            const struct elect_options *options,
-                            const struct view *view,
-                            const struct snapshot_partition *partition)
+/* Ask the controller to give @partition an empty log. Return whether it has done so. */
+static bool recreate_partition(struct cli_session *session,
+                               const struct snapshot_partition *partition)
 {
-    const char *obstacle = find_obstacle(options, view, partition);
+    struct pyr_error error;
+    struct wire_message message = {
+        .kind = WIRE_PARTITION_RECREATE,
+        .as.partition_recreate = {.log = partition->row->log, .moves = partition->row->moves}};
+
+    bool is_done = client_run(session->client, NULL, &message, NULL, &error) == PYR_OK;
+    print_outcome(session, partition, (struct node_id){0}, is_done,
+                  is_done ? recreated_text : error.message);
+    return is_done;
+}
+
+/* Send the forced election request to the surviving replicas of @partition, or recreate it if there
+ * are none. Return whether that was accepted. */
+static bool partition_elect(struct cli_session *session,
+                            const struct snapshot_partition *partition,
+                            const char *name)
+{
+    const struct elect_options *options = session->options;
+    const struct view *view = session->view;
+    const char *obstacle = find_obstacle(options, view, partition, name);
     if (obstacle) {
         print_outcome(session, partition, (struct node_id){0}, false, obstacle);
         return false;
+    }
+    if (has_lost_all(options, view, partition)) {
+        return recreate_partition(session, partition);
     }
     bool is_done = false;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -209,6 +258,22 @@ static bool partition_elect(struct cli_session *session,
         }
     }
     return is_done;
+}
+
+/* Return whether the command needs --accept-loss for @partition, but lacks it. */
+static bool lacks_consent(const struct elect_options *options,
+                          const struct view *view,
+                          const struct snapshot_partition *partition,
+                          const char *name)
+{
+    if (options->accepts_loss || find_obstacle(options, view, partition, name)) {
+        return false;
+    }
+    if (has_lost_all(options, view, partition)) {
+        (void)fprintf(stderr, recreation_warning, partition->name);
+        return true;
+    }
+    return partition_may_lose_records(view, partition);
 }
 
 static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
@@ -226,11 +291,10 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         const struct snapshot_partition *partition = &view->partitions[index];
         if (partition->leader.value == 0) {
             TRY(check_nodes_are_lost(options, view, partition, reterr));
-            may_lose |= !find_obstacle(options, view, partition) &&
-                        partition_may_lose_records(view, partition);
+            may_lose |= lacks_consent(options, view, partition, name);
         }
     }
-    if (may_lose && !options->accepts_loss) {
+    if (may_lose) {
         (void)fputs(warning, stderr);
         session->status = 1;
         return PYR_OK;
@@ -239,7 +303,7 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
     bool is_done = true;
     for (uint32_t index = first; index < first + count; index++) {
         if (view->partitions[index].leader.value == 0) {
-            is_done &= partition_elect(session, options, view, &view->partitions[index]);
+            is_done &= partition_elect(session, &view->partitions[index], name);
             asked++;
         }
     }
@@ -284,8 +348,8 @@ const struct args_command cluster_elect_command = {
         "from the vote. Records stored only on those nodes are lost. Without a topic, applies to",
         "every leaderless partition and the metadata log. A node forgets the exclusion when it",
         "restarts, so replace the lost replicas right away with pyralog cluster remove.",
-        "A partition without a surviving replica cannot elect a leader. Delete its topic and",
-        "restore it from a backup, as Lost partition in docs/guides/recovery.md describes."),
+        "A partition without a surviving replica goes on without its records, but only if you",
+        "name it or its topic; see Lost partition in docs/guides/recovery.md."),
     OPTIONS(elect_table, struct elect_options),
     .operand = "TOPIC",
     .is_operand_optional = true,

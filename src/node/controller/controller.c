@@ -14,6 +14,7 @@
 
 #include "base/time_units.h"
 #include "metadata/access.h"
+#include "metadata/lost_partition.h"
 #include "metadata/topics.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
@@ -179,6 +180,21 @@ enum pyr_err controller_reassign(struct metadata_manager *manager,
         topic->rejected = REQUEST_PART_ASSIGNMENT;
     }
     return err;
+}
+
+enum pyr_err controller_recreate_partition(struct metadata_manager *manager,
+                                           const struct controller_ctx *ctx,
+                                           struct op *op,
+                                           struct pyr_error *reterr)
+{
+    const struct wire_partition_recreate *args =
+        &((struct message_op *)op)->args.partition_recreate;
+
+    TRY(cluster_partition_recreate(ctx, &args->log, args->moves, &manager->change, reterr));
+    if (manager->change.batch.count > 0 && leaders_find(manager->broker, &args->log).is_leading) {
+        return err_set(reterr, PYR_ERR_CONDITION, "the partition already has a leader");
+    }
+    return PYR_OK;
 }
 
 enum pyr_err controller_change_access(struct metadata_manager *manager,

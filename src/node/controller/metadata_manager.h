@@ -212,6 +212,9 @@ controller_op_fn controller_change_topic;
 /** Start moving a partition to other nodes. */
 controller_op_fn controller_reassign;
 
+/** Give an empty log to a partition that has lost all of its replicas. */
+controller_op_fn controller_recreate_partition;
+
 /** Store or delete credentials, quotas and ACLs. */
 controller_op_fn controller_change_access;
 controller_op_fn controller_change_config;

@@ -55,14 +55,10 @@ static struct loss_text describe_loss(const struct segment_loss *loss)
 /* Check that the topic of @hosted is one whose damaged records may be dropped. */
 static enum pyr_err check_topic(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    const char *dash = strrchr(hosted->name, '-');
-    const struct bytes topic = {(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)};
-
-    /* Never drop records from a log that holds the cluster's own state. If the dropped record had
-     * revoked a permission, the user would get that permission back. */
-    if (topic_is_own(topic)) {
+    /* If the dropped record had revoked a permission, the user would get that permission back. */
+    if (hosted_is_metadata(hosted)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s' holds the cluster's own state, so none of its records may be "
+                       "log '%s' holds the cluster's metadata, so none of its records may be "
                        "dropped; restore a backup into a new cluster",
                        hosted->name);
     }
@@ -197,7 +193,9 @@ static void report_loss(struct hosted_partition *hosted,
         return;
     }
     record_problem(hosted, CAUSE_LOSS, problem.message);
-    if (service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+    /* Only an operator may give up offsets, transactions or schemas. */
+    bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
+    if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
         /* Drop the unrecoverable records. If that fails, the next call of this function tries
          * again. */
         (void)!replica_accept_loss(hosted->replica, NULL);

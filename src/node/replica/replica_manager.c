@@ -106,6 +106,24 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
     return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
 }
 
+/* Remove the deleted replica of the log in @msg, if its assignment epoch is at most @epoch_max. A
+ * replica from before the partition was recreated may have the only copy of its records, and goes
+ * to quarantine instead. */
+static void discard_old_replica(struct broker_shard *broker,
+                                const struct shard_msg *msg,
+                                uint32_t epoch_max)
+{
+    uint32_t created = assignment_epoch_of_creation(msg->options.assignment_epoch);
+
+    if (created > 0 && shard_deleted_quarantine(broker->shard, &msg->log, created - 1)) {
+        broker_log_warning(broker, "quarantined",
+                           "log '%s' was recreated after the loss of all its replicas, so this "
+                           "node's replica is outdated; any records in it are moved to quarantine/",
+                           msg->name);
+    }
+    shard_deleted_expire(broker->shard, &msg->log, epoch_max);
+}
+
 /* Before starting the replica that @msg describes, remove any local replica left from an earlier
  * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
  * this node's metadata has not caught up yet. */
@@ -125,7 +143,7 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
     }
     if (is_there && partition->assignment_epoch < msg->options.assignment_epoch) {
         TRY(delete_log(broker, &msg->log, msg->name, reterr));
-        shard_deleted_expire(broker->shard, &msg->log, msg->options.assignment_epoch - 1);
+        discard_old_replica(broker, msg, msg->options.assignment_epoch - 1);
         return err_set(reterr, PYR_ERR_BUSY, "removing the previous replica of log '%s'",
                        msg->name);
     }
@@ -193,8 +211,8 @@ static enum pyr_err stop_replica(struct broker_shard *broker,
                    "log '%s' was reassigned to other nodes; deleting the local replica", msg->name);
     }
     if (msg->is_gone) {
-        shard_deleted_expire(broker->shard, &msg->log,
-                             msg->has_moved ? msg->options.assignment_epoch : UINT32_MAX);
+        discard_old_replica(broker, msg,
+                            msg->has_moved ? msg->options.assignment_epoch : UINT32_MAX);
     }
     return PYR_OK;
 }

@@ -460,7 +460,7 @@ static enum pyr_err clear_step(struct deleted_clear *clear,
     TRY(io_dir_sync(clear->io, path, reterr));
     TRY(remove_entry(clear->io, path, SEGMENT_METADATA_FILE_NAME, reterr));
     TRY(err_check_errno(reterr, io_remove(clear->io, path), "cannot remove '%s'", path));
-    return io_dir_sync(clear->io, clear->parent, reterr);
+    return io_dir_sync(clear->io, clear->parent->path, reterr);
 }
 
 static void trash_remove_run(struct work *work)
@@ -473,6 +473,26 @@ static void trash_remove_run(struct work *work)
     }
     io_close(clear->io, clear->shrinking);
     io_entries_free(clear->io, &clear->entries);
+}
+
+/* Move a deleted log to quarantine/, unless it is known to be empty. */
+static void trash_quarantine_run(struct work *work)
+{
+    struct deleted_clear *clear = &work->as.clear;
+    const struct deleted *deleted = clear->deleted;
+    struct bytes_mut body = {NULL, 0};
+    struct log_state state = {0};
+    char name[DELETED_NAME_BYTES_MAX];
+
+    enum pyr_err err =
+        deleted_state_read(clear->io, clear->path, &deleted->id, &body, &state, NULL);
+    io_free(clear->io, body.data);
+    if (clear->is_listed || (err == PYR_OK && state.offset_end == 0)) {
+        trash_remove_run(work);
+        return;
+    }
+    deleted_name_format(deleted->name, &deleted->id, name);
+    clear->error.code = dir_quarantine(clear->parent, name, &clear->error);
 }
 
 static void trash_remove_apply(struct shard *shard, struct work *work)
@@ -527,10 +547,10 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
     ASSERT(deleted_is_forgotten(shard, deleted)); /* DEL-2 */
 
     work_assign(work, WORK_CLEAR, NULL);
-    work->run = trash_remove_run;
+    work->run = deleted->keeps_records ? trash_quarantine_run : trash_remove_run;
     work->apply = trash_remove_apply;
     work->as.clear =
-        (struct deleted_clear){.io = shard->io, .parent = shard->dir->path, .deleted = deleted};
+        (struct deleted_clear){.io = shard->io, .parent = shard->dir, .deleted = deleted};
     dir_path(shard->dir, name, work->as.clear.path);
     if (shard->deleted_pass_ns == 0) {
         shard->deleted_pass_ns = io_now_mono_ns(shard->io);

@@ -58,7 +58,8 @@ struct deleted {
     /* The directory may be removed only once WAL replay would start at or after this position
      * (DEL-2). */
     uint64_t position;
-    bool is_expired; /* The log may be removed without waiting out its grace period. */
+    bool is_expired;    /* The log may be removed without waiting out its grace period. */
+    bool keeps_records; /* Unless the log is empty, it goes to quarantine/ instead. */
     bool is_removing;
     bool is_restoring;
     struct deleted *next;

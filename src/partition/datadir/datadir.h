@@ -79,7 +79,7 @@ struct dir {
      * log has a copy elsewhere. identity_start() sets both before recovery. */
     bool is_node;
     bool is_only_node;
-    uint64_t quarantined; /* Entries quarantined since opening. */
+    _Atomic uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
     struct disk_scheduler scheduler; /* Schedules the background I/O of all shards. */

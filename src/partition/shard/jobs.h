@@ -65,7 +65,7 @@ struct work_parts {
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
 struct deleted_clear {
     struct io *io;
-    const char *parent; /* The data directory. */
+    struct dir *parent; /* The data directory. */
     char path[PATH_BYTES_MAX];
     struct deleted *deleted;
     bool is_listed;

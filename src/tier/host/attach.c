@@ -7,16 +7,28 @@
 #include "node/shard/metadata_view.h"
 #include "partition/replica/tier.h"
 #include "tier/host/cache.h"
+#include "tier/host/key_scan.h"
+#include "tier/host/owner.h"
 #include "tier/host/tier.h"
 
 struct attachment {
     struct task task;
     struct tier_reader reader;
+    struct key_scan *scan;
+    struct tier_stamp saved; /* The manifest to attach; its generation is 0 if there is none. */
 };
+
+static bool is_recreated(const struct hosted_partition *hosted)
+{
+    return assignment_epoch_of_creation(hosted->partition->assignment_epoch) > 0;
+}
 
 bool tier_is_attaching(const struct hosted_partition *hosted)
 {
-    if (tier_settings_of(hosted).source_generation == 0) {
+    const struct tier_settings settings = tier_settings_of(hosted);
+    bool may_have_objects = is_recreated(hosted) ? tier_mode_of(settings.phase) == TIER_ON
+                                                 : settings.source_generation > 0;
+    if (!may_have_objects) {
         return false;
     }
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
@@ -44,7 +56,8 @@ static enum pyr_err append_next_batch(struct hosted_partition *hosted,
     if (replica_local_start(hosted->replica).value < target.value) {
         return replica_delete_records(hosted->replica, target, &response.proposal, reterr);
     }
-    struct tier_mark mark = {.phase = TIER_FIRST_PHASE,
+    struct tier_mark mark = {.phase = is_recreated(hosted) ? tier_settings_of(hosted).phase
+                                                           : TIER_FIRST_PHASE,
                              .manifest = manifest->stamp,
                              .start = manifest->start,
                              .end = manifest->end,
@@ -57,13 +70,37 @@ static enum pyr_err append_next_batch(struct hosted_partition *hosted,
     return replica_tier_propose(hosted->replica, &mark, &response.proposal, reterr);
 }
 
+static enum task_result start_search(struct task *task)
+{
+    struct attachment *attachment = (struct attachment *)task;
+
+    if (is_recreated(task->hosted)) {
+        /* An empty listing proves nothing if it comes from the wrong store. */
+        TASK_TRY(tier_owner_confirm(task, tier_owner_recent_check(task->broker), &(uint32_t){0}));
+        attachment->saved = (struct tier_stamp){0};
+        return key_scan_start(&attachment->scan, task, &task->hosted->id, 'm');
+    }
+    attachment->saved.generation = tier_settings_of(task->hosted).source_generation;
+    return TASK_NEXT;
+}
+
+static enum task_result finish_search(struct task *task)
+{
+    struct attachment *attachment = (struct attachment *)task;
+
+    if (!attachment->scan) {
+        return TASK_NEXT;
+    }
+    return key_scan_find_newest_manifest(attachment->scan, &attachment->saved);
+}
+
 /* Each run decides from the committed log, and appends one batch at most. */
 static enum task_result continue_attaching(struct task *task)
 {
     struct tier_reader *reader = &((struct attachment *)task)->reader;
     struct hosted_partition *hosted = task->hosted;
     const struct replica_status status = replica_status(hosted->replica);
-    const struct tier_stamp saved = {.generation = tier_settings_of(hosted).source_generation};
+    const struct tier_stamp saved = ((struct attachment *)task)->saved;
     struct tier_index manifest = {0};
     struct pyr_error error;
 
@@ -71,6 +108,10 @@ static enum task_result continue_attaching(struct task *task)
         return TASK_DONE;
     }
     if (!replica_tier_is_settled(hosted->replica) || status.committed < status.end) {
+        return tier_await_replica(task);
+    }
+    if (saved.generation == 0) { /* If this fails, the next run tries again. */
+        (void)!replica_tier_start_phase(hosted->replica, tier_settings_of(hosted).phase);
         return tier_await_replica(task);
     }
     tier_reader_bind_task(reader, task);
@@ -84,14 +125,18 @@ static enum task_result continue_attaching(struct task *task)
 
 static void clear_attachment(struct task *task)
 {
-    tier_reader_release(&((struct attachment *)task)->reader);
+    struct attachment *attachment = (struct attachment *)task;
+
+    tier_reader_release(&attachment->reader);
+    io_free(task->broker->io, attachment->scan);
+    attachment->scan = NULL;
 }
 
 const struct task_kind tier_attach_task = {
     .activity = "attaching a partition",
     .scope = TASK_SCOPE_EPOCH,
     .bytes = sizeof(struct attachment),
-    .steps = {continue_attaching},
+    .steps = {start_search, finish_search, continue_attaching},
     .stop = tier_stop_work,
     .clear = clear_attachment,
     .retry_ns_max = TIER_RETRY_NS_MAX,

@@ -5,6 +5,9 @@
  * The leader of a new, attached partition fills its log with empty batches up to the end of the
  * saved records, trims them away, and commits a mark that names the saved manifest. The log is the
  * only record of progress, so any later leader can continue.
+ *
+ * A tiered partition that was recreated after the loss of all its replicas gets its uploaded
+ * records back in the same way, from its newest manifest.
  */
 #pragma once
 

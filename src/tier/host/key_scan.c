@@ -91,3 +91,19 @@ void key_scan_advance(struct key_scan *scan, bool deletes)
         (void)task_object(scan->task, request);
     }
 }
+
+enum task_result key_scan_find_newest_manifest(struct key_scan *scan, struct tier_stamp *newest)
+{
+    for (;;) { /* The keys sort by their stamps. */
+        const char *text = NULL;
+        TASK_TRY(key_scan_peek(scan, &text));
+        if (!text) {
+            return TASK_NEXT;
+        }
+        const struct tier_key key = tier_key_parse(text);
+        if (key.kind == TIER_KEY_MANIFEST) {
+            *newest = key.stamp;
+        }
+        key_scan_advance(scan, false);
+    }
+}

@@ -7,6 +7,7 @@
 
 #include "io/object_store.h"
 #include "node/feature/task.h"
+#include "tier/index.h"
 
 enum { KEY_SCAN_KEYS = 128, KEY_SCAN_DELETES = 4 };
 
@@ -40,3 +41,7 @@ enum task_result key_scan_peek(struct key_scan *scan, const char **ret_key);
 
 /** Move past the key that key_scan_peek has returned, and delete it if @deletes. */
 void key_scan_advance(struct key_scan *scan, bool deletes);
+
+/** Visit the remaining keys of @scan, and store the stamp of each manifest in *@newest. Return as
+ * key_scan_peek does after the last key. */
+enum task_result key_scan_find_newest_manifest(struct key_scan *scan, struct tier_stamp *newest);

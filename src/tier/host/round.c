@@ -331,18 +331,8 @@ static enum task_result choose_manifest(struct task *task)
         tier_reader_release(reader); /* So that the cache stops asking for it. */
         TASK_TRY(key_scan_start(&attempt->manifests, task, &task->hosted->id, 'm'));
     }
-    for (;;) { /* The keys sort by their stamps. */
-        const char *text = NULL;
-        TASK_TRY(key_scan_peek(attempt->manifests, &text));
-        if (!text) {
-            return check_manifest_stamp(task);
-        }
-        const struct tier_key key = tier_key_parse(text);
-        if (key.kind == TIER_KEY_MANIFEST) {
-            mark->manifest = key.stamp;
-        }
-        key_scan_advance(attempt->manifests, false);
-    }
+    TASK_TRY(key_scan_find_newest_manifest(attempt->manifests, &mark->manifest));
+    return check_manifest_stamp(task);
 }
 
 /* Append the entries of @index that overlap the range of the mark. */

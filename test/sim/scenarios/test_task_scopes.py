@@ -41,6 +41,7 @@ SCENARIOS = [
     ("tier_upload", "memory_for_one"),
     ("tier_attach", "purges_a_topic"),
     ("tier_attach", "survives_a_failover"),
+    ("tier_attach", "a_recreated_partition"),
     ("tier_read", "in_a_full_cache"),
     ("service", "isolation_survives_tiering"),
 ]

@@ -563,8 +563,11 @@ static void save_table(struct damage_fixture *fixture)
 {
     for (int32_t number = 0; number < fixture->nodes; number++) {
         const struct log_id log = txn_client_log_at(fixture->cluster, number, SIM_TXN_TABLE);
-        table_of(hosted_find(cluster_sim_broker(fixture->cluster, number, 0), &log))
-            ->unsaved_bytes = STATE_SAVE_BYTES;
+        struct hosted_partition *hosted =
+            hosted_find(cluster_sim_broker(fixture->cluster, number, 0), &log);
+        if (hosted) {
+            table_of(hosted)->unsaved_bytes = STATE_SAVE_BYTES;
+        }
     }
 }
 

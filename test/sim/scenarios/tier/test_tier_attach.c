@@ -372,3 +372,43 @@ TEST(tier_attach, expires_records_by_their_date)
     tiered_stop(fixture);
     tiered_stop(old);
 }
+
+/* A partition with one replica loses its disk, after uploading @count records. */
+static void check_recreated_partition(int count)
+{
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){0});
+    CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+    int32_t holder = tiered_leader(fixture);
+    const struct wire_replica_node target = {{holder + 1}};
+    struct wire_message move = {.kind = WIRE_PARTITION_MOVE,
+                                .as.partition_move = {.log = fixture->log,
+                                                      .nodes = &target,
+                                                      .node_count = 1,
+                                                      .timeout_ms = 5000,
+                                                      .may_resize = true}};
+    CHECK_INT(ask_topic_change(fixture->cluster, fixture->nodes, &move), PYR_OK);
+    tiered_run(fixture, 5000);
+    CHECK_INT(tiered_produce(fixture, count), PYR_OK);
+    tiered_run(fixture, count > 0 ? 5000 : 0);
+    cluster_sim_crash(fixture->cluster, holder);
+    cluster_sim_disk_replace(fixture->cluster, holder);
+    cluster_sim_start(fixture->cluster, holder);
+    tiered_run(fixture, 20000);
+
+    struct wire_message request = {.kind = WIRE_PARTITION_RECREATE,
+                                   .as.partition_recreate = {fixture->log, 1, 5000}};
+    CHECK_INT(ask_topic_change(fixture->cluster, fixture->nodes, &request), PYR_OK);
+    tiered_run(fixture, 10000);
+
+    CHECK_INT(tiered_produce(fixture, 50), PYR_OK);
+    tiered_run(fixture, 10000);
+    CHECK_INT(tiered_status(fixture).uploaded_end, count + 50);
+    tiered_check_records(fixture, tiered_leader(fixture), 0);
+    tiered_stop(fixture);
+}
+
+TEST(tier_attach, a_recreated_partition_gets_its_uploaded_records_back)
+{
+    check_recreated_partition(50);
+    check_recreated_partition(0);
+}
