@@ -87,8 +87,8 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     }
     switch (is_decoded ? (uint32_t)message.kind : WIRE_NO_KIND) {
     case WIRE_HELLO:
-        handshake_on_message(broker, &message);
-        break;
+        handshake_receive(broker, &message, frame);
+        return;
     case WIRE_HEARTBEAT:
         heartbeat_on_request(broker, &message);
         break;
@@ -186,6 +186,7 @@ void broker_step(struct broker_shard *broker)
         return;
     }
     broker->turns++;
+    handshake_step(broker);
     if (broker->manager) {
         cluster_clock_step(broker, broker->manager->node_list.nodes);
     }
@@ -429,6 +430,7 @@ void broker_close(struct broker_shard *broker)
         return;
     }
     broker_halt(broker);
+    handshake_close(broker);
     disk_space_close(broker);
     tasks_close(broker);
     features_close_shard(broker);

@@ -19,6 +19,7 @@
 #include "node/data/validator.h"
 #include "node/feature/task.h"
 #include "node/peer/cluster_clock.h"
+#include "node/peer/handshake.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/replica/leader_changes.h"
@@ -180,6 +181,7 @@ struct broker_shard {
     struct health health;       /* Owner: shard/health.c. The shard's health status. */
 
     /* Owner: peer/handshake.c. Unless noted, only that file assigns the fields below. */
+    struct held_handshakes handshakes;
     uint32_t peer_count;
     /* For each node id, 1 + the node's index in `peers`; 0 if the node has sent no handshake. */
     uint8_t peer_numbers[EPOCH_NODES];

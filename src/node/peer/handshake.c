@@ -6,14 +6,13 @@
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 
-/* Add a zeroed entry for @node to the peers. Return NULL if there are too many, or memory is
- * short. */
+/* Add a zeroed entry for @node to the peers. Return NULL if memory is short. */
 static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
 {
     ASSERT_STATIC(CONFIG_NODES_MAX - 1 <= UINT8_MAX, "peer_numbers can count all other nodes");
 
     uint32_t count = broker->peer_count;
-    bool has_space = count < CONFIG_NODES_MAX - 1 && (!broker->leaders || leaders_add_peer(broker));
+    bool has_space = !broker->leaders || leaders_add_peer(broker);
     if (!has_space || !IO_RESIZE(broker->io, &broker->peers, count, count + 1)) {
         return NULL;
     }
@@ -21,7 +20,8 @@ static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
     return &broker->peers[count];
 }
 
-void handshake_on_message(struct broker_shard *broker, const struct wire_message *message)
+/* Return false if memory is short. */
+static bool record_peer(struct broker_shard *broker, const struct wire_message *message)
 {
     const struct wire_hello *hello = &message->as.hello;
     const struct frame_sender *sender = &message->sender;
@@ -31,18 +31,21 @@ void handshake_on_message(struct broker_shard *broker, const struct wire_message
                    !node_id_equal(sender->node, broker->node->self.node);
     struct peer *peer = broker_find_peer(broker, sender->node);
     if (is_good && peer && peer->boot_id == sender->boot_id) {
-        return; /* The peer has not restarted; this is another connection from the same process. */
+        return true; /* This is only another connection from the same process. */
     }
-    if (is_good && !peer) {
-        peer = add_peer(broker, sender->node);
-    }
-    if (!is_good || !peer) {
+    if (!is_good || (!peer && broker->peer_count == CONFIG_NODES_MAX - 1)) {
         broker_log_warning(
             broker, "handshake_rejected",
             "rejected handshake from node %d: it is invalid, no protocol version matches, "
-            "or this node has too many peers or too little memory",
+            "or this node has too many peers",
             sender->node.value);
-        return;
+        return true;
+    }
+    if (!peer) {
+        peer = add_peer(broker, sender->node);
+    }
+    if (!peer) {
+        return false;
     }
     bool is_same_disk = storage_id_equal(&peer->member.storage, &sender->storage);
     uint64_t incarnation_max = MAX(sender->incarnation, is_same_disk ? peer->incarnation_max : 0);
@@ -59,4 +62,54 @@ void handshake_on_message(struct broker_shard *broker, const struct wire_message
     string_copy(hello->kafka_address, peer->kafka_address, sizeof peer->kafka_address);
     string_copy(hello->rack, peer->rack, sizeof peer->rack);
     heartbeat_add_peer(broker, peer);
+    return true;
+}
+
+static void release_held(struct broker_shard *broker, struct node_id node)
+{
+    struct broker_frame *held = &broker->handshakes.frames[node.value];
+
+    if (held->bytes.data) {
+        broker->env.frame_release(broker->env.ctx, held->handle); /* NOD-1 */
+        *held = (struct broker_frame){0};
+        broker->handshakes.count--;
+    }
+}
+
+void handshake_receive(struct broker_shard *broker,
+                       const struct wire_message *message,
+                       const struct broker_frame *frame)
+{
+    struct node_id node = message->sender.node;
+
+    if (epoch_node_is_valid(node)) {
+        release_held(broker, node); /* It may be from an earlier process. */
+    }
+    if (record_peer(broker, message)) {
+        broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
+        return;
+    }
+    broker_log_warning(broker, "handshake_delayed",
+                       "out of memory for the handshake of node %d; will retry", node.value);
+    broker->handshakes.frames[node.value] = *frame;
+    broker->handshakes.count++;
+}
+
+void handshake_step(struct broker_shard *broker)
+{
+    for (int32_t id = 1; broker->handshakes.count > 0 && id < EPOCH_NODES; id++) {
+        const struct broker_frame *held = &broker->handshakes.frames[id];
+        struct wire_message message;
+        if (held->bytes.data && broker_decode(broker, held, &message) &&
+            record_peer(broker, &message)) {
+            release_held(broker, (struct node_id){id});
+        }
+    }
+}
+
+void handshake_close(struct broker_shard *broker)
+{
+    for (int32_t id = 1; id < EPOCH_NODES; id++) {
+        release_held(broker, (struct node_id){id});
+    }
 }

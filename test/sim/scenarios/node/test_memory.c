@@ -15,6 +15,7 @@
 #include "node/peer/handshake.h"
 #include "node/peer/peer_memory.h"
 #include "sim/cluster/client.h"
+#include "sim/cluster/internal.h"
 
 enum { NODES = 3, SMALL = 2 };
 
@@ -126,7 +127,8 @@ TEST(memory, tracks_a_restarted_peer_whose_handshake_found_no_memory)
     CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &hello, NULL),
               PYR_OK);
     io_testing_fail_allocation(broker->io, 1);
-    handshake_on_message(broker, &hello);
+    cluster->nodes[0].held_frame_count++;
+    handshake_receive(broker, &hello, &(struct broker_frame){.bytes = {frame, bytes}});
     CHECK(!peer_is_alive(broker_find_peer(broker, restarted->self.node)));
 
     cluster_sim_run(cluster, 5 * NS_PER_S);

@@ -6,6 +6,7 @@
  */
 #include "base/time_units.h"
 #include "config/keys.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "node/peer/node_heartbeat.h"
 #include "sim/cluster/client.h"
@@ -195,4 +196,25 @@ TEST(node_heartbeat, carries_only_heartbeats_of_its_sender)
     CHECK_INT(split(WIRE_HELLO, 1, 0), PYR_ERR_CORRUPT);
     CHECK_INT(split(WIRE_NODE_HEARTBEAT, 1, 0), PYR_ERR_CORRUPT);
     CHECK_INT(split(WIRE_HEARTBEAT, 1, 1), PYR_ERR_CORRUPT);
+}
+
+/* Covers node/peer/handshake.c. */
+TEST(handshake, is_retried_after_a_shortage_of_memory)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_crash(cluster, number);
+    }
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 2 * NS_PER_S);
+    struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
+
+    io_testing_fail_allocation(broker->io, 1);
+    cluster_sim_start(cluster, 1);
+    cluster_sim_run(cluster, 20 * NS_PER_S);
+
+    const struct peer *peer = broker_find_peer(broker, (struct node_id){2});
+    CHECK(peer && peer_is_alive(peer));
+    CHECK_INT(ask_create(cluster, 2, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_destroy(cluster);
 }
