@@ -5,10 +5,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
+#include <sys/statfs.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -274,13 +275,14 @@ static int file_posix_look_up(struct io *io, const char *path, struct io_file *f
 static int file_posix_space(struct io *io, const char *path, struct io_space *ret_space)
 {
     (void)io;
-    struct statvfs info;
-    if (TEMP_FAILURE_RETRY(statvfs(path, &info)) != 0) {
+    struct statfs info;
+    if (TEMP_FAILURE_RETRY(statfs(path, &info)) != 0) {
         return errno;
     }
-    *ret_space = (struct io_space){.free_bytes = (uint64_t)info.f_bavail * info.f_frsize,
-                                   .free_inodes = info.f_favail,
-                                   .total_inodes = info.f_files};
+    *ret_space = (struct io_space){.free_bytes = (uint64_t)info.f_bavail * (uint64_t)info.f_frsize,
+                                   .free_inodes = info.f_ffree,
+                                   .total_inodes = info.f_files,
+                                   .frees_late = (uint32_t)info.f_type == BTRFS_SUPER_MAGIC};
     return 0;
 }
 

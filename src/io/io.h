@@ -260,6 +260,7 @@ struct io_space {
     uint64_t free_bytes;
     uint64_t free_inodes;
     uint64_t total_inodes; /* 0 if the file system has no limit. */
+    bool frees_late;       /* Deleted files can take half a minute to count as free, as on Btrfs. */
 };
 
 /** Return the free space of the file system at @path. */

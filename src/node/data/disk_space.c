@@ -141,6 +141,7 @@ static void measure(const struct broker_node *node)
     int64_t volume_limit_bytes = flushed_bytes + (int64_t)MIN(volume.free_bytes, AMOUNT_MAX);
     int64_t budget_limit_bytes = space->budget_limit_bytes;
     space->limit_bytes = MIN(volume_limit_bytes, budget_limit_bytes);
+    space->frees_late = volume.frees_late;
     space->free_inodes = (int64_t)MIN(volume.free_inodes, AMOUNT_MAX);
     space->total_inodes = (int64_t)MIN(volume.total_inodes, AMOUNT_MAX);
 }

@@ -65,6 +65,7 @@ struct disk_space {
     /* The free space on the device of the WAL directory. At least 1, or 0 if there is no WAL
      * directory. */
     _Atomic uint64_t wal_spare_bytes;
+    _Atomic bool frees_late; /* As in struct io_space. */
     _Atomic int64_t free_inodes;
     _Atomic int64_t total_inodes;
     /* How long it took to add up the sizes of the files in the data directory the last time. */

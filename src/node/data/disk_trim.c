@@ -14,6 +14,9 @@ enum { TRIM_CALLS_MAX = 32, TRIM_TIMEOUT_MS = 2000 };
  * shows the freed space. */
 #define PURGE_SETTLE_NS (2 * NS_PER_S)
 
+/* How long it may take until deleted segments show up as free space, on most file systems. */
+#define PROMPT_FREEING_NS (5 * NS_PER_S)
+
 /* After the node has deleted records to free disk space, the diagnostic command `pyralog why`
  * reports that for this long. An operator who runs it daily thus sees every deletion. */
 #define TRIM_WARNING_NS (NS_PER_S * 3600 * 24)
@@ -105,6 +108,7 @@ static void request_trim(struct broker_shard *broker,
     call->op.done = on_trim_done;
     call->op.ctx = trimmer;
     trimmer->call_count++;
+    trimmer->request_ns = broker->now_ns;
     leader_call_start(call);
 }
 
@@ -117,8 +121,12 @@ static int64_t expected_free_bytes(struct broker_shard *broker,
     struct disk_trimmer *trimmer = &space->monitor.trimmer;
     /* This is negative if limits.disk has been set below the size of the data. */
     int64_t free_bytes = space->limit_bytes - space->appended_bytes;
+    /* If the node refuses writes although its deletions must have shown by now, another program has
+     * taken the space. */
+    bool is_taken = disk_space_full_ns(broker) > 0 && !space->frees_late &&
+                    broker->now_ns - trimmer->request_ns > PROMPT_FREEING_NS;
 
-    if (trimmer->capacity_ns < low_since_ns ||
+    if (is_taken || trimmer->capacity_ns < low_since_ns ||
         broker->now_ns - trimmer->capacity_ns > DISK_FREEING_NS) {
         trimmer->capacity_bytes = free_bytes + survey->log_bytes;
         trimmer->capacity_ns = broker->now_ns;

@@ -23,7 +23,8 @@ struct op;
 struct disk_trimmer {
     /* The number of requests in flight that ask leaders to delete old segments. */
     uint32_t call_count;
-    uint64_t resume_ns; /* No old records are deleted to free space before this time. */
+    uint64_t request_ns; /* When the last of those requests was made. */
+    uint64_t resume_ns;  /* No old records are deleted to free space before this time. */
     /* The space that the logs can use in total: their size plus the free space. `capacity_ns` is
      * the time when this was computed. */
     int64_t capacity_bytes;

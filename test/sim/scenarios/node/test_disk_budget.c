@@ -290,6 +290,29 @@ TEST(disk_policy, deletes_no_more_than_it_must)
     cluster_sim_destroy(site.cluster);
 }
 
+TEST(disk_policy, deletes_again_if_another_program_takes_the_freed_space)
+{
+    struct site site;
+    start(&site, 1, 1);
+    allow_deletion(&site);
+    create(&site, "bulk", 1, (struct sim_settings){0});
+    CHECK_INT(produce(&site, "bulk-0", 250), PYR_OK);
+    run(&site, 5);
+    CHECK_INT(start_of(&site, "bulk-0"), 0);
+
+    for (int step = 0; step < 4000; step++) {
+        cluster_sim_fill_disk(site.cluster, 0, 3 * MIB / BLOCK_BYTES);
+        cluster_sim_run(site.cluster, NS_PER_MS);
+    }
+    CHECK(start_of(&site, "bulk-0") > 0);
+    CHECK_INT(produce(&site, "bulk-0", 1), PYR_ERR_DISK_FULL);
+
+    run(&site, 5);
+    CHECK_INT(produce(&site, "bulk-0", 1), PYR_OK);
+    CHECK(start_of(&site, "bulk-0") < 240);
+    cluster_sim_destroy(site.cluster);
+}
+
 TEST(disk_policy, frees_space_for_the_snapshot_of_a_table)
 {
     struct site site;
