@@ -24,7 +24,8 @@ enum { CLOCK_LEASE_VERSION = 12 };
 /* A single node logs a warning if a downtime or a suspend ages its data by this much. */
 #define GAP_MS_MIN INT64_C(86400000)
 
-/* A node warns for SETBACK_WARNING_NS after its wall clock has fallen behind by SETBACK_MS_MIN. */
+/* A node warns for SETBACK_WARNING_NS after its wall clock has fallen behind by SETBACK_MS_MIN,
+ * unless the clocks of most nodes have not. */
 #define SETBACK_MS_MIN     INT64_C(60000)
 #define SETBACK_WARNING_NS (86400 * NS_PER_S)
 
@@ -62,6 +63,7 @@ void cluster_clock_on_peer(struct broker_shard *broker,
     }
     peer->clock_offset_ms = report->clock_ms - (int64_t)(io_now_mono_ns(broker->io) / NS_PER_MS);
     peer->is_clock_confirmed = report->is_clock_confirmed;
+    peer->has_wall_clock_reached = report->has_wall_clock_reached;
     if (llabs(report->clock_ms - expiry_clock_now_ms(broker->io)) > CLOCK_TOLERANCE_MS) {
         broker->clock.due_ns = 0;
     }
@@ -212,7 +214,19 @@ static void log_clock_step(struct broker_shard *broker, int64_t skew_ms)
     }
 }
 
-static void report_clock_step(struct broker_shard *broker)
+/* Return whether the system clocks of most nodes show that the expiry clock is not ahead. */
+static bool is_vouched_for(const struct broker_shard *broker, const struct clock_votes *votes)
+{
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        count += peer_is_alive(peer) && peer->is_clock_confirmed && peer->has_wall_clock_reached;
+    }
+    return 2 * count > votes->node_count;
+}
+
+static void report_clock_step(struct broker_shard *broker, const struct clock_votes *votes)
 {
     int64_t skew_ms = expiry_clock_skew_ms(broker->io);
 
@@ -222,7 +236,8 @@ static void report_clock_step(struct broker_shard *broker)
         log_clock_step(broker, skew_ms);
     }
     bool is_recent = broker->now_ns - broker->clock.stepped_ns < SETBACK_WARNING_NS;
-    if (is_recent && expiry_clock_setback_ms(broker->io) >= SETBACK_MS_MIN) {
+    if (is_recent && expiry_clock_setback_ms(broker->io) >= SETBACK_MS_MIN &&
+        !is_vouched_for(broker, votes)) {
         char text[PYR_ERROR_MESSAGE_MAX];
         (void)snprintf(text, sizeof text, "The " CLOCK_BEHIND_FORMAT ".", -skew_ms / MS_PER_S);
         health_warn_of_task(broker, "clock_behind", text);
@@ -249,7 +264,7 @@ void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *
     }
     if (is_confirmed) {
         catch_up(broker, &votes);
-        report_clock_step(broker);
+        report_clock_step(broker, &votes);
     } else {
         confirm_by_vote(broker, &votes);
     }

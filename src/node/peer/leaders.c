@@ -263,6 +263,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.disk_state = link->disk_state;
     body.is_clock_confirmed = expiry_clock_is_confirmed(broker->io);
     body.clock_ms = expiry_clock_estimate_ms(broker->io);
+    body.has_wall_clock_reached = expiry_clock_skew_ms(broker->io) >= 0;
     peer_memory_describe(broker, &body);
     body.is_stopping = leaders_announces_stop(broker);
     body.leaders = table->rows;

@@ -27,7 +27,8 @@ struct peer {
     /* The time that the peer last reported (peer/cluster_clock.h), minus this node's monotonic
      * clock; 0 if there is no report. */
     int64_t clock_offset_ms;
-    bool is_clock_confirmed; /* That time is the peer's expiry clock, and not an estimate. */
+    bool is_clock_confirmed;     /* That time is the peer's expiry clock, and not an estimate. */
+    bool has_wall_clock_reached; /* The peer's system clock is not behind that time. */
     /* The memory figures that the peer has reported; zeros if unknown. Only shard 0 has them; see
      * peer/peer_memory.h. */
     struct budget_peers memory;

@@ -383,6 +383,19 @@ TEST(expiry_clock, admits_that_a_wrong_clock_has_aged_the_data)
     check_wrong_year(suspend_all);
 }
 
+TEST(expiry_clock, warns_only_if_the_clocks_of_most_nodes_have_gone_back)
+{
+    site_open(3, 0);
+    cluster_sim_step_clock(site.cluster, 0, -DAY_MS);
+    run_seconds(30);
+    CHECK(!warns_of_clock());
+
+    cluster_sim_step_clock(site.cluster, 1, -DAY_MS);
+    run_seconds(30);
+    CHECK(warns_of_clock());
+    cluster_sim_destroy(site.cluster);
+}
+
 TEST(expiry_clock, ignores_ntp_after_a_boot_in_1970)
 {
     for (int32_t nodes = 1; nodes <= 3; nodes += 2) {
