@@ -68,7 +68,8 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
 
 uint32_t memory_plan_new_shards(const struct memory_plan *plan,
                                 const struct config_node *node,
-                                uint64_t volume_bytes)
+                                uint64_t volume_bytes,
+                                uint64_t wal_volume_bytes)
 {
     if (node->shards > 0) {
         return (uint32_t)node->shards;
@@ -76,6 +77,9 @@ uint32_t memory_plan_new_shards(const struct memory_plan *plan,
     uint64_t fitting = plan->shards;
     if (volume_bytes > 0) {
         fitting = MIN(fitting, volume_bytes / SHARD_DISK_BYTES);
+    }
+    if (wal_volume_bytes > 0) {
+        fitting = MIN(fitting, wal_volume_bytes / SHARD_DISK_BYTES);
     }
     if (node->disk_bytes_max > 0) {
         fitting = MIN(fitting, (uint64_t)node->disk_bytes_max / SHARD_DISK_BYTES);

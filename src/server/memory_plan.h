@@ -20,10 +20,11 @@ struct memory_plan {
 struct memory_plan memory_plan(const struct config *config, const struct host *host);
 
 /** Return the number of shards for a new data directory of @node, on a file system of
- * @volume_bytes (0 if unknown). */
+ * @volume_bytes. Its WAL directory is on one of @wal_volume_bytes. Either is 0 if unknown. */
 uint32_t memory_plan_new_shards(const struct memory_plan *plan,
                                 const struct config_node *node,
-                                uint64_t volume_bytes);
+                                uint64_t volume_bytes,
+                                uint64_t wal_volume_bytes);
 
 /** Return how many shards a node runs if storage.shards is not set and its data directory has
  * @stored_shards: that number if the budget allows it, and otherwise the default. */

@@ -228,11 +228,12 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                         "create an event loop"));
     TRY(create_parent_dirs(server->io, config->data_dir, reterr));
     uint64_t volume_bytes = process_volume_bytes(config->data_dir);
+    uint64_t wal_volume_bytes = config->wal_dir[0] ? process_volume_bytes(config->wal_dir) : 0;
     const struct dir_options dir_options = {
         .path = config->data_dir,
         .must_exist = config->must_exist,
         .wal_path = config->wal_dir,
-        .shards = memory_plan_new_shards(&server->plan, config, volume_bytes)};
+        .shards = memory_plan_new_shards(&server->plan, config, volume_bytes, wal_volume_bytes)};
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->is_dir_open = true;
     disk_space_configure(&server->disk, volume_bytes, config->disk_bytes_max,

@@ -2,6 +2,7 @@
 """Tests a node whose WAL has a file system of its own. test/sim/scenarios/node/test_wal_dir.c has more combinations."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -26,8 +27,8 @@ class WalDir(unittest.TestCase):
         self.cluster.type("topic", "create", "orders").check_returncode()
         self.produce()
 
-    def set_wal_dir(self, path):
-        self.node.configure({}, {"storage.shards": 2, "storage.wal.dir": str(path)})
+    def set_wal_dir(self, path, bypass_bytes="64KiB"):
+        self.node.configure({}, {"storage.shards": 2, "storage.wal.dir": str(path), "storage.wal.bypass_bytes": bypass_bytes})
 
     def produce(self):
         self.records.append(f"record {len(self.records)}")
@@ -108,16 +109,17 @@ class WalDir(unittest.TestCase):
         self.assertIn("belongs to another data directory", run_offline("serve", "--config", other.nodes[1].config).stderr)
 
     def test_full(self):
-        """wal dir: a node starts on a full device, and names it"""
+        """wal dir: a node starts on a full device, and `why` names it when a large batch fails"""
         self.cluster.stop()
+        self.set_wal_dir(self.disk.place, bypass_bytes=0)
         self.disk.fill()
         self.cluster.start()
         harness.wait_for("the node warns", lambda: "wal_disk_full" in self.warnings())
         self.assertIn(str(self.disk.place), self.cluster.type("why").stdout)
         self.produce()
-        large = "x" * (900 << 10) + "\n"
-        done = self.cluster.type("produce", "orders", lines=20 * large)
-        self.assertTrue(done.returncode == 0 or str(self.disk.place) in done.stderr, done.stderr)
+        large = os.urandom(6 * MIB).hex() + "\n"
+        self.assertIn(str(self.disk.place), self.cluster.type("produce", "--timeout=1s", "orders", lines=large).stderr)
+        harness.wait_for("the failure is a problem", lambda: "requests_failing" in self.warnings())
 
         self.disk.free()
         harness.wait_for("a large record is accepted", lambda: self.cluster.type("produce", "orders", lines=large).returncode == 0)

@@ -183,7 +183,8 @@ static void warn_of_full_wal_device(struct broker_shard *broker)
         return;
     }
     (void)snprintf(text, sizeof text,
-                   "the device of '%s' has %" PRIu64 " KiB free, so writes may be slow or fail",
+                   "The device of '%s' has %" PRIu64
+                   " KiB free, so writes may be slow, and large batches may fail.",
                    dir->wal_dir.path, free_bytes / KIB);
     health_warn(broker, "wal_disk_full", text, broker->node->disk->measure_ns);
 }

@@ -107,10 +107,11 @@ TEST(memory_plan, gives_a_small_disk_few_shards)
     const struct memory_plan plan = {.shards = 15};
     struct config_node node = {0};
 
-    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB), 1);
-    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB), 15);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB, 0), 1);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB, 0), 15);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB, 3 * GIB), 3);
     node.disk_bytes_max = 2 * GIB;
-    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB), 2);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB, 0), 2);
     node.shards = 7;
-    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB), 7);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB, 0), 7);
 }
