@@ -241,6 +241,7 @@ class Recipes(unittest.TestCase):
             options="--nodes=1 --set=limits.disk=256MiB",
         )
         self.follow(failing=["pyralog why"])
+        self.output("echo paid | pyralog produce orders")
 
     @harness.nightly
     def test_replace_a_disk(self):
