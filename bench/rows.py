@@ -115,6 +115,9 @@ EXPERIMENT_SECONDS = {
     "5,000 records/s": 15,
     "start": 5,
 }
+# The experiments that are too slow to repeat, by the number of nodes.
+SLOW = {1: {"bulk, 100 B", "cold", "one active partition", "10,000 active partitions"}}
+SLOW[3] = SLOW[1] | {"start", "full speed", "queue", "partitions", "2,000 active partitions"}
 # Containers block io_uring, so these experiments of one node also run with the backend that containers get.
 WITH_POSIX = (("produce", "bulk, 1 KB"), ("produce", "20,000 records/s"), ("pipeline", "5,000 records/s"), ("start",))
 
@@ -123,13 +126,13 @@ def kafka(row, count, name, experiment, figure, aim, against=UNSYNCED, **more):
     """Add an entry that compares @count nodes with as many Kafka brokers, which by default do not fsync."""
     part = more.pop("part", f"{'pipeline' if experiment[0] in ('pipeline', 'queue') else 'kafka'}-{count}")
     more |= {"nodes": count, "experiment": experiment, "figure": figure, "seconds": EXPERIMENT_SECONDS.get(experiment[-1])}
+    more["runs"] = 1 if experiment[-1] in SLOW[count] else RUNS
     add(part, row, f"{NODES[count]}, {name}, against {against}", "peer_kafka", aim and f"ratio{aim}", against=against, **more)
     if count == 1 and against == UNSYNCED and experiment in WITH_POSIX:
         add(part, row, f"one node, {name}, against {POSIX}", "peer_kafka", against=POSIX, **more | {"writes": None})
 
 
 for count in NODES:
-    slow = {"runs": 1} if count == 3 else {}  # Three brokers take long to start, and to create many partitions.
     for load in ("1 producer", "32 producers"):
         kafka("K1", count, load, ("produce", load), "rate", ">=2", SYNCED)
         kafka("K1", count, load, ("produce", load), "rate", ">=1" if count == 3 else "")
@@ -140,14 +143,14 @@ for count in NODES:
     kafka("K3", count, "p50", ("produce", "20,000 records/s"), "p50", "<=1", writes=(2, DEVICE_CASE))
     kafka("K3", count, "p99", ("produce", "20,000 records/s"), "p99", "<=1", SYNCED)
     kafka("K3", count, "p99", ("produce", "20,000 records/s"), "p99", "")
-    for source, name, more in (("tail", "newest records", {}), ("cold", "cold segments", slow)):
-        kafka("K4", count, name, ("consume", source), "rate", ">=1", **more)
-        kafka("K4", count, f"{name}, CPU", ("consume", source), "server CPU", "<=1", **more)
+    for source, name in (("tail", "newest records"), ("cold", "cold segments")):
+        kafka("K4", count, name, ("consume", source), "rate", ">=1")
+        kafka("K4", count, f"{name}, CPU", ("consume", source), "server CPU", "<=1")
     for load in ("1 producer", "32 producers", "bulk, 100 B", "bulk, 1 KB", "20,000 records/s"):
         kafka("K5", count, f"CPU, {load}", ("produce", load), "server CPU", "<=0.5")
-    kafka("K5", count, "memory, idle", ("start",), "memory", "<=0.05", **slow)
+    kafka("K5", count, "memory, idle", ("start",), "memory", "<=0.05")
     kafka("K5", count, "memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2")
-    kafka("K5", count, "start to first write", ("start",), "time", "<=0.1", **slow)
+    kafka("K5", count, "start to first write", ("start",), "time", "<=0.1")
     kafka("K9", count, "full speed", ("pipeline", "full speed"), "rate", ">=2")
     kafka("K9", count, "5,000 records/s, p99", ("pipeline", "5,000 records/s"), "p99", "<=1" if count == 1 else "<=0.5")
     kafka("K9", count, "5,000 records/s, CPU", ("pipeline", "5,000 records/s"), "server CPU", "<=0.25")
@@ -156,19 +159,19 @@ for count in NODES:
         ("CPU", "server CPU", "<=1", UNSYNCED),
         ("CPU", "server CPU", "<=1.5", FEW),
     ):
-        kafka("K10", count, f"one of 1,000 active, {name}", ("pipeline", "one active partition"), figure, aim, against, **slow)
+        kafka("K10", count, f"one of 1,000 active, {name}", ("pipeline", "one active partition"), figure, aim, against)
 kafka("K6", 3, "kill -9 of the leader to the next write", ("failover",), "time", "<=0.1")
 for figure in ("create", "restart", "idle CPU", "memory", "disk"):
-    kafka("K7", 3, figure, ("partitions",), figure, "<=1", part="partitions", runs=1)
+    kafka("K7", 3, figure, ("partitions",), figure, "<=1", part="partitions")
 for load, name in (("1 transactional producer", "1 producer"), ("16 transactional producers", "16 producers")):
     kafka("K11", 3, name, ("pipeline", load), "commits", ">=1.5")
     kafka("K11", 3, f"{name}, p50", ("pipeline", load), "p50", "<=1")
-kafka("K12", 3, "8 consumers of one partition", ("queue",), "rate", ">=1.5", runs=1)
+kafka("K12", 3, "8 consumers of one partition", ("queue",), "rate", ">=1.5")
 for count, partitions, part in ((1, "10,000", "pipeline-1"), (3, "2,000", "partitions")):
     experiment = ("pipeline", f"{partitions} active partitions")
     for name, figure, aim in (("rate", "rate", ">=0.99"), ("p50", "p50", "<=2"), ("CPU", "server CPU", "<=2")):
-        kafka("K13", count, f"{partitions}, {name}", experiment, figure, aim, HUNDRED, part=part, runs=1)
-kafka("K13", 1, "10,000, p99", ("pipeline", "10,000 active partitions"), "p99", "<=1", runs=1)
+        kafka("K13", count, f"{partitions}, {name}", experiment, figure, aim, HUNDRED, part=part)
+kafka("K13", 1, "10,000, p99", ("pipeline", "10,000 active partitions"), "p99", "<=1")
 
 
 # -- Against the machine --
@@ -226,6 +229,7 @@ for name, rate, figure, aim in (
         figure=figure,
         peer=(LOAD, PARTITIONS.format(1) + rate, figure),
         against="one log",
+        runs=1,
     )
 for figure, aim in (("p99", "ratio<=3"), ("p99.9", "ratio<=5")):
     add_once("native", "P16", f"one node, 20 MB/s with retention, {figure}", "tail", aim, program_case="tail", figure=figure, seconds=120)
@@ -339,7 +343,7 @@ for mode in forward.MODES:
     add_once("links", "F1", f"10 Mbit/s and 100 ms, {mode}", "forward", "ratio>=0.8", program_case="link", figure=mode, seconds=15)
 for size, (figure, aim) in itertools.product(forward.BACKLOGS, (("rate", "ratio>=1"), ("memory", "ratio<=0.1"))):
     add_once("links", "F1", f"loopback, {size:,} B, {figure}", "forward", aim, program_case=str(size), figure=figure)
-add("links", "T1", "produce while uploading", "tiering", "ratio>=0.8", program_case="produce", seconds=None)
+add_once("links", "T1", "produce while uploading", "tiering", "ratio>=0.8", program_case="produce")
 add_once("links", "T1", "read with 30 ms per request", "tiering", "ratio>=0.7", program_case="read")
 
 
@@ -351,11 +355,12 @@ STORES = {"LMDB": "peer_lmdb", "RocksDB": "peer_rocksdb_kv", "SQLite": "peer_sql
 def table(row, name, case, figure, aim="", stores=tuple(STORES), **aims):
     """Add the entries of a table's result: one for the target @aim, and one for each of @stores, whose targets are @aims."""
     more = {"program_case": case, "figure": figure, "seconds": SECONDS if figure.startswith("get") and row == "E1" else None}
+    runs = 1 if case == "disk space" or case.endswith("singly") else RUNS
     if aim:
-        add("tables", row, name, "bench_kv", aim, **more)
+        add("tables", row, name, "bench_kv", aim, runs=runs, **more)
     for store in stores:
         part = None if (store, case) == ("SQLite", "disk space") else "tables"  # Its seven million commits take minutes.
-        peer = {"peer": (STORES[store], case, figure), "against": store, "runs": RUNS if store in aims else 1}
+        peer = {"peer": (STORES[store], case, figure), "against": store, "runs": runs if store in aims else 1}
         add(part, row, f"{name}, against {store}", "bench_kv", aims.get(store, ""), **more, **peer)
 
 
@@ -394,7 +399,7 @@ for figure in ("get", "scanned row"):
 
 for count, system, operation, times in ((3, "etcd", "get", 5), (3, "etcd", "put", 5), (1, "Redis", "get", 0.8), (1, "Redis", "put", 1)):
     for case in (f"{operation}, 1 client", f"{operation}, 64 clients"):
-        peer = {"peer": ("bench_served", case), "peer_system": system.lower(), "against": system}
+        peer = {"peer": ("bench_served", case), "peer_system": system.lower(), "against": system, "runs": RUNS if "64" in case else 1}
         add(
             "clients", "L5", f"{NODES[count]}, {case}", "bench_served", f"ratio>={times}", program_case=case, nodes=count, seconds=1, **peer
         )

@@ -100,8 +100,10 @@ def produce(parent):
         create(cluster, "plain")
         os.sync()
         tiered = load(cluster, "tiered", f"{BULK} --count={RECORDS}")
-        objects = len(s3.keys("bench/topics/"))  # The node has uploaded these while the producer ran.
+        key_count = len(s3.keys("bench/topics/"))
         await_offset(cluster, "tiered", UPLOADED_END, RECORDS)
+        # The other program uploads as many objects as the node did while the producer ran.
+        objects = RECORDS * RECORD_BYTES // OBJECT_BYTES - (len(s3.keys("bench/topics/")) - key_count)
         os.sync()
         puts = [pool.submit(put, f"other/{number}") for number in range(objects)]
         plain = load(cluster, "plain", f"{BULK} --count={RECORDS}")

@@ -208,6 +208,8 @@ def measure(entries, options, build, log):
     results = collections.defaultdict(dict)  # The figures of each trial, by the number of the run.
     with contextlib.closing(kafka.Clients(options, build)) as clients:
         clients.use_java("DiskLoad.java")
+        log("warming up the Java client")  # Otherwise the first server would be measured while the client compiles.
+        run_trials(clients, [Trial(Cell("volume"), "io_uring", NEW, ("overload", "random"))], options.seconds or LEAD_IN_SECONDS // 2)
         for entry in entries:
             ours, theirs = entry["on_disk"], entry.get("peer_on_disk")
             for number, trial in itertools.product(range(entry["runs"]), filter(None, (ours, theirs))):
