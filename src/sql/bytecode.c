@@ -826,17 +826,17 @@ static void add_instruction(struct program *program, sqlite3_stmt *listing)
     }
 }
 
-/* Without plans, the virtual tables send no requests, and leave every comparison to the program. */
+/* Without plans, the virtual tables leave every comparison to the program. */
 static int prepare_listing(struct sql_catalog *catalog,
                            const char *text,
                            sqlite3_stmt **ret_listing)
 {
     char *explained = sqlite3_mprintf("EXPLAIN %s", text);
 
-    catalog->is_listing = true;
+    catalog->is_listing = catalog->is_starting = true;
     int status = explained ? sqlite3_prepare_v2(catalog->db, explained, -1, ret_listing, NULL)
                            : SQLITE_NOMEM;
-    catalog->is_listing = false;
+    catalog->is_listing = catalog->is_starting = false;
     sqlite3_free(explained);
     return status;
 }

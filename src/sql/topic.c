@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A topic as a virtual table. A scan reads one partition after another, each from the start offset
- * that it had when the scan began, up to the end offset that it had when the scan reached it. It
- * fails if records are deleted after it has returned others, because the result would have a hole.
+ * that it had when the statement began (starts.h), up to the end offset that it had when the scan
+ * reached it. It fails if records are deleted after the statement has read others, because the
+ * result would have a hole.
  *
  * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
  * the first record that satisfies it. At the first record beyond an upper bound, the scan asks the
@@ -14,7 +15,7 @@
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "io/io.h"
-#include "sql/vtab.h"
+#include "sql/starts.h"
 
 enum { PARTITION, OFFSET, TIMESTAMP, RECORD_KEY, RECORD_VALUE, RECORD_HEADERS };
 
@@ -30,11 +31,10 @@ struct topic_scan {
     /* Indexed by column. bounds[PARTITION].first is the next partition to read. */
     struct interval bounds[RECORD_KEY];
     struct pyr_consumer *consumer;
-    /* By partition, the result of find_first when the scan began. NULL if the scan looks it up
+    /* By partition, the first offset to read. NULL in the discovery of fields, which looks it up
      * when it reaches the partition. */
     int64_t *firsts;
     int64_t offset_last; /* The last offset to read in the current partition. */
-    bool has_rows;       /* The scan has returned a record since it looked up its start. */
     bool has_more;       /* The current partition has records beyond `batch`. */
     bool is_unbounded;   /* offset_last is the last stable record of the current partition. */
     bool has_time_end;   /* find_time_end has run for the current partition. */
@@ -165,23 +165,53 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     return plan;
 }
 
-/* Fix the start of each partition, so that a deletion before the scan reaches it shows as a gap.
- * The read level `local` must work without the leader, which alone tells the start. */
+bool sql_topic_fix_starts(struct sql_vtab *vtab, sqlite3_index_info *info)
+{
+    struct sql_plan plan = {.column = 0};
+    struct interval bounds[RECORD_KEY];
+
+    (void)sql_plan_add_column(vtab, &plan, info, PARTITION);
+    read_bounds(vtab, &plan, bounds);
+    return sql_fix_starts(vtab, bounds[PARTITION].first, bounds[PARTITION].last, NULL) == PYR_OK;
+}
+
+/* Skip the records of partition @number that are known to be before the lower bound on the time. */
+static enum pyr_err skip_to_time(struct sql_cursor *cursor,
+                                 int64_t number,
+                                 struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    struct client *client = cursor->vtab->catalog->client->client;
+    struct client_time_start start;
+
+    TRY(client_find_time_start(
+        client, client_topic_partition(client, cursor->vtab->topic, (uint32_t)number),
+        scan->bounds[TIMESTAMP].first, false, &start, reterr));
+    if (!start.follows_deletion) {
+        scan->firsts[number] = start.offset;
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err fix_firsts(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct topic_scan *scan = cursor->state;
     const struct interval numbers = scan->bounds[PARTITION];
 
-    if (numbers.first >= numbers.last || cursor->is_discovering ||
-        cursor->vtab->catalog->level == PYR_LEVEL_LOCAL) {
+    if (numbers.first > numbers.last || cursor->is_discovering) {
         return PYR_OK;
     }
+    /* The topic may have more partitions than when the statement began. */
+    TRY(sql_fix_starts(cursor->vtab, numbers.first, numbers.last, reterr));
     scan->firsts = sqlite3_malloc64((uint64_t)(numbers.last + 1) * sizeof *scan->firsts);
     if (!scan->firsts) {
         return sql_no_memory(reterr);
     }
     for (int64_t number = numbers.first; number <= numbers.last; number++) {
-        TRY(find_first(cursor->vtab, number, scan->bounds, &scan->firsts[number], reterr));
+        scan->firsts[number] = *sql_start_of(cursor->vtab, number);
+        if (scan->bounds[TIMESTAMP].first > 0) {
+            TRY(skip_to_time(cursor, number, reterr));
+        }
     }
     return PYR_OK;
 }
@@ -228,7 +258,6 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     scan->has_time_end = false;
-    scan->has_rows = scan->has_rows && scan->firsts;
     scan->has_more = offsets.first <= offsets.last;
     if (!scan->has_more) {
         return PYR_OK;
@@ -248,16 +277,19 @@ static enum pyr_err handle_gap(struct sql_cursor *cursor, struct pyr_error *rete
                        "partition %u lost records during the scan; run the query again",
                        batch->partition);
     }
-    if (scan->has_rows && !cursor->is_discovering) {
+    if (cursor->vtab->catalog->has_read_rows && !cursor->is_discovering) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "offsets %lld to %lld of partition %u were deleted during the scan, so the "
+                       "offsets %lld to %lld of partition %u were deleted during the query, so the "
                        "result is incomplete; run the query again, and leave out the records that "
                        "are about to expire with a condition on timestamp or offset",
                        (long long)batch->gap_first,
                        (long long)MIN(batch->offset_next - 1, scan->offset_last), batch->partition);
     }
-    /* Go on as if the scan had begun now. Compaction may have copied the deleted records to the end
-     * of the log. */
+    /* Go on as if the statement had begun now. Compaction may have copied the deleted records to
+     * the end of the log. */
+    if (!cursor->is_discovering) {
+        *sql_start_of(cursor->vtab, batch->partition) = batch->offset_next;
+    }
     TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, NULL, &offsets, reterr));
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
@@ -353,7 +385,6 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
         TRY(start_partition(cursor, reterr));
     }
     const struct pyr_record *record = &scan->batch.records[scan->next++];
-    scan->has_rows = true;
     cursor->integers[OFFSET] = record->offset;
     cursor->integers[TIMESTAMP] = record->timestamp_ms;
     cursor->record = record;

@@ -10,6 +10,7 @@
 #include "io/system.h"
 #include "sql/advisor.h"
 #include "sql/fields.h"
+#include "sql/starts.h"
 #include "sql/text.h"
 #include "sql/time_checks.h"
 #include "sql/times.h"
@@ -125,6 +126,9 @@ void sql_catalog_replan(struct sql_catalog *catalog)
 
 static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
+    if (vtab->catalog->cursor_count == 0) {
+        sql_clear_starts(vtab->catalog);
+    }
     TRY(sql_check_running_statements(vtab, reterr));
     enum pyr_err err = sql_vtab_check(vtab, reterr);
     if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
@@ -202,6 +206,7 @@ enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct py
     if (!cursor->is_end && cursor->reads_headers) {
         TRY(sql_cursor_format_headers(cursor, reterr));
     }
+    vtab->catalog->has_read_rows |= !cursor->is_end && !cursor->is_discovering;
     if (cursor->scan) {
         cursor->scan->starts += is_first;
         cursor->scan->rows += !cursor->is_end;
@@ -610,6 +615,9 @@ bool sql_plan_add_column(const struct sql_vtab *vtab,
 static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    if (vtab->catalog->is_starting && !vtab->kv) {
+        return sql_topic_fix_starts(vtab, info) ? SQLITE_OK : SQLITE_NOMEM;
+    }
     if (vtab->catalog->is_listing) {
         return SQLITE_OK;
     }
@@ -802,6 +810,7 @@ void sql_catalog_deinit(struct sql_catalog *catalog)
         sqlite3_free(catalog->notes);
     }
     sql_clear_comparisons(catalog);
+    sql_clear_starts(catalog);
     decoder_destroy(catalog->decoder);
     (void)sqlite3_finalize(catalog->json_field);
     (void)sqlite3_finalize(catalog->json_valid);

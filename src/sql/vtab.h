@@ -165,9 +165,12 @@ struct sql_catalog {
     bool lacks_collations;     /* Always false in the extension, which plans without the text. */
     bool is_binary_replaced;   /* BINARY compares times (times.h). Never in the extension. */
     bool is_listing;           /* A statement is being compiled only to list its program. */
+    bool is_starting;          /* That statement is about to run, so its plans fix their starts. */
     struct sql_vtab *vtabs;    /* All that are connected. */
     struct sql_watch *watches; /* Of the running statements (time_checks.h). */
     struct sql_comparison *comparisons; /* Those that have a watch. */
+    struct sql_starts *starts;          /* Of the running statements (starts.h). */
+    bool has_read_rows;                 /* A scan has returned a row since the starts were fixed. */
     uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
     int cursor_count;    /* Of all virtual tables. */
     /* The remaining fields describe the current statement. The extension uses only `scans`,
@@ -280,6 +283,10 @@ struct sql_source {
 
 extern const struct sql_source sql_table_source;
 extern const struct sql_source sql_topic_source;
+
+/** Fix the starts (starts.h) of the partitions of the topic @vtab that a scan with the constraints
+ * in @info may read. Returns false if memory runs out. */
+bool sql_topic_fix_starts(struct sql_vtab *vtab, sqlite3_index_info *info);
 
 /** Return the bytes of @value, which is a text. They are empty if memory runs out. */
 static inline struct bytes sql_text_of(sqlite3_value *value)

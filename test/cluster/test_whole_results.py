@@ -33,7 +33,7 @@ class WholeResults(WithRegistry):
         connect = f"SELECT pyralog_connect('{self.cluster.nodes[1].client}')"
         return ["sqlite3", "-csv", "-header", ":memory:", f".load {extension}", ".output /dev/null", connect, ".output", *statements]
 
-    def overtake(self, topic, command, before=900, partitions=(0,)):
+    def overtake(self, topic, command, before=900, partitions=(0,), fails=True):
         """Trim @topic while @command waits for its first rows to be read. Return its lines and its errors."""
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as reader:
             lines = [reader.stdout.readline()]
@@ -41,7 +41,7 @@ class WholeResults(WithRegistry):
                 self.run_ok("topic", "trim", f"--before={before}", f"{topic}-{partition}")
             lines += reader.stdout.readlines()
             errors = reader.stderr.read()
-        self.assertNotEqual(reader.returncode, 0, errors)
+        self.assertEqual(reader.returncode != 0, fails, errors)
         return lines, errors
 
     def test_sql_overtaken(self):
@@ -79,6 +79,27 @@ class WholeResults(WithRegistry):
         lines, errors = self.overtake("later", self.cluster.command("consume", "later"), 2, [1, 2])
         self.assertEqual(lines[100:], ["c\n", "c\n"])
         self.assertRegex(errors, "later-1: offsets 1 to 1 were deleted.*\n.*later-2: offsets 0 to 1 were deleted")
+
+    def test_later_scans_overtaken(self):
+        """sql: a statement fails if records are deleted before one of its scans begins, unless the scan leaves them out"""
+        self.fill("first", ["x" * 5000] * 100)  # More than a pipe holds.
+        self.run_ok("topic", "create", "--partitions=2", "second")
+        self.addCleanup(self.run_ok, "topic", "delete", "second")
+        records = [{"value": "y", "timestamp_ms": START_MS + index} for index in range(10)]
+        self.ok("POST", "/api/v1/topics/second/records", {"partition": 1, "records": records})
+        union = "SELECT value FROM first UNION ALL SELECT value FROM second"
+        sql = self.cluster.command("sql", "--json", "--max-result=1KiB")
+        commands = (
+            [*sql, union],
+            [*sql, "--level=local", union],
+            [*sql, f"{union} WHERE timestamp >= {START_MS}"],
+            [*sql, "SELECT value, (SELECT count(*) FROM second WHERE second.offset < first.offset - 90) FROM first"],
+        )
+        for start, command in enumerate(commands):
+            self.assertIn(f"offsets {start} to {start} of partition 1 were deleted", self.overtake("second", command, start + 1, [1])[1])
+        lines, _ = self.overtake("second", [*sql, f"{union} WHERE timestamp >= {START_MS + 6}"], 5, [1], fails=False)
+        self.assertEqual(len(lines), 104)
+        self.assertIn("offsets 5 to 5 of partition 1 were deleted", self.overtake("second", self.sqlite3(union), 6, [1])[1])
 
     def test_page_gaps(self):
         """http: a page lists the offsets that it has skipped"""

@@ -78,31 +78,89 @@ enum pyr_err client_find_offset(struct client *client,
     return err;
 }
 
-/* Look up the end offsets of @partitions concurrently, using @requests as scratch space. */
-static void ends_fetch(struct client *client,
-                       struct client_partition *const *partitions,
-                       uint32_t count,
-                       uint64_t deadline_ns,
-                       struct client_request *requests,
-                       int64_t *ret_ends)
+enum pyr_err client_find_time_start(struct client *client,
+                                    struct client_partition *partition,
+                                    int64_t timestamp_ms,
+                                    bool reads_uncommitted,
+                                    struct client_time_start *ret_start,
+                                    struct pyr_error *reterr)
 {
-    for (uint32_t index = 0; index < count; index++) {
+    int64_t found = 0;
+    int64_t start = 0;
+
+    /* In this order, a deletion between the two lookups counts too. */
+    TRY(client_find_offset(client, partition,
+                           client_position_for(CLIENT_POSITION_TIME, reads_uncommitted),
+                           timestamp_ms, &found, reterr));
+    TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
+    *ret_start = (struct client_time_start){found, .follows_deletion = start > 0 && found <= start};
+    return PYR_OK;
+}
+
+/* The lookups of one position in several partitions. */
+struct offset_lookups {
+    struct client_partition *const *partitions;
+    uint32_t count;
+    enum client_position position;
+    uint64_t deadline_ns;
+};
+
+/* Make the @lookups concurrently, using @requests as scratch space. */
+static void lookups_run(struct client *client,
+                        struct offset_lookups lookups,
+                        struct client_request *requests,
+                        int64_t *ret_offsets)
+{
+    for (uint32_t index = 0; index < lookups.count; index++) {
+        struct client_partition *partition = lookups.partitions[index];
         requests[index] = (struct client_request){
             .call = {.target = CLIENT_LEADER,
-                     .partition = partitions[index],
+                     .partition = partition,
                      .is_idempotent = true,
-                     .deadline_ns = deadline_ns},
-            .message = list_offsets_request(client, partitions[index],
-                                            client_position_for(CLIENT_POSITION_END, true), 0)};
+                     .deadline_ns = lookups.deadline_ns},
+            .message = list_offsets_request(client, partition, lookups.position, 0)};
     }
-    client_call_sync_all(client, requests, count);
-    for (uint32_t index = 0; index < count; index++) {
+    client_call_sync_all(client, requests, lookups.count);
+    for (uint32_t index = 0; index < lookups.count; index++) {
         struct client_call *call = &requests[index].call;
-        if (list_offsets_result(call, &ret_ends[index], NULL) != PYR_OK) {
-            ret_ends[index] = -1;
+        if (list_offsets_result(call, &ret_offsets[index], NULL) != PYR_OK) {
+            ret_offsets[index] = -1;
         }
         client_call_release(client, call);
     }
+}
+
+static enum pyr_err lookups_run_in_chunks(struct client *client,
+                                          struct offset_lookups lookups,
+                                          int64_t *ret_offsets,
+                                          struct pyr_error *reterr)
+{
+    uint32_t capacity = MIN(lookups.count, CONCURRENT_LOOKUPS_MAX);
+
+    struct client_request *requests = CLIENT_NEW(client->io, struct client_request, capacity);
+    if (!requests) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
+    }
+    for (uint32_t first = 0; first < lookups.count; first += capacity) {
+        struct offset_lookups chunk = lookups;
+        chunk.partitions += first;
+        chunk.count = MIN(lookups.count - first, capacity);
+        lookups_run(client, chunk, requests, &ret_offsets[first]);
+    }
+    io_free(client->io, requests);
+    return PYR_OK;
+}
+
+enum pyr_err client_find_starts(struct client *client,
+                                struct client_partition *const *partitions,
+                                uint32_t count,
+                                int64_t *ret_starts,
+                                struct pyr_error *reterr)
+{
+    const struct offset_lookups lookups = {partitions, count, CLIENT_POSITION_START,
+                                           client_deadline_ns(client, 0)};
+
+    return lookups_run_in_chunks(client, lookups, ret_starts, reterr);
 }
 
 enum pyr_err client_find_ends(struct client *client,
@@ -112,19 +170,11 @@ enum pyr_err client_find_ends(struct client *client,
                               int64_t *ret_ends,
                               struct pyr_error *reterr)
 {
-    uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
-    uint32_t capacity = MIN(count, CONCURRENT_LOOKUPS_MAX);
+    const struct offset_lookups lookups = {partitions, count,
+                                           client_position_for(CLIENT_POSITION_END, true),
+                                           client_deadline_ns(client, timeout_ms)};
 
-    struct client_request *requests = CLIENT_NEW(client->io, struct client_request, capacity);
-    if (!requests) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
-    }
-    for (uint32_t first = 0; first < count; first += capacity) {
-        uint32_t chunk = MIN(count - first, capacity);
-        ends_fetch(client, &partitions[first], chunk, deadline_ns, requests, &ret_ends[first]);
-    }
-    io_free(client->io, requests);
-    return PYR_OK;
+    return lookups_run_in_chunks(client, lookups, ret_ends, reterr);
 }
 
 enum pyr_err client_trim(struct client *client,

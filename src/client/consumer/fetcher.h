@@ -86,6 +86,32 @@ MUST_CHECK enum pyr_err client_find_offset(struct client *client,
                                            int64_t *ret_offset,
                                            struct pyr_error *reterr);
 
+/* Where a reader begins that wants the records from a time on. */
+struct client_time_start {
+    int64_t offset; /* The first record at or after the time, or else the end of the log. */
+    /* The records before `offset` were deleted, and may have been at or after the time. A log
+     * forgets the timestamps of deleted records, so only an older one that remains rules it
+     * out. */
+    bool follows_deletion;
+};
+
+/** Look up where to read @partition from @timestamp_ms on. Errors are those of
+ * client_find_offset. */
+MUST_CHECK enum pyr_err client_find_time_start(struct client *client,
+                                               struct client_partition *partition,
+                                               int64_t timestamp_ms,
+                                               bool reads_uncommitted,
+                                               struct client_time_start *ret_start,
+                                               struct pyr_error *reterr);
+
+/** Look up the start offsets of the @count @partitions. An entry is -1 if no replica responded.
+ * Fails only with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err client_find_starts(struct client *client,
+                                           struct client_partition *const *partitions,
+                                           uint32_t count,
+                                           int64_t *ret_starts,
+                                           struct pyr_error *reterr);
+
 /** Look up the high watermarks of the @count @partitions. An entry is -1 if its leader did not
  * respond within @timeout_ms. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err client_find_ends(struct client *client,
