@@ -68,23 +68,20 @@ static enum pyr_err resolve_first(const struct arrow_source *source,
                                   struct pyr_arrow_range *range,
                                   struct pyr_error *reterr)
 {
-    bool has_time = source->options.start_ms != INT64_MIN;
-    int64_t found = 0;
-    int64_t start = 0;
+    struct client *client = source->client->client;
+    struct client_partition *partition =
+        client_topic_partition(client, source->topic, (uint32_t)range->partition);
+    int64_t start_ms = source->options.start_ms;
+    struct client_time_start start = {.offset = 0};
 
-    if (has_time) {
-        TRY(find_range_offset(source, range, CLIENT_POSITION_TIME, MAX(source->options.start_ms, 0),
-                              &found, reterr));
-        found = found < 0 ? range->end : found;
+    if (start_ms == INT64_MIN && range->first == PYR_READ_FIRST) {
+        TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start.offset, reterr));
+    } else if (start_ms > 0) {
+        TRY(client_find_time_start(client, partition, start_ms, false, &start, reterr));
     }
-    TRY(find_range_offset(source, range, CLIENT_POSITION_START, 0, &start, reterr));
-    if (!has_time && range->first == PYR_READ_FIRST) {
-        range->first = start;
-    }
-    /* Unless an older record remains, the deleted ones may have been after the time too. The range
-     * then includes them, so that the cursor reports the gap. */
-    bool has_older_record = has_time && found > start && source->options.start_ms > 0;
-    range->first = MAX(range->first, has_older_record ? found : 0);
+    /* The range includes deleted records that may have been after the time, so that the cursor
+     * reports the gap. */
+    range->first = MAX(range->first, start.follows_deletion ? 0 : start.offset);
     range->first = MIN(range->first, range->end);
     return PYR_OK;
 }

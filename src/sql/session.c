@@ -43,7 +43,7 @@ struct result {
     bool follows_dry_run;
     uint64_t generation;
     struct sql_versions versions;
-    char note[512];
+    char note[1024];
 };
 
 struct pyr_sql {
@@ -479,32 +479,37 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }
 
-/* Write the note of the @result that the statement @text has just produced. */
-static void write_note(const struct sql_catalog *catalog, const char *text, struct result *result)
+/* Return @notes, ready for another one. */
+static struct strbuf *next_note(struct strbuf *notes)
 {
+    strbuf_put(notes, notes->count > 0 ? "; also, " : "");
+    return notes;
+}
+
+/* Write the note of the @result that the statement @text has just produced. */
+static void write_notes(const struct sql_catalog *catalog, const char *text, struct result *result)
+{
+    struct strbuf notes = strbuf_of(result->note, sizeof result->note);
+
     for (size_t index = 0; index < catalog->scan_count; index++) {
         if (catalog->scans[index].is_held_back) {
-            sqlite3_snprintf(sizeof result->note, result->note, SQL_NOTE_HELD_BACK);
-            return;
+            strbuf_put(next_note(&notes), SQL_NOTE_HELD_BACK);
+            break;
         }
+    }
+    if (catalog->trimmed_topic[0]) {
+        strbuf_format(next_note(&notes), SQL_NOTE_DELETED, catalog->trimmed_topic);
     }
     for (int column = 0; column < SQL_BUILT_INS_MAX; column++) {
         const char *field = catalog->hidden_fields[column];
         char path[SQL_BUILT_IN_NAME_BYTES + 8];
         if (field[0] && !strstr(text, sqlite3_snprintf(sizeof path, path, "$.%s", field))) {
-            sqlite3_snprintf(sizeof result->note, result->note, SQL_NOTE_HIDDEN_FIELD, field, path);
-            return;
+            strbuf_format(next_note(&notes), SQL_NOTE_HIDDEN_FIELD, field, path);
+            break;
         }
     }
-}
-
-static void append_rounding_note(const struct sql_catalog *catalog, struct result *result)
-{
-    size_t used = strlen(result->note);
-
     if (catalog->rounded_field[0]) {
-        sqlite3_snprintf((int)(sizeof result->note - used), result->note + used,
-                         "%s" SQL_NOTE_ROUNDED, used > 0 ? "; also, " : "", catalog->rounded_field);
+        strbuf_format(next_note(&notes), SQL_NOTE_ROUNDED, catalog->rounded_field);
     }
 }
 
@@ -527,9 +532,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         catalog->generation++;
         sql->has_row_value_view |= statement->has_row_value_in;
     }
-    catalog->scan_count = 0;
-    memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
-    catalog->rounded_field[0] = '\0';
+    sql_clear_notes(catalog);
     catalog->defers_new_fields = sqlite3_stmt_readonly(statement->query);
     catalog->has_new_fields = catalog->has_schemaless_rows = false;
     catalog->is_timed = statement->plan != NULL;
@@ -548,8 +551,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         err = sql_no_memory(reterr);
     }
     sql->profile.execution_ns = elapsed_ns(sql, start_ns);
-    write_note(catalog, sqlite3_sql(statement->query), result);
-    append_rounding_note(catalog, result);
+    write_notes(catalog, sqlite3_sql(statement->query), result);
     sql_advisor_finish(catalog, &sql->profile);
     catalog->advisor = NULL;
     /* In a definition, such as that of a view, a word in double quotes can still be a value. */

@@ -175,6 +175,19 @@ bool sql_topic_fix_starts(struct sql_vtab *vtab, sqlite3_index_info *info)
     return sql_fix_starts(vtab, bounds[PARTITION].first, bounds[PARTITION].last, NULL) == PYR_OK;
 }
 
+static void note_deletion(const struct sql_vtab *vtab)
+{
+    struct sql_catalog *catalog = vtab->catalog;
+
+    if (catalog->trimmed_topic[0]) {
+        return;
+    }
+    sqlite3_snprintf(sizeof catalog->trimmed_topic, catalog->trimmed_topic, "%s", vtab->name);
+    if (!catalog->options) {
+        sqlite3_log(SQLITE_WARNING, "pyralog: " SQL_NOTE_DELETED, vtab->name);
+    }
+}
+
 /* Skip the records of partition @number that are known to be before the lower bound on the time. */
 static enum pyr_err skip_to_time(struct sql_cursor *cursor,
                                  int64_t number,
@@ -189,6 +202,8 @@ static enum pyr_err skip_to_time(struct sql_cursor *cursor,
         scan->bounds[TIMESTAMP].first, false, &start, reterr));
     if (!start.follows_deletion) {
         scan->firsts[number] = start.offset;
+    } else if (start.offset > scan->bounds[OFFSET].first) {
+        note_deletion(cursor->vtab);
     }
     return PYR_OK;
 }

@@ -122,6 +122,14 @@ void sql_catalog_replan(struct sql_catalog *catalog)
     (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, NULL);
 }
 
+void sql_clear_notes(struct sql_catalog *catalog)
+{
+    catalog->scan_count = 0;
+    memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
+    catalog->rounded_field[0] = '\0';
+    catalog->trimmed_topic[0] = '\0';
+}
+
 /* -- Cursors -- */
 
 static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error *reterr)
@@ -158,9 +166,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     vtab->cursor_count++;
     /* The first open cursor is the extension's only sign that a new statement has begun. */
     if (vtab->catalog->cursor_count++ == 0 && !vtab->catalog->options) {
-        vtab->catalog->scan_count = 0;
-        memset(vtab->catalog->hidden_fields, 0, sizeof vtab->catalog->hidden_fields);
-        vtab->catalog->rounded_field[0] = '\0';
+        sql_clear_notes(vtab->catalog);
     }
     vtab->opened = cursor;
     *ret_cursor = &cursor->base;

@@ -41,6 +41,8 @@ enum {
 
 /* The notes of a result. The extension has no result, and writes them to SQLite's error log. */
 #define SQL_NOTE_HELD_BACK "an open transaction holds back later records; see pyralog txn list"
+#define SQL_NOTE_DELETED \
+    "the oldest records of '%.64s' were deleted, and some may have been in the range of time"
 #define SQL_NOTE_ROUNDED \
     "the field %s has a number that SQL has rounded; the column value has all its digits"
 #define SQL_NOTE_HIDDEN_FIELD                                                                \
@@ -173,8 +175,8 @@ struct sql_catalog {
     bool has_read_rows;                 /* A scan has returned a row since the starts were fixed. */
     uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
     int cursor_count;    /* Of all virtual tables. */
-    /* The remaining fields describe the current statement. The extension uses only `scans`,
-     * `hidden_fields` and `rounded_field`, to log each note once. */
+    /* The remaining fields describe the current statement. The extension uses only `scans` and
+     * those for notes, to log each note once. */
     /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,
      * SQLite compares it without the subquery's affinity, and misses numeric texts. */
     bool may_have_row_value_in;
@@ -188,6 +190,7 @@ struct sql_catalog {
      * "". */
     char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
     char rounded_field[64];   /* The first field whose number the statement has rounded, or "". */
+    char trimmed_topic[64];   /* The first topic that needs SQL_NOTE_DELETED, or "". */
     bool defers_new_fields;   /* The session can still drop its rows and start over (fields.h). */
     bool has_new_fields;      /* `SELECT *` has met a field that its columns lack. */
     bool has_schemaless_rows; /* `SELECT *` has met a row that has none of the known schemas. */
@@ -335,6 +338,9 @@ struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
                                   const char *table,
                                   const char *field,
                                   bool creates);
+
+/** Forget the scans and the notes of the previous statement. */
+void sql_clear_notes(struct sql_catalog *catalog);
 
 /** Report a row that was read outside SQLite's loop. Returns PYR_ERR_CLOSED to cancel. */
 MUST_CHECK enum pyr_err sql_report_progress(struct sql_catalog *catalog,

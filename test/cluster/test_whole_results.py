@@ -114,6 +114,32 @@ class WholeResults(WithRegistry):
             page = self.ok("GET", f"/api/v1/topics/paged/partitions/0/records{query}")
             self.assertEqual(([one["offset"] for one in page["records"]], page["gaps"]), (offsets, gaps), query)
 
+    def test_time_among_deleted_records(self):
+        """consume, group reset, sql, http: a reader that starts at a time is told of deleted records, unless an older one remains"""
+        self.fill("aged", [])
+        records = [{"value": str(index), "timestamp_ms": START_MS + 1000 * index} for index in range(5)]
+        self.ok("POST", "/api/v1/topics/aged/records", {"partition": 0, "records": records})
+
+        def reports(second):
+            time, time_ms = f"2023-11-14T22:13:{20 + second}Z", START_MS + 1000 * second
+            runs = (
+                self.cluster.type("consume", f"--from={time}", "aged"),
+                self.cluster.type("group", "reset", "--dry-run", f"--to={time}", "replay", "aged"),
+                self.cluster.type("sql", f"SELECT value FROM aged WHERE timestamp >= {time_ms}"),
+            )
+            self.assertEqual([run.returncode for run in runs], [0] * len(runs))
+            page = self.ok("GET", f"/api/v1/topics/aged/partitions/0/records?time={time_ms}")
+            self.assertEqual([one["value"] for one in page["records"]], runs[0].stdout.split())
+            return [*("were deleted" in run.stderr for run in runs), page["gaps"] != []]
+
+        self.assertEqual(reports(-1), [False] * 4)
+        self.run_ok("topic", "trim", "--before=2", "aged-0")
+        self.assertEqual(reports(1), [True] * 4)
+        self.assertEqual(reports(3), [False] * 4)
+        self.assertEqual(self.cluster.type("topic", "trim", "--before=2023-01-01", "aged").stderr, "")
+        self.run_ok("topic", "trim", "--before=end", "aged")
+        self.assertEqual(reports(3), [True] * 4)
+
     def test_until(self):
         """consume: --until stops before an offset or a time in each partition, and a group resumes there"""
         self.run_ok("topic", "create", "--partitions=2", "ranged")

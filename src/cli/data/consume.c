@@ -103,23 +103,27 @@ static bool parse_age_or_time(const char *position, int64_t now_ms, int64_t *ret
     return true;
 }
 
-/* Resolve @position, the value of @option, to an offset in @partition. */
-static enum pyr_err resolve_offset(struct cli_session *session,
-                                   struct client_partition *partition,
-                                   const char *option,
-                                   const char *position,
-                                   int64_t *ret_offset,
-                                   struct pyr_error *reterr)
+/* Resolve @position, the value of @option, in partition @number of the session's topic. */
+static enum pyr_err resolve_position(struct cli_session *session,
+                                     uint32_t number,
+                                     const char *option,
+                                     const char *position,
+                                     struct client_time_start *ret_start,
+                                     struct pyr_error *reterr)
 {
+    struct client *client = session->client;
+    struct client_partition *partition = client_topic_partition(client, session->topic, number);
     int64_t time_ms = 0;
+
+    *ret_start = (struct client_time_start){.offset = 0};
     if (is_log_start(position)) {
-        return client_find_offset(session->client, partition, CLIENT_POSITION_START, 0, ret_offset,
+        return client_find_offset(client, partition, CLIENT_POSITION_START, 0, &ret_start->offset,
                                   reterr);
     }
     if (strcmp(position, "end") == 0) {
-        return client_find_offset(session->client, partition, session->end, 0, ret_offset, reterr);
+        return client_find_offset(client, partition, session->end, 0, &ret_start->offset, reterr);
     }
-    if (parse_number(position, not_negative, ret_offset, NULL) == PYR_OK) {
+    if (parse_number(position, not_negative, &ret_start->offset, NULL) == PYR_OK) {
         return PYR_OK;
     }
     if (!parse_age_or_time(position, io_now_wall_ms(session->io), &time_ms)) {
@@ -129,9 +133,22 @@ static enum pyr_err resolve_offset(struct cli_session *session,
                        option, position);
     }
     bool reads_uncommitted = (session->end & CLIENT_POSITION_UNCOMMITTED) != 0;
-    return client_find_offset(session->client, partition,
-                              client_position_for(CLIENT_POSITION_TIME, reads_uncommitted), time_ms,
-                              ret_offset, reterr);
+    return client_find_time_start(client, partition, time_ms, reads_uncommitted, ret_start, reterr);
+}
+
+/* Nothing is known to be missing, so this leaves the exit status alone. */
+static void warn_if_deleted(const struct cli_session *session,
+                            uint32_t number,
+                            const char *option,
+                            const char *position,
+                            struct client_time_start start)
+{
+    if (start.follows_deletion) {
+        (void)fprintf(stderr,
+                      "pyralog: warning: %s-%" PRIu32 ": the records before offset %" PRId64
+                      " were deleted, and some may have been at or after %s=%s\n",
+                      client_topic_name(session->topic), number, start.offset, option, position);
+    }
 }
 
 enum pyr_err positions_resolve(struct cli_session *session,
@@ -150,10 +167,12 @@ enum pyr_err positions_resolve(struct cli_session *session,
     positions->offsets = calloc(positions->count, sizeof *positions->offsets);
     ASSERT(positions->offsets);
     for (uint32_t index = 0; index < positions->count; index++) {
-        struct client_partition *partition =
-            client_topic_partition(session->client, session->topic, positions->first + index);
-        TRY(resolve_offset(session, partition, option, position, &positions->offsets[index],
-                           reterr));
+        struct client_time_start found;
+        TRY(resolve_position(session, positions->first + index, option, position, &found, reterr));
+        if (positions->starts_reader) {
+            warn_if_deleted(session, positions->first + index, option, position, found);
+        }
+        positions->offsets[index] = found.offset;
     }
     return PYR_OK;
 }
@@ -177,19 +196,6 @@ void positions_print(const struct cli_session *session,
     }
 }
 
-/* Resolve @position, the value of @option, in partition @number. */
-static enum pyr_err find_offset(const struct consume *consume,
-                                uint32_t number,
-                                const char *option,
-                                const char *position,
-                                int64_t *ret_offset,
-                                struct pyr_error *reterr)
-{
-    struct client_partition *partition =
-        client_topic_partition(consume->session->client, consume->session->topic, number);
-    return resolve_offset(consume->session, partition, option, position, ret_offset, reterr);
-}
-
 static const char *from_position(const struct consume_options *options)
 {
     return options->from ? options->from : "start";
@@ -197,8 +203,13 @@ static const char *from_position(const struct consume_options *options)
 
 static enum pyr_err find_start(struct consume *consume, uint32_t number, struct pyr_error *reterr)
 {
-    return find_offset(consume, number, "--from", from_position(consume->options),
-                       &consume->starts[number], reterr);
+    const char *from = from_position(consume->options);
+    struct client_time_start start;
+
+    TRY(resolve_position(consume->session, number, "--from", from, &start, reterr));
+    warn_if_deleted(consume->session, number, "--from", from, start);
+    consume->starts[number] = start.offset;
+    return PYR_OK;
 }
 
 /* Get the offset before which to stop in partition @number. */
@@ -207,14 +218,15 @@ static enum pyr_err find_end(const struct consume *consume,
                              int64_t *ret_end,
                              struct pyr_error *reterr)
 {
-    int64_t end = 0;
-    int64_t until = -1; /* A time after the last record has no offset either. */
+    const char *position = consume->options->until;
+    struct client_time_start end;
+    struct client_time_start until = {.offset = INT64_MAX};
 
-    TRY(find_offset(consume, number, "--until", "end", &end, reterr));
-    if (consume->options->until) {
-        TRY(find_offset(consume, number, "--until", consume->options->until, &until, reterr));
+    TRY(resolve_position(consume->session, number, "--until", "end", &end, reterr));
+    if (position) {
+        TRY(resolve_position(consume->session, number, "--until", position, &until, reterr));
     }
-    *ret_end = until < 0 ? end : MIN(until, end);
+    *ret_end = MIN(until.offset, end.offset);
     return PYR_OK;
 }
 
@@ -683,8 +695,8 @@ const struct args_command consume_command = {
         "Avro and Protobuf whose schema is in the registry are printed as JSON.",
         "Verifies checksums. If records were deleted before they could be read, it warns,",
         "continues after them, and exits with status 1.",
-        "A time stands for the first remaining record at or after it. So --from does not warn of",
-        "records that were deleted before the command began, and --until leaves out older",
+        "A time stands for the first record at or after it. If that is the oldest one, and earlier",
+        "records were deleted, --from warns that some may be missing. --until leaves out older",
         "timestamps that follow that record; 'pyralog sql' checks each timestamp."),
     OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",

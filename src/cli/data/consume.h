@@ -31,11 +31,12 @@ struct positions {
     uint32_t first;
     uint32_t count;
     int64_t *offsets;
+    bool starts_reader; /* Set by the caller: warn if records after a time may have been deleted. */
 };
 
 /** Resolve @position, the value of @option, in each partition of @name, which is a topic or one
  * partition. A position is "start", "end", an offset, an age or a timestamp.
- * The caller zeroes @positions, and must free its offsets even after an error. */
+ * The caller initializes @positions, and must free its offsets even after an error. */
 MUST_CHECK enum pyr_err positions_resolve(struct cli_session *session,
                                           const char *name,
                                           const char *option,

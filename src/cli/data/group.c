@@ -202,6 +202,7 @@ static enum pyr_err plan_reset(struct cli_session *session,
         return err_set(reterr, PYR_ERR_INVALID,
                        "--to: invalid relative position '%s'; use a number such as +1 or -100", to);
     }
+    found->starts_reader = true;
     TRY(positions_resolve(session, session->args.operands[1], "--to",
                           is_relative || is_list ? "0" : to, found, reterr));
     reset->topic = session->topic;

@@ -265,19 +265,21 @@ static enum pyr_err consumer_seek(struct http_request *request,
                                   struct pyr_error *reterr)
 {
     struct client *client = request->client->client;
+    struct client_partition *partition = client_topic_partition(client, topic, (uint32_t)number);
+    const struct pyr_consumer *consumer = request->state;
+    bool reads_uncommitted = consumer->options.reads_uncommitted;
     int64_t time_ms = -1;
     TRY(http_query_int(request, "time", 0, INT64_MAX, &time_ms, reterr));
     TRY(http_query_int(request, "offset", -INT64_MAX, INT64_MAX, &offset, reterr));
     if (time_ms >= 0) {
-        return pyr_consumer_assign_time(request->state, request->args[0], number, time_ms, reterr);
-    }
-    if (offset < 0 && http_query(request, "offset")) {
-        const struct pyr_consumer *consumer = request->state;
+        struct client_time_start start;
+        TRY(client_find_time_start(client, partition, time_ms, reads_uncommitted, &start, reterr));
+        offset = start.follows_deletion ? 0 : start.offset; /* The consumer reports the gap. */
+    } else if (offset < 0 && http_query(request, "offset")) {
         int64_t end = 0;
-        TRY(client_find_offset(
-            client, client_topic_partition(client, topic, (uint32_t)number),
-            client_position_for(CLIENT_POSITION_END, consumer->options.reads_uncommitted), 0, &end,
-            reterr));
+        TRY(client_find_offset(client, partition,
+                               client_position_for(CLIENT_POSITION_END, reads_uncommitted), 0, &end,
+                               reterr));
         offset = MAX(end + offset, 0);
     }
     return pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
