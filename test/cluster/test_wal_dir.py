@@ -65,6 +65,14 @@ class WalDir(unittest.TestCase):
         self.assertIn("wal_moved", self.node.log.read_text())
         self.check_records()
 
+    def test_copy_while_in_use(self):
+        """wal dir: log verify refuses a copy of the data directory while the original's node has the WAL"""
+        copy = shutil.copytree(self.node.data, self.node.directory / "copy", ignore=shutil.ignore_patterns("*.sock"))
+        done = run_offline("log", "verify", copy)
+        self.assertNotIn(done.returncode, (0, 3))
+        self.assertEqual(done.stdout, "")
+        self.assertIn("stop the original's node", done.stderr)
+
     def test_read_only(self):
         """wal dir: the WAL on a read-only device is not given up, and a copy of it has all records"""
         self.node.kill()

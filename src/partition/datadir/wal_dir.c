@@ -450,14 +450,27 @@ void wal_dir_release_old(struct dir *dir)
     *old = (struct wal_dir){0};
 }
 
-enum pyr_err wal_dir_give_up(struct dir *dir, struct pyr_error *reterr)
+enum pyr_err wal_dir_check_examined(const struct dir *dir, struct pyr_error *reterr)
 {
     enum pyr_err problem = dir->wal_dir_error.code;
-    ASSERT(problem != PYR_OK);
 
-    if (problem == PYR_ERR_LOCKED || problem == PYR_ERR_VERSION || err_is_shortage(problem)) {
+    if (problem == PYR_ERR_LOCKED) {
+        return err_set(reterr, problem,
+                       "%.300s; a copy of a data directory uses the original's WAL, so stop the "
+                       "original's node first",
+                       dir->wal_dir_error.message);
+    }
+    if (problem == PYR_ERR_VERSION || err_is_shortage(problem)) {
         return err_set(reterr, problem, "%s", dir->wal_dir_error.message);
     }
+    return PYR_OK;
+}
+
+enum pyr_err wal_dir_give_up(struct dir *dir, struct pyr_error *reterr)
+{
+    ASSERT(dir->wal_dir_error.code != PYR_OK);
+
+    TRY(wal_dir_check_examined(dir, reterr));
     wal_dir_close(dir->io, &dir->wal_dir);
     dir->wal_dir = (struct wal_dir){0};
     return dir_write_marker(dir, reterr);

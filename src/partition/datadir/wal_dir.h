@@ -49,6 +49,10 @@ MUST_CHECK enum pyr_err wal_dir_start(struct dir *dir, struct pyr_error *reterr)
 /** Remove the marker file of the place that the WAL of @dir has left, on a best-effort basis. */
 void wal_dir_release_old(struct dir *dir);
 
+/** Fail if a read-only open of @dir could not examine its WAL directory, for example because it is
+ * in use. Otherwise, a dir->wal_dir_error means that the WAL is missing or stale. */
+MUST_CHECK enum pyr_err wal_dir_check_examined(const struct dir *dir, struct pyr_error *reterr);
+
 /** Durably give up the WAL directory of @dir, which has dir->wal_dir_error. The next start finds
  * that the WAL's files are lost. */
 MUST_CHECK enum pyr_err wal_dir_give_up(struct dir *dir, struct pyr_error *reterr);

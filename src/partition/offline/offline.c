@@ -11,6 +11,7 @@
 #include "io/grow.h"
 #include "io/mirror.h"
 #include "partition/cleanup/trash.h"
+#include "partition/datadir/wal_dir.h"
 #include "partition/recovery/recovery.h"
 #include "partition/shard/inline_log.h"
 #include "segment/log.h"
@@ -389,6 +390,9 @@ static enum pyr_err lock_and_read(struct offline *offline,
                                         .is_unlocked = offline->live_name != NULL,
                                         .shards = 1};
     TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
+    /* The WAL's state is unknown, so nothing may report it as damaged or leave out its records. */
+    TRY_WRAP(wal_dir_check_examined(&offline->dir, reterr), reterr,
+             "cannot read the WAL of '%.120s'", path);
     offline->dir.is_node =
         has_file(offline, DIR_NODE_NAME) || has_file(offline, DIR_NODE_NAME IO_MIRROR_SUFFIX);
     return offline_read(offline, reterr);
