@@ -109,6 +109,11 @@ void client_abort(struct client *client);
  * until there is space. */
 void client_fail_on_full_disk(struct client *client);
 
+/** While @is_dry_run, make client_run set that field in each request that has it. The node then
+ * only checks the change, and with a node of version 0.4.0 the call fails with PYR_ERR_VERSION.
+ * Other requests still take effect. This is for a client that runs a single command. */
+void client_set_dry_run(struct client *client, bool is_dry_run);
+
 /** Queue a line for the application's logger, if there is one. The background thread delivers it,
  * so the caller may hold any lock except the client's. */
 void client_log(struct client *client, enum pyr_severity severity, const char *format, ...)
@@ -292,6 +297,7 @@ struct client_call {
     uint32_t tries;
     uint8_t redirects; /* How often a METADATA request was redirected to the controller. */
     uint8_t state;
+    uint8_t version;         /* The protocol version of `frame`. */
     bool is_connecting;      /* Waiting for a connection. */
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
     /* A conditional append failed because the log did not end at the expected offset. Later calls

@@ -635,7 +635,7 @@ static void on_handshake(struct client *client,
     } else if (link) {
         logger_add(client, PYR_SEVERITY_INFO, "connected to node %" PRId32 " at '%s'",
                    response->node.value, node->address);
-        node->version = response->version;
+        node->version = link->version = response->version;
         if (response->node.value > 0 && !node_find(client, response->node.value)) {
             node->id = response->node.value;
         }

@@ -45,6 +45,7 @@ struct connector {
 struct client_link {
     uint64_t connection;         /* The transport's connection ID; 0: not connected. */
     uint64_t retry_ns;           /* Earliest time of the next connection attempt. */
+    uint32_t version;            /* The protocol version of the latest handshake. */
     uint32_t failures;           /* Consecutive failed attempts to connect or log in. */
     enum client_refusal refusal; /* Why the last completed attempt to connect was refused. */
     struct connector *connector; /* The attempt to connect; NULL if there is none. */
@@ -132,6 +133,7 @@ struct client {
     bool has_work;
     bool is_aborted; /* client_abort was called. */
     bool fails_on_full_disk;
+    bool is_dry_run; /* See client_set_dry_run. */
     bool is_closing;
     bool is_used; /* A request was sent since the client's background thread last went to sleep. */
     uint64_t wake_ns; /* When the background thread will next wake up. */

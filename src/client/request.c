@@ -156,10 +156,15 @@ static struct client_link *call_find_connected_link(struct client *client,
     struct client_link *link = call_link(client, call, now_ns);
     ASSERT(call->state == CALL_WAITING);
 
-    if (link && link->connection != 0 && !link->login) {
+    bool is_connected = link && link->connection != 0 && !link->login;
+    if (is_connected && (link->version == 0 || link->version >= call->version)) {
         return link;
     }
-    if (link) {
+    if (is_connected) { /* The node would close the connection. */
+        (void)err_set(&call->error, PYR_ERR_VERSION,
+                      "the node is too old for this request; upgrade it");
+        call->deadline_ns = 0;
+    } else if (link) {
         link->is_wanted = link->connection == 0;
         call->is_connecting = true;
     } else {
@@ -509,6 +514,7 @@ enum pyr_err client_call_start(struct client *client,
     /* A request is encoded before its node is known, so it uses the oldest protocol version that
      * has all its fields. */
     message->version = wire_version_needed(message);
+    call->version = message->version;
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;

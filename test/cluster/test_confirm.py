@@ -12,6 +12,7 @@ import unittest
 
 import harness
 import kafka_raw
+import rdkafka
 
 
 class Confirm(unittest.TestCase):
@@ -110,6 +111,15 @@ class Confirm(unittest.TestCase):
             self.assertEqual((result, self.offsets("asked")), (status, [4, offset, 4]), shown)
             self.assertEqual("OLD OFFSET" in shown and "Continue?" in shown, not options, shown)
 
+    def test_group_in_use(self):
+        """a dry run shows the offsets of a group that has members, and fails as the change would"""
+        with subprocess.Popen(self.cluster.command("consume", "--group=busy", "--follow", self.topic), stdout=subprocess.PIPE) as member:
+            member.stdout.readline()
+            runs = [self.on_group(*words, "--dry-run") for words in (["reset", "--to=1", "busy", self.topic], ["delete", "busy"])]
+            member.terminate()
+        for run in runs:
+            self.assertEqual((run.returncode != 0, f"{self.topic}-2" in run.stdout, "members" in run.stderr), (True,) * 3, run.stderr)
+
     def test_reused_name(self):
         """a deletion and its undo apply to the topic that was shown, even if another one has taken its name"""
         controller, terminal = pty.openpty()
@@ -128,7 +138,7 @@ class Confirm(unittest.TestCase):
         self.assertEqual(self.ok("consume", self.topic), "job\n" * 30)
 
     def test_all_commands(self):
-        """each command has a dry run, can be declined, and prints an undo that works if there is one"""
+        """each command has a dry run that fails if the change would, can be declined, and prints an undo that works if there is one"""
         topic = self.topic
         self.ok("group", "reset", "--to=4", "kept", topic)
         self.ok("kv", "create", "--table-indexes=city:text", "people")
@@ -141,10 +151,15 @@ class Confirm(unittest.TestCase):
             kafka.call("find_coordinator", key_type=1, coordinator_keys=["job"])
             request = {"transactional_id": "job", "transaction_timeout_ms": 60000, "producer_id": -1, "producer_epoch": -1}
             harness.wait_for("a transactional id", lambda: kafka.call("init_producer_id", 4, **request)["error_code"] == 0)
+        producer = self.enterContext(rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "open", {}))
+        self.ok("topic", "create", "held")
+        producer.begin()
+        producer.produce("held", b"", partition=0)
+        harness.wait_for("an open transaction", lambda: "no open" not in self.ok("txn", "list"))
 
         def state():
             described = json.loads(self.ok("topic", "describe", "--json", topic))
-            lists = "acl list", "user list", "config list", "schema list", "txn list --all"
+            lists = "acl list", "user list", "config list", "schema list", "user state --address " + harness.HOST
             indexes = json.loads(self.ok("topic", "describe", "--json", "people"))["configs"]
             return described["configs"], described["records"], indexes, self.offsets("kept"), [self.ok(*one.split()) for one in lists]
 
@@ -164,14 +179,30 @@ class Confirm(unittest.TestCase):
             ("user token delete bob ci", "'ci'", False),
             (f"user purge --address {harness.HOST}", "kept", False),
             ("schema delete order", "all versions", False),
-            ("txn abort job", "fences", False),
+            ("txn abort open", "fences", False),
             ("txn delete job", "must restart", False),
         ):
             with self.subTest(command):
                 words = command.split()
-                self.assertIn(text, " ".join(self.ok(*words, "--dry-run").split()))
+                self.assertRegex(" ".join(self.ok(*words, "--dry-run").split()), rf"{text}.*Nothing was changed\.$")
                 status, shown = self.on_terminal("n\n", *words)
                 self.assertEqual((status, "canceled" in shown), (1, True), shown)
                 if has_undo:
                     self.undo(self.ok(*words))
+        for command in (
+            "topic trim --before=end people",
+            f"topic trim --before=11 {topic}-0",
+            f"topic alter --partitions=2 {topic}",
+            "topic delete __schemas",
+            "config set topics.defaults.sync=sometimes",
+            "user token delete bob missing",
+            "schema delete --permanent order",
+            "schema delete --version=2 order",
+            "txn abort job",
+            "txn delete open",
+        ):
+            with self.subTest(command):
+                dry, real = (self.cluster.type(*command.split(), option) for option in ("--dry-run", "--yes"))
+                self.assertNotEqual(real.returncode, 0)
+                self.assertEqual((dry.returncode, dry.stderr), (real.returncode, real.stderr))
         harness.wait_for("the earlier state", lambda: state() == before)

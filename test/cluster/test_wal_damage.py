@@ -127,7 +127,8 @@ class WalDamage(unittest.TestCase):
         self.assertNotEqual(done.returncode, 0)
         self.assertEqual(self.consume("--from=3")[0], rows[3:])
         self.assertIn("accept-loss orders-0", self.cluster.type("why").stdout)
-        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
+        self.assertEqual(self.cluster.type("topic", "accept-loss", "--dry-run", "orders-0").returncode, 0)
+        self.assertIn("dropping", self.cluster.type("topic", "accept-loss", "orders-0").stdout)
         harness.wait_for("reads pass the gap", lambda: self.consume()[0] == rows[:2] + rows[3:])
 
     def test_own_state(self):

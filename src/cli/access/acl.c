@@ -92,6 +92,8 @@ static enum pyr_err change_acls(struct cli_session *session,
         TRY(is_add ? access_check_native(&selection->acls[index], reterr) : PYR_OK);
     }
     if (out) {
+        TRY(CONFIRM_CHECK(session, client_access_alter(session->client, selection->acls,
+                                                       selection->count, reterr)));
         acls_list(out, NULL, (struct access_table){selection->acls, selection->count});
         TRY(confirm_change(session, reterr, "This removes %s.",
                            plural(selection->count, "ACL").text));

@@ -217,6 +217,21 @@ static void print_empty_state(const struct cli_session *session,
     }
 }
 
+/* A purge overwrites the states of its items, so this reads its own list. */
+static enum pyr_err check_purge(struct cli_session *session,
+                                uint64_t account,
+                                struct pyr_error *reterr)
+{
+    struct user_state state = {0};
+
+    enum pyr_err err = user_state_read(session->api, account, &state, reterr);
+    if (err == PYR_OK) {
+        err = user_state_purge(session->api, &state, reterr);
+    }
+    user_state_release(&state);
+    return err;
+}
+
 static enum pyr_err confirm_purge(struct cli_session *session,
                                   const struct user_state *state,
                                   struct pyr_error *reterr)
@@ -247,6 +262,10 @@ static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error
 
     TRY(parse_account(options, session->args.operands[0], &account, reterr));
     TRY(cli_connect(session, reterr));
+    if (is_purge) {
+        TRY(CONFIRM_CHECK(session, check_purge(session, account, reterr)));
+        session->is_change_checked &= !options->deletes_schemas; /* Each depends on the previous. */
+    }
     enum pyr_err err = user_state_read(session->api, account, &state, reterr);
     if (err == PYR_OK && is_purge) {
         err = confirm_purge(session, &state, reterr);
@@ -323,6 +342,7 @@ static enum pyr_err confirm_user_deletion(struct cli_session *session, struct py
         return err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found; see pyralog user list",
                        name);
     }
+    TRY(CONFIRM_CHECK(session, users_delete(session->client, name, NULL, reterr)));
     acls_list(out, NULL, user);
     return confirm_change(session, reterr,
                           "This deletes user '%s', with its password, tokens, quotas and these "
@@ -346,6 +366,8 @@ static enum pyr_err token_run(struct cli_session *session, struct pyr_error *ret
     char token[SECRET_BYTES_MAX];
     TRY(cli_connect(session, reterr));
     if (strcmp(operands[0], "delete") == 0) {
+        TRY(CONFIRM_CHECK(session,
+                          users_delete(session->client, operands[1], operands[2], reterr)));
         TRY(confirm_change(session, reterr,
                            "This deletes the token '%s' of user '%s', and disconnects the clients "
                            "that use it. " NO_UNDO,

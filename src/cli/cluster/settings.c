@@ -307,7 +307,9 @@ static enum pyr_err alter_settings(struct cli_session *session,
                                    struct pyr_error *reterr)
 {
     const struct wire_config_alter *alter = &request->as.config_alter;
+    struct wire_message check = *request;
 
+    TRY(CONFIRM_CHECK(session, client_run(session->client, NULL, &check, NULL, reterr)));
     TRY(confirm_settings(session, before, alter, reterr));
     TRY(client_run(session->client, NULL, request, NULL, reterr));
     TRY(list_settings(session, alter, reterr));

@@ -26,6 +26,26 @@ FILE *confirm_preview(const struct cli_session *session)
     return needs_answer(session) ? stderr : NULL;
 }
 
+bool confirm_check_begin(struct cli_session *session)
+{
+    if (!confirm_preview(session)) {
+        return false;
+    }
+    if (session->client) {
+        client_set_dry_run(session->client, true);
+    }
+    return true;
+}
+
+enum pyr_err confirm_check_end(struct cli_session *session, enum pyr_err err)
+{
+    if (session->client) {
+        client_set_dry_run(session->client, false);
+    }
+    session->is_change_checked = err == PYR_OK;
+    return err == PYR_ERR_VERSION ? PYR_OK : err;
+}
+
 static bool user_agrees(void)
 {
     char answer[16];
@@ -58,8 +78,8 @@ enum pyr_err confirm_change(struct cli_session *session,
         format_wrapped(out, text, 0, 0);
     }
     if (session->args.common.is_dry_run) {
-        (void)fputs("This was a dry run. Nothing was changed, and not everything was checked.\n",
-                    out);
+        (void)fprintf(out, "This was a dry run. Nothing was changed%s.\n",
+                      session->is_change_checked ? "" : ", and not everything could be checked");
         session->has_ended_dry_run = true;
         return err_set(reterr, PYR_ERR_CLOSED, "the dry run has ended");
     }

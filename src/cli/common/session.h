@@ -26,6 +26,7 @@ struct cli_session {
     uint32_t timeout_ms;        /* The timeout of one request. */
     int status;                 /* The exit status if `run` returns PYR_OK. */
     struct interrupt interrupt; /* Set by cli_catch_interrupt. */
+    bool is_change_checked;     /* Set by confirm_check_end. */
     bool has_ended_dry_run; /* Set by confirm_change. The error that `run` returns is no failure. */
 
     /* Makes cli_connect fail at once if the cluster has not formed yet. */

@@ -175,17 +175,6 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
     return PYR_OK;
 }
 
-/* Refuse early, so that the user is not asked about a change that the coordinator would refuse. */
-static enum pyr_err check_no_members(const struct cli_session *session,
-                                     const struct pyr_group *group,
-                                     struct pyr_error *reterr)
-{
-    if (group && group->member_count > 0 && !session->args.common.is_dry_run) {
-        return err_set(reterr, PYR_ERR_CONDITION, "the group has active members; stop them first");
-    }
-    return PYR_OK;
-}
-
 /* Set up @reset with the new offsets that --to selects. The caller frees the offsets in @found. */
 static enum pyr_err plan_reset(struct cli_session *session,
                                struct group_reset *reset,
@@ -207,7 +196,6 @@ static enum pyr_err plan_reset(struct cli_session *session,
                           is_relative || is_list ? "0" : to, found, reterr));
     reset->topic = session->topic;
     TRY(group_reset_begin(reset, found->first, found->count, reterr));
-    TRY(check_no_members(session, reset->before, reterr));
     if (is_relative) {
         TRY_WRAP(group_reset_shift(reset, to[0] == '-' ? -distance : distance, reterr), reterr,
                  "--to");
@@ -244,6 +232,8 @@ static enum pyr_err make_reset(struct cli_session *session,
     if (session->is_json && session->args.common.is_dry_run) {
         print_reset_json(reset);
     }
+    /* Last, so that a dry run shows the new offsets while the consumers still run. */
+    TRY(CONFIRM_CHECK(session, group_reset_apply(reset, reterr)));
     TRY(confirm_change(session, reterr, NULL));
     TRY(group_reset_apply(reset, reterr));
     if (session->is_json) {
@@ -314,10 +304,10 @@ static enum pyr_err delete_described_group(struct cli_session *session,
     const char *name = session->args.operands[0];
     FILE *out = confirm_preview(session);
 
-    TRY(check_no_members(session, group, reterr));
     if (out) {
         group_describe(out, false, name, group);
     }
+    TRY(CONFIRM_CHECK(session, pyr_group_delete(session->api, name, reterr)));
     TRY(confirm_change(session, reterr, "This deletes the group and these offsets."));
     TRY(pyr_group_delete(session->api, name, reterr));
     if (session->is_json) {

@@ -66,13 +66,16 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
     }
     if (is_drop) {
         TRY(copy_other_indexes(table.indexes, index, &list, &dropped, reterr));
-        TRY(confirm_change(session, reterr,
-                           "This removes the index '%s'. Scans that name it will fail.", index));
     } else {
         strbuf_format(&list, "%s%s%s", table.indexes, table.indexes[0] ? "," : "", index);
     }
     TRY(table_indexes_parse(bytes_of_text(text), &(struct table_indexes){0}, reterr));
     client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, text[0] ? text : NULL);
+    if (is_drop) {
+        TRY(CONFIRM_CHECK(session, client_topic_alter(session->client, &change, reterr)));
+        TRY(confirm_change(session, reterr,
+                           "This removes the index '%s'. Scans that name it will fail.", index));
+    }
     TRY(client_topic_alter(session->client, &change, reterr));
     if (session->is_json) {
         json_print_one(stdout, "indexes", text);

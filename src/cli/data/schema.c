@@ -318,14 +318,33 @@ static enum pyr_err check_compatibility(struct schema_cli *cli, struct pyr_error
 
 /* -- Deleting and configuring -- */
 
-static enum pyr_err delete_schemas(struct schema_cli *cli, struct pyr_error *reterr)
+static struct remote_path path_of_deletion(const struct schema_cli *cli, const char *before)
 {
     const char *query = cli->options->is_permanent ? "?permanent=true" : "";
-    const struct remote_path path = cli->options->version > 0
-                                        ? path_of_version(cli, "/subjects/", query)
-                                        : remote_path("/subjects/", cli->subject, "%s", query);
+
+    return cli->options->version > 0 ? path_of_version(cli, before, query)
+                                     : remote_path(before, cli->subject, "%s", query);
+}
+
+/* Returns PYR_ERR_VERSION if the registry does not know the request. */
+static enum pyr_err check_deletion(struct schema_cli *cli, struct pyr_error *reterr)
+{
+    enum { UNKNOWN_PATH = 404 }; /* A missing subject or version has a code of five digits. */
+
+    if (cli->options->registry.url) {
+        return PYR_ERR_VERSION;
+    }
+    enum pyr_err err = remote_get(
+        cli->remote, path_of_deletion(cli, "/deletion-check/subjects/").text, NULL, reterr);
+    return err != PYR_OK && cli->remote->refusal == UNKNOWN_PATH ? PYR_ERR_VERSION : err;
+}
+
+static enum pyr_err delete_schemas(struct schema_cli *cli, struct pyr_error *reterr)
+{
+    const struct remote_path path = path_of_deletion(cli, "/subjects/");
     struct json_node *response = NULL;
 
+    TRY(CONFIRM_CHECK(cli->session, check_deletion(cli, reterr)));
     TRY(confirm_change(
         cli->session, reterr, "This deletes %s of '%.*s'%s",
         cli->options->version > 0 ? "one version" : "all versions", TEXT_ARGS(cli->subject),

@@ -365,6 +365,7 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
         take_compact(&change, session->metadata->topics);
     }
     bool is_copy = topic_is_copy(session->metadata->topics);
+    TRY(CONFIRM_CHECK(session, client_topic_alter(session->client, &change, reterr)));
     TRY(confirm_alter(session, &change, reterr));
     TRY(client_topic_alter(session->client, &change, reterr));
     if (is_copy && change.config_count > 0) {
@@ -419,6 +420,7 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     TRY(cli_get_metadata(session, name, reterr));
     struct topic_id id;
     memcpy(id.value, session->metadata->topics->topic.value, sizeof id.value);
+    TRY(CONFIRM_CHECK(session, client_topic_delete_by_id(session->client, name, &id, reterr)));
     TRY(confirm_topic_deletion(session, reterr));
     bool has_transaction = transactions_are_open(session->client, name);
     enum pyr_err err = client_topic_delete_by_id(session->client, name, &id, reterr);

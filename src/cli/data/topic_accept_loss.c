@@ -85,15 +85,19 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
     struct positions starts = {0};
     int64_t record_count = 0;
 
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = positions_resolve(session, name, "TOPIC", "start", &starts, reterr);
+    free(starts.offsets);
+    TRY(err);
+    for (uint32_t index = 0; index < starts.count; index++) {
+        TRY(CONFIRM_CHECK(session,
+                          accept_partition(session, starts.first + index, &record_count, reterr)));
+    }
     TRY(confirm_change(session, reterr,
                        "This drops the damaged records of %s that have no other copy; pyralog why "
                        "lists them. " NO_UNDO,
                        name));
     TRY(cli_catch_interrupt(session, NULL, reterr));
-    TRY(cli_connect(session, reterr));
-    enum pyr_err err = positions_resolve(session, name, "TOPIC", "start", &starts, reterr);
-    free(starts.offsets);
-    TRY(err);
 
     for (uint32_t index = 0; index < starts.count; index++) {
         TRY(accept_partition(session, starts.first + index, &record_count, reterr));

@@ -53,12 +53,22 @@ static enum pyr_err confirm_trim(struct cli_session *session,
                           plural(count, "record").text);
 }
 
+static enum pyr_err trim_partition(struct cli_session *session,
+                                   const struct positions *starts,
+                                   uint32_t index,
+                                   struct pyr_error *reterr)
+{
+    struct client_partition *partition =
+        client_topic_partition(session->client, session->topic, starts->first + index);
+
+    return client_trim(session->client, partition, starts->offsets[index], reterr);
+}
+
 static enum pyr_err trim(struct cli_session *session,
                          const char *before,
                          struct positions *starts,
                          struct pyr_error *reterr)
 {
-    struct client *client = session->client;
     int64_t offset = 0;
     TRY(positions_resolve(session, session->args.operands[0], "--before", before, starts, reterr));
     if (starts->count > 1 &&
@@ -67,11 +77,12 @@ static enum pyr_err trim(struct cli_session *session,
                        "--before: a numeric offset requires a single partition, such as %s-0",
                        client_topic_name(session->topic));
     }
+    for (uint32_t index = 0; index < starts->count; index++) {
+        TRY(CONFIRM_CHECK(session, trim_partition(session, starts, index, reterr)));
+    }
     TRY(confirm_trim(session, starts, reterr));
     for (uint32_t index = 0; index < starts->count; index++) {
-        struct client_partition *partition =
-            client_topic_partition(client, session->topic, starts->first + index);
-        TRY(client_trim(client, partition, starts->offsets[index], reterr));
+        TRY(trim_partition(session, starts, index, reterr));
         positions_print(session, starts, index, "start", "now starts at offset");
     }
     return PYR_OK;

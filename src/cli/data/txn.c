@@ -64,6 +64,7 @@ static enum pyr_err abort_run(struct cli_session *session, struct pyr_error *ret
     const char *id = session->args.operands[0];
 
     TRY(cli_connect(session, reterr));
+    TRY(CONFIRM_CHECK(session, transaction_abort(session->client, id, reterr)));
     TRY(confirm_txn_change(
         session, "This discards the transaction's records and offsets, and fences its producer.",
         reterr));
@@ -81,6 +82,8 @@ static enum pyr_err run_txn_delete(struct cli_session *session, struct pyr_error
     const char *id = session->args.operands[0];
 
     TRY(cli_connect(session, reterr));
+    TRY(CONFIRM_CHECK(session,
+                      transaction_delete(session->client, bytes_of_text(id), false, reterr)));
     TRY(confirm_txn_change(
         session, "This deletes the transactional id. A producer that still uses it must restart.",
         reterr));

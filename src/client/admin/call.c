@@ -9,10 +9,16 @@
 #include "base/parse.h"
 #include "client/api.h"
 #include "client/consumer/group_member.h"
+#include "client/internal.h"
 #include "io/io.h"
 #include "wire/ops.h"
 #include "wire/schema.h"
 #include "wire/text.h"
+
+void client_set_dry_run(struct client *client, bool is_dry_run)
+{
+    client->is_dry_run = is_dry_run;
+}
 
 static enum pyr_err send_request(struct client *client,
                                  struct client_partition *partition,
@@ -23,6 +29,7 @@ static enum pyr_err send_request(struct client *client,
     struct wire_uuid *request = wire_field_find(message, "request", WIRE_TYPE_UUID);
     uint32_t *timeout_ms = wire_field_find(message, "timeout_ms", WIRE_TYPE_U32);
     struct log_id *log = wire_field_find(message, "log", WIRE_TYPE_LOG);
+    bool *is_dry_run = wire_field_find(message, "is_dry_run", WIRE_TYPE_FLAG);
 
     if (request) { /* The controller recognizes a retry by this id. */
         const uint64_t random[] = {io_random_seed(client_io(client)),
@@ -34,6 +41,9 @@ static enum pyr_err send_request(struct client *client,
     }
     if (log && partition) {
         *log = client_partition_log(client, partition);
+    }
+    if (is_dry_run && client->is_dry_run) {
+        *is_dry_run = true;
     }
     call->partition = partition;
     return client_call_list(client, call, message, reterr);

@@ -356,6 +356,9 @@ static enum pyr_err request_alter(struct client *client,
     bool sets_indexes = topic_config_is_named(&configs, TOPIC_CONFIG_TABLE_INDEXES);
 
     TRY(client_run(client, NULL, &message, NULL, reterr));
+    if (message.as.topic_alter.is_dry_run) {
+        return PYR_OK;
+    }
     if (change->partition_count > topic->partition_count) {
         TRY(client_topic_await_leaders(client, change->name, reterr));
     }

@@ -45,7 +45,7 @@ bool groups_append_for(struct groups *groups,
     ASSERT(op->wait.result == GROUP_OK);
     ASSERT(coordinator_host_is_serving(&groups->host));
 
-    if (batch->batch.count == 0) {
+    if (batch->batch.count == 0 || op->op.is_dry_run) {
         group_respond(groups, op);
         return true;
     }
@@ -472,7 +472,7 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
     }
     /* One bad record holds up all partitions of its consumer. Once an operator has skipped it, the
      * records at the other offsets must not be reported as the next ones to skip. */
-    if (group.member_count == 0 && !caller.is_transactional) {
+    if (group.member_count == 0 && !caller.is_transactional && !op->op.is_dry_run) {
         groups_end_stalls(groups, op->group);
     }
     return groups_commit_existing(groups, op, NULL);

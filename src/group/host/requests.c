@@ -267,7 +267,7 @@ bool groups_delete(struct groups *groups, struct group_op *op)
     op->wait.result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
     if (err != PYR_OK) {
         op_fail(hosted->broker, &op->op, &error, (struct node_id){0});
-    } else if (batch.batch.count == 0) {
+    } else if (batch.batch.count == 0 || op->op.is_dry_run) {
         group_respond(groups, op);
     } else {
         config_expiry_restart(groups, op->group); /* The group may be created again. */

@@ -424,6 +424,10 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
     if (produce->delete_before.value < -1) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
     }
+    if (produce->op.is_dry_run) {
+        TRY(replica_check_trim(hosted->replica, offset, reterr));
+        offset.value = 0; /* No record is below it. */
+    }
     TRY(replica_trim(hosted->replica, offset, &proposal, reterr));
     /* If the log already starts at that offset, there is no commit to wait for. */
     produce->delete_before = offset;

@@ -87,6 +87,10 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
     struct pyr_error error;
 
     enum pyr_err err = check_loss(hosted, &error);
+    if (err == PYR_OK && op->is_dry_run) {
+        op_complete(hosted->broker, op, STATUS_OK);
+        return;
+    }
     if (err == PYR_OK) {
         err = replica_accept_loss(hosted->replica, &error);
     }

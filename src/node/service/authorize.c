@@ -484,6 +484,12 @@ enum status op_check_txn_id(const struct op *op, struct bytes id, struct pyr_err
     return id.count > 0 ? session_check(op->session, action, reterr) : STATUS_OK;
 }
 
+static bool op_is_dry_run(const struct op *op)
+{
+    return op->is_dry_run ||
+           (op_rules_of(op)->is_forwardable && ((const struct topic_op *)op)->args.is_dry_run);
+}
+
 enum status op_authorize(const struct op *op, struct pyr_error *reterr)
 {
     const struct op_rules *rule = op_rules_of(op);
@@ -494,8 +500,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         session_refuse(session);
         return STATUS_UNAUTHENTICATED;
     }
-    bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->args.is_dry_run;
-    bool needs_audit = rule->is_audited && !is_dry_run && !session->is_internal;
+    bool needs_audit = rule->is_audited && !op_is_dry_run(op) && !session->is_internal;
     if (needs_audit &&
         audit_admit_change(session->broker->node->access, session->is_trusted, reterr) != PYR_OK) {
         return STATUS_BUSY;
@@ -661,8 +666,7 @@ void op_audit(const struct op *op)
     struct strbuf text = strbuf_of(data, sizeof data);
 
     bool has_failed = op->status != STATUS_OK && !is_unsure;
-    bool is_dry_run = op_rules_of(op)->is_forwardable && admin->args.is_dry_run;
-    if (has_failed || is_dry_run) {
+    if (has_failed || op_is_dry_run(op)) {
         return;
     }
     /* Do not audit the creation of a coordinator's internal topic. Any user may request it, and

@@ -132,6 +132,7 @@ struct op {
     /* For a long poll, such as a group join: ignore `timeout_ms`, and let the operation's handler
      * decide how long to wait. */
     bool has_no_timeout;
+    bool is_dry_run; /* A native client wants only the checks of a change. */
     bool is_relayed; /* Pass the operation on to the controller; see leader_call_relay. */
     /* The operation is a request that this shard sends to a partition's leader (leader_call.h). It
      * is therefore a struct message_op, even if its `kind` normally uses another struct. */

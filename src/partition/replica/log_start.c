@@ -129,6 +129,14 @@ enum pyr_err replica_delete_before(struct replica *replica,
                          reterr);
 }
 
+enum pyr_err replica_check_trim(struct replica *replica,
+                                struct record_offset record_offset,
+                                struct pyr_error *reterr)
+{
+    return start_check(replica, record_offset.value,
+                       partition_record_bounds(replica->partition).committed.value, reterr);
+}
+
 enum pyr_err replica_delete_records(struct replica *replica,
                                     struct record_offset record_offset,
                                     struct replica_proposal *ret_proposal,
@@ -137,7 +145,7 @@ enum pyr_err replica_delete_records(struct replica *replica,
     const struct partition *partition = replica->partition;
     struct record_bounds bounds = partition_record_bounds(partition);
     *ret_proposal = (struct replica_proposal){0};
-    TRY(start_check(replica, record_offset.value, bounds.committed.value, reterr));
+    TRY(replica_check_trim(replica, record_offset, reterr));
     if (record_offset.value <= bounds.start.value) {
         return PYR_OK;
     }

@@ -330,6 +330,11 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
                                               struct replica_proposal *ret_proposal,
                                               struct pyr_error *reterr);
 
+/** Return the error with which replica_delete_records() would refuse @record_offset. */
+MUST_CHECK enum pyr_err replica_check_trim(struct replica *replica,
+                                           struct record_offset record_offset,
+                                           struct pyr_error *reterr);
+
 /** Like replica_delete_before(), but @record_offset is an offset as users see it, which does not
  * count internal entries. */
 MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,

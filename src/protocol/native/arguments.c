@@ -224,6 +224,7 @@ static enum pyr_err arguments_in(struct native_request *request,
         }
         break;
     }
+    TAKE(message, "is_dry_run", FLAG, op->is_dry_run);
     if (wire_ops[op->kind].target == WIRE_TO_COORDINATOR) {
         group_in(&request->as.group, message);
     }

@@ -202,6 +202,7 @@ enum pyr_err remote_call(struct remote *remote,
     }
     outbuf_free(&response);
     if (call.status >= 300) {
+        remote->refusal = json_get_int(parsed, "error_code", call.status);
         return explain_refusal(remote, call.status, parsed, reterr);
     }
     TRY_WRAP(err, reterr, "the schema registry at %s", remote->url);

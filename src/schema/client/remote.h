@@ -37,6 +37,7 @@ struct remote {
     void *ctx;
     remote_compile_fn *compile; /* For remote_source. */
 
+    int64_t refusal; /* The `error_code` of the latest refusal, or else its HTTP status. */
     void *connection;
     const struct outbuf *layout; /* While a layout is fetched: its buffer, whose owner pays. */
 };

@@ -169,3 +169,15 @@ enum pyr_err registry_delete_subject(struct registry_call *call, struct pyr_erro
     TRY(settings_remove(call, "config", reterr));
     return settings_remove(call, "mode", reterr);
 }
+
+/* These two run as reads, whose writes are never committed. */
+
+enum pyr_err registry_check_version_deletion(struct registry_call *call, struct pyr_error *reterr)
+{
+    return registry_delete_version(call, reterr);
+}
+
+enum pyr_err registry_check_subject_deletion(struct registry_call *call, struct pyr_error *reterr)
+{
+    return registry_delete_subject(call, reterr);
+}

@@ -213,7 +213,10 @@ static enum status run_request(struct txn_host *txns,
     request->timeout_ms_max = service_setting(broker, CLUSTER_CONFIG_TXN_TIMEOUT_MS);
     request->spare_producer = txns->spare_producer;
 
-    const struct txn_decision decision = txn_decide(&txn, request);
+    struct txn_decision decision = txn_decide(&txn, request);
+    if (request->args.is_dry_run) {
+        decision.is_changed = false;
+    }
     enum status status = store_decision(txns, &txn, &decision, request->wall_ms);
     io_free(broker->io, request->scratch);
     *response = (struct wire_txn_response){
