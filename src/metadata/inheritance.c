@@ -33,6 +33,23 @@ static bool inherit_defaults(const struct controller_ctx *ctx,
     return has_changed;
 }
 
+bool inheritance_keeps_value(const struct controller_ctx *ctx,
+                             const struct topic_id *id,
+                             enum topic_config key)
+{
+    const struct cluster_topic defaults = cluster_default_topic(ctx);
+    struct cluster_topic topic;
+
+    if (!metadata_image_topic(ctx->meta, id, &topic)) {
+        return false;
+    }
+    /* One default can make way for another in the next pass. */
+    for (uint32_t pass = 0; pass < TOPIC_CONFIG_COUNT && inherit_defaults(ctx, &defaults, &topic);
+         pass++) {
+    }
+    return topic_config_is_outdated(&topic, &defaults, key);
+}
+
 uint32_t inheritance_continue(struct inheritance *walk,
                               const struct controller_ctx *ctx,
                               struct controller_result *ret_result)

@@ -29,3 +29,9 @@ struct inheritance {
 uint32_t inheritance_continue(struct inheritance *walk,
                               const struct controller_ctx *ctx,
                               struct controller_result *ret_result);
+
+/** Return whether the walk will leave the topic @id with another value for @key than the default,
+ * although the topic has not set one. */
+bool inheritance_keeps_value(const struct controller_ctx *ctx,
+                             const struct topic_id *id,
+                             enum topic_config key);

@@ -54,6 +54,9 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_HEARTBEAT_PARTS_MAX      256
 #define WIRE_HEARTBEAT_PART_BYTES_MAX 16384
 
+/* The questions in one CONFIG_LIST. The controller answers them without a pause. */
+#define WIRE_DEFAULT_QUERIES_MAX 128
+
 /* The version of handshakes, which every party can decode, and of frames that are stored in
  * files. */
 #define WIRE_VERSION_BASE 1

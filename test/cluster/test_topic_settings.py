@@ -125,6 +125,10 @@ class TopicSettings(unittest.TestCase):
         )
         self.assertIn(("heir", "pyralog.sync", False), affected("config", "set", "topics.defaults.sync=always"))
         self.cli("config", "unset", "topics.defaults.sync")
+        self.cli("topic", "create", "heir-bounded", "--compact", "--config=max.compaction.lag.ms=1000")
+        lag = "topics.defaults.min_compaction_lag_ms"
+        self.assertEqual(affected("config", "set", f"{lag}=2000"), [("heir-compacted", "min.compaction.lag.ms", False)])
+        self.cli("config", "unset", lag)
 
     def test_cli(self):
         """topic settings: every row works with --config, --reset and its own option"""

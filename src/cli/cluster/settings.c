@@ -116,11 +116,15 @@ static bool follows_default(const struct wire_topic *topic, enum topic_config ke
     return !setting.is_set && setting.has_effect && !topic_is_own(topic->name);
 }
 
-/* Add a row to @listing if @topic follows the default @followed. The first row begins it. */
-static void print_if_follower(struct cli_session *session,
-                              struct listing *listing,
-                              const struct wire_topic *topic,
-                              const struct topic_default *followed)
+/* Topics that have no value of their own for a default, and are about to be listed. */
+struct followers {
+    struct listing listing; /* Its first row begins it. */
+    uint32_t count;
+    const struct wire_topic *topics[WIRE_DEFAULT_QUERIES_MAX];
+    const struct topic_default *defaults[WIRE_DEFAULT_QUERIES_MAX];
+};
+
+static void print_follower(struct cli_session *session, struct followers *followers, uint32_t index)
 {
     static const struct listing_column columns[] = {
         {"topic", "AFFECTED TOPIC", -24, CELL_TEXT},
@@ -129,40 +133,77 @@ static void print_if_follower(struct cli_session *session,
         {"may_delete_records", "MAY DELETE RECORDS", 0, CELL_FLAG},
         {0},
     };
+    const struct topic_default *followed = followers->defaults[index];
 
-    if (!follows_default(topic, followed->key)) {
-        return;
-    }
-    if (!listing->out) {
+    if (!followers->listing.out) {
         (void)fputs(session->is_json ? "" : "\n", stdout);
-        *listing = listing_begin(stdout, cli_json(session), "affected_topics", columns);
+        followers->listing = listing_begin(stdout, cli_json(session), "affected_topics", columns);
     }
-    LISTING_ROW(listing, {.bytes = topic->name}, {.text = topic_config_info(followed->key)->name},
-                {.bytes = followed->row->value},
+    LISTING_ROW(&followers->listing, {.bytes = followers->topics[index]->name},
+                {.text = topic_config_info(followed->key)->name}, {.bytes = followed->row->value},
                 {.number = followed->may_delete_records,
                  .text = followed->may_delete_records ? "yes" : "no"});
 }
 
-/* List the topics that follow any of the @count @defaults, or only the topic @name. The controller
- * changes them after it has answered (metadata/inheritance.h), so their values would not tell. */
+/* Print and remove the @followers, except those that keep their value. The controller changes the
+ * topics after it has answered (metadata/inheritance.h), so their values would not tell. */
+static enum pyr_err flush_followers(struct cli_session *session,
+                                    struct followers *followers,
+                                    struct pyr_error *reterr)
+{
+    struct wire_default_query questions[WIRE_DEFAULT_QUERIES_MAX];
+    struct wire_message list = {
+        .kind = WIRE_CONFIG_LIST,
+        .as.config_list = {.questions = questions, .question_count = followers->count}};
+    struct client_call call = {0};
+    const struct wire_config_response *response = &call.response.as.config_response;
+
+    for (uint32_t index = 0; index < followers->count; index++) {
+        const char *name = topic_config_info(followers->defaults[index]->key)->name;
+        questions[index].name = bytes_of_text(name);
+        memcpy(questions[index].topic.value, followers->topics[index]->topic.value, TOPIC_ID_BYTES);
+    }
+    enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
+    if (err == PYR_ERR_VERSION) { /* The list warns of deletions, so it had better be too long. */
+        err = PYR_OK;
+    }
+    for (uint32_t index = 0; err == PYR_OK && index < followers->count; index++) {
+        if (index >= response->answer_count || !response->answers[index].is_kept) {
+            print_follower(session, followers, index);
+        }
+    }
+    followers->count = 0;
+    client_call_release(session->client, &call);
+    return err;
+}
+
+/* List the topics that follow any of the @count @defaults, or only the topic @name. */
 static enum pyr_err print_followers(struct cli_session *session,
                                     const char *name,
                                     const struct topic_default *defaults,
                                     uint32_t count,
                                     struct pyr_error *reterr)
 {
-    struct listing listing = {0};
+    struct followers followers = {0};
 
     if (count == 0) {
         return PYR_OK;
     }
     TRY(cli_get_metadata(session, name, reterr));
     for (uint32_t index = 0; index < session->metadata->topic_count; index++) {
+        const struct wire_topic *topic = &session->metadata->topics[index];
+        if (followers.count + count > WIRE_DEFAULT_QUERIES_MAX) {
+            TRY(flush_followers(session, &followers, reterr));
+        }
         for (const struct topic_default *at = defaults; at < defaults + count; at++) {
-            print_if_follower(session, &listing, &session->metadata->topics[index], at);
+            if (follows_default(topic, at->key)) {
+                followers.topics[followers.count] = topic;
+                followers.defaults[followers.count++] = at;
+            }
         }
     }
-    listing_end(&listing);
+    TRY(flush_followers(session, &followers, reterr));
+    listing_end(&followers.listing);
     return PYR_OK;
 }
 

@@ -236,6 +236,23 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
     return err;
 }
 
+static void answer_default_queries(struct metadata_manager *manager, struct message_op *op)
+{
+    const struct wire_config_list *request = &op->args.config_list;
+    const struct controller_ctx ctx = make_context(manager);
+    struct wire_default_answer *answers =
+        region_alloc(&op->op.results, request->question_count, sizeof *answers);
+
+    for (uint32_t index = 0; answers && index < request->question_count; index++) {
+        enum topic_config key = topic_config_find(request->questions[index].name);
+        answers[index].is_kept =
+            key != TOPIC_CONFIG_COUNT &&
+            inheritance_keeps_value(&ctx, &request->questions[index].topic, key);
+        op->result.config_response.answer_count++;
+    }
+    op->result.config_response.answers = answers;
+}
+
 void controller_list_config(struct broker_shard *broker, struct op *op)
 {
     struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
@@ -250,6 +267,7 @@ void controller_list_config(struct broker_shard *broker, struct op *op)
     }
     *result = cluster_config_list(broker->manager->meta, &defaults, service_kafka_address(broker),
                                   &op->results);
+    answer_default_queries(broker->manager, (struct message_op *)op);
     op_complete(broker, op, STATUS_OK);
 }
 
