@@ -11,79 +11,15 @@
  * The opcodes are not a stable interface of SQLite. test/unit/sql/test_session.c shows whether a
  * version has changed one that matters.
  */
+#include "sql/bytecode.h"
+
 #include <stdlib.h>
 
-#include "sql/time_checks.h"
 #include "sql/times.h"
 
 enum {
-    ORIGINS_MAX = 8,
-    ARGUMENTS_MAX = 16,
     AFFINITY_MASK = 0x47,
     AFFINITY_NUMERIC = 'C', /* The higher ones are INTEGER and REAL. */
-    UNITS = SQL_IS_MILLIS | SQL_IS_SECONDS | SQL_IS_DAYS,
-};
-
-/* What is known about the values of a register, or of a column of a temporary table. */
-struct flow {
-    unsigned traits;
-    bool is_converted;   /* SQLite has turned a numeric text into a number. */
-    const char *literal; /* The text, if the value is one literal. */
-    int written_at;      /* The address of the latest write, or 0 for a constant. */
-    int record_at;       /* The address of the MakeRecord, if the value is a record. */
-    int origin_count;
-    /* The addresses of the bytecode instructions that have read this value from a table's row. */
-    int origins[ORIGINS_MAX];
-};
-
-struct instruction {
-    const struct opcode *opcode; /* NULL if the instruction has no effect on values. */
-    int p1;
-    int p2;
-    int p3;
-    int p5;
-    char *p4;
-    /* If the instruction is an origin: the column that it reads, and the JSON path in it. */
-    const struct sql_vtab *vtab;
-    int column;
-    const char *path;
-    /* A register that has another value if a jump leads here, as at the end of a CASE. */
-    int merged_register;
-    struct flow merged;
-};
-
-/* An array that grows when an element is used. New elements are zeroed. */
-struct growing {
-    void *data;
-    int count;
-};
-
-/* A cursor of the program. */
-struct program_cursor {
-    const struct sql_vtab *vtab; /* NULL unless it reads a table or topic. */
-    int same_as;                 /* One more than the cursor whose rows it reads, or 0. */
-    const char *key_info;        /* The collations of its keys, as in "k(2,-B,NOCASE)". */
-    bool is_sorter;
-    struct growing columns; /* Of struct flow. */
-};
-
-struct program {
-    struct sql_catalog *catalog;
-    struct growing instructions;
-    int instruction_count;
-    struct growing registers;
-    struct growing yielded; /* The registers at each Yield of the current coroutine. */
-    struct growing cursors;
-    int address; /* 0 in the block of constants. */
-    int last_written;
-    const char *collation; /* Of the next call of min or max. */
-    enum pyr_err err;
-    struct pyr_error *error;
-};
-
-struct opcode {
-    const char *names; /* Each has a space on both sides. */
-    void (*follow)(struct program *program, struct instruction *instruction);
 };
 
 /* -- State -- */
@@ -111,12 +47,12 @@ static struct flow flow_at(const struct growing *flows, int index)
     return exists ? ((const struct flow *)flows->data)[index] : (struct flow){.traits = 0};
 }
 
-static struct flow read_register(const struct program *program, int number)
+struct flow sql_read_register(const struct program *program, int number)
 {
     return flow_at(&program->registers, number);
 }
 
-static void write_register(struct program *program, int number, struct flow flow)
+void sql_write_register(struct program *program, int number, struct flow flow)
 {
     struct flow *target = element_at(program, &program->registers, number, sizeof flow);
 
@@ -127,14 +63,14 @@ static void write_register(struct program *program, int number, struct flow flow
     }
 }
 
-static struct instruction *instruction_at(const struct program *program, int address)
+struct instruction *sql_instruction_at(const struct program *program, int address)
 {
     return (struct instruction *)program->instructions.data + address;
 }
 
-static int address_of(const struct program *program, const struct instruction *instruction)
+int sql_address_of(const struct program *program, const struct instruction *instruction)
 {
-    return (int)(instruction - instruction_at(program, 0));
+    return (int)(instruction - sql_instruction_at(program, 0));
 }
 
 /* Return the cursor that holds the rows of cursor @number, or NULL. */
@@ -148,7 +84,7 @@ static struct program_cursor *cursor_at(struct program *program, int number)
     return cursor;
 }
 
-static void merge_flow(struct flow *into, const struct flow *other)
+void sql_merge_flow(struct flow *into, const struct flow *other)
 {
     bool is_empty = into->traits == 0 && into->origin_count == 0;
 
@@ -161,7 +97,7 @@ static void merge_flow(struct flow *into, const struct flow *other)
         for (int own = 0; own < into->origin_count; own++) {
             is_known |= into->origins[own] == other->origins[index];
         }
-        if (!is_known && into->origin_count < ORIGINS_MAX) {
+        if (!is_known && into->origin_count < SQL_ORIGINS_MAX) {
             into->origins[into->origin_count++] = other->origins[index];
         }
     }
@@ -172,21 +108,15 @@ static void merge_at(struct program *program, struct growing *flows, int index, 
     struct flow *into = element_at(program, flows, index, sizeof other);
 
     if (into) {
-        merge_flow(into, &other);
+        sql_merge_flow(into, &other);
     }
 }
 
-static bool is_listed(const char *names, const char *name, size_t bytes)
+bool sql_is_listed(const char *names, const char *name, size_t bytes)
 {
     char word[32];
 
     return strstr(names, sqlite3_snprintf(sizeof word, word, " %.*s ", (int)bytes, name)) != NULL;
-}
-
-/* Return whether @call, whose P4 is such as "max(1)", is of one of the functions @names. */
-static bool is_call_of(const struct instruction *call, const char *names)
-{
-    return is_listed(names, call->p4, strcspn(call->p4, "("));
 }
 
 /* -- Comparisons -- */
@@ -199,7 +129,7 @@ static struct sql_operand operand_of(struct program *program, const struct flow 
     if (index >= flow->origin_count) {
         return operand;
     }
-    const struct instruction *origin = instruction_at(program, flow->origins[index]);
+    const struct instruction *origin = sql_instruction_at(program, flow->origins[index]);
     if (origin->path[0] || origin->vtab->columns[origin->column].is_field) {
         operand.watch = sql_watch_column(origin->vtab, origin->column, origin->path);
         if (!operand.watch) {
@@ -209,10 +139,10 @@ static struct sql_operand operand_of(struct program *program, const struct flow 
     return operand;
 }
 
-static void compare_flows(struct program *program,
-                          struct flow left,
-                          struct flow right,
-                          unsigned manner)
+void sql_compare_flows(struct program *program,
+                       struct flow left,
+                       struct flow right,
+                       unsigned manner)
 {
     int left_count = MAX(left.origin_count, left.traits != 0);
     int right_count = MAX(right.origin_count, right.traits != 0);
@@ -226,26 +156,23 @@ static void compare_flows(struct program *program,
     }
 }
 
-static void check_use(struct program *program, struct flow flow, enum sql_trait use)
+void sql_check_use(struct program *program, struct flow flow, enum sql_trait use)
 {
-    compare_flows(program, flow, (struct flow){.traits = use}, 0);
+    sql_compare_flows(program, flow, (struct flow){.traits = use}, 0);
 }
 
-/* Return SQL_BY_BYTES unless the @collation, which ends at one of ",-)", compares times or was
- * chosen by the user. EXPLAIN shortens BINARY to B in the keys of a cursor. */
-static unsigned manner_of_collation(const struct program *program, const char *collation)
+unsigned sql_manner_of_collation(const struct program *program, const char *collation)
 {
     size_t bytes = strcspn(collation, ",-)");
-    bool is_binary = is_listed(" B BINARY ", collation, bytes);
+    bool is_binary = sql_is_listed(" B BINARY ", collation, bytes);
 
     return bytes == 0 || (is_binary && !program->catalog->is_binary_replaced) ? SQL_BY_BYTES : 0;
 }
 
-/* Check that the times in @flow are sorted by their instant. */
-static void check_sorting(struct program *program, struct flow flow, unsigned manner)
+void sql_check_sorting(struct program *program, struct flow flow, unsigned manner)
 {
     if ((manner & SQL_BY_BYTES) && flow.origin_count > 0) {
-        check_use(program, flow, SQL_USE_IN_SORTING);
+        sql_check_use(program, flow, SQL_USE_IN_SORTING);
     }
 }
 
@@ -264,22 +191,22 @@ static unsigned manner_of_key(const struct program *program,
         return 0;
     }
     at += at[1] == '-' ? 2 : 1;
-    if (bypasses_binary && is_listed(" B ", at, strcspn(at, ",)"))) {
+    if (bypasses_binary && sql_is_listed(" B ", at, strcspn(at, ",)"))) {
         return SQL_BY_BYTES;
     }
-    return manner_of_collation(program, strncmp(at, "N.", 2) == 0 ? at + 2 : at);
+    return sql_manner_of_collation(program, strncmp(at, "N.", 2) == 0 ? at + 2 : at);
 }
 
 static void follow_comparison(struct program *program, struct instruction *instruction)
 {
-    unsigned manner = manner_of_collation(program, instruction->p4);
+    unsigned manner = sql_manner_of_collation(program, instruction->p4);
 
     manner |= (instruction->p5 & AFFINITY_MASK) < AFFINITY_NUMERIC ? SQL_UNCONVERTED : 0;
     bool is_equality = strstr(instruction->opcode->names, " Eq ") != NULL;
     bool wants_bytes = sqlite3_strlike(SQL_BYTES_COLLATION "%", instruction->p4, 0) == 0;
     manner |= is_equality || wants_bytes ? 0 : SQL_BY_ORDER;
-    compare_flows(program, read_register(program, instruction->p3),
-                  read_register(program, instruction->p1), manner);
+    sql_compare_flows(program, sql_read_register(program, instruction->p3),
+                      sql_read_register(program, instruction->p1), manner);
 }
 
 /* IN and an automatic index look up P4 registers, from P3 on, in a temporary table. */
@@ -289,19 +216,19 @@ static void follow_lookup(struct program *program, struct instruction *instructi
     long count = strtol(instruction->p4, NULL, 10);
 
     for (int index = 0; cursor && index < count; index++) {
-        const struct flow key = read_register(program, instruction->p3 + index);
-        compare_flows(program, key, flow_at(&cursor->columns, index),
-                      manner_of_key(program, cursor, index) |
-                          (key.is_converted ? 0 : SQL_UNCONVERTED));
+        const struct flow key = sql_read_register(program, instruction->p3 + index);
+        sql_compare_flows(program, key, flow_at(&cursor->columns, index),
+                          manner_of_key(program, cursor, index) |
+                              (key.is_converted ? 0 : SQL_UNCONVERTED));
     }
 }
 
 static void follow_affinity(struct program *program, struct instruction *instruction)
 {
     for (int index = 0; instruction->p4[index]; index++) {
-        struct flow flow = read_register(program, instruction->p1 + index);
+        struct flow flow = sql_read_register(program, instruction->p1 + index);
         flow.is_converted = instruction->p4[index] >= AFFINITY_NUMERIC;
-        write_register(program, instruction->p1 + index, flow);
+        sql_write_register(program, instruction->p1 + index, flow);
     }
 }
 
@@ -312,38 +239,40 @@ static void follow_integer(struct program *program, struct instruction *instruct
     char digits[16];
 
     sqlite3_snprintf(sizeof digits, digits, "%d", instruction->p1);
-    write_register(program, instruction->p2,
-                   (struct flow){.traits = sql_traits_of_number(bytes_of_text(digits))});
+    sql_write_register(program, instruction->p2,
+                       (struct flow){.traits = sql_traits_of_number(bytes_of_text(digits))});
 }
 
 static void follow_number(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p2,
-                   (struct flow){.traits = sql_traits_of_number(bytes_of_text(instruction->p4))});
+    sql_write_register(
+        program, instruction->p2,
+        (struct flow){.traits = sql_traits_of_number(bytes_of_text(instruction->p4))});
 }
 
 static void follow_string(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p2,
-                   (struct flow){.traits = sql_traits_of_text(bytes_of_text(instruction->p4), true),
-                                 .literal = instruction->p4});
+    sql_write_register(
+        program, instruction->p2,
+        (struct flow){.traits = sql_traits_of_text(bytes_of_text(instruction->p4), true),
+                      .literal = instruction->p4});
 }
 
 static void follow_null(struct program *program, struct instruction *instruction)
 {
     for (int number = instruction->p2; number <= MAX(instruction->p2, instruction->p3); number++) {
-        write_register(program, number, (struct flow){.traits = 0});
+        sql_write_register(program, number, (struct flow){.traits = 0});
     }
 }
 
 static void forget_p2(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p2, (struct flow){.traits = 0});
+    sql_write_register(program, instruction->p2, (struct flow){.traits = 0});
 }
 
 static void forget_p3(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p3, (struct flow){.traits = 0});
+    sql_write_register(program, instruction->p3, (struct flow){.traits = 0});
 }
 
 /* P3 is the number of registers in a Move, and one less in a Copy. */
@@ -352,8 +281,8 @@ static void follow_copy(struct program *program, struct instruction *instruction
     int count = instruction->p3 + (strstr(instruction->opcode->names, " Move ") ? 0 : 1);
 
     for (int index = 0; index < count; index++) {
-        write_register(program, instruction->p2 + index,
-                       read_register(program, instruction->p1 + index));
+        sql_write_register(program, instruction->p2 + index,
+                           sql_read_register(program, instruction->p1 + index));
     }
 }
 
@@ -361,17 +290,17 @@ static void follow_copy(struct program *program, struct instruction *instruction
 
 static void carry_register(struct program *program, const struct instruction *jump, int number)
 {
-    if (jump->p2 <= address_of(program, jump) || jump->p2 >= program->instruction_count) {
+    if (jump->p2 <= sql_address_of(program, jump) || jump->p2 >= program->instruction_count) {
         return;
     }
-    struct instruction *target = instruction_at(program, jump->p2);
-    const struct flow flow = read_register(program, number);
+    struct instruction *target = sql_instruction_at(program, jump->p2);
+    const struct flow flow = sql_read_register(program, number);
 
     if (target->merged_register != number) {
         target->merged_register = number;
         target->merged = (struct flow){.traits = 0};
     }
-    merge_flow(&target->merged, &flow);
+    sql_merge_flow(&target->merged, &flow);
 }
 
 /* Each branch of a CASE writes the result, and jumps to the end. */
@@ -390,7 +319,7 @@ static void follow_not_null(struct program *program, struct instruction *instruc
 static void follow_yield(struct program *program, struct instruction *instruction)
 {
     for (int number = 0; instruction->p2 == 0 && number < program->registers.count; number++) {
-        merge_at(program, &program->yielded, number, read_register(program, number));
+        merge_at(program, &program->yielded, number, sql_read_register(program, number));
     }
 }
 
@@ -465,12 +394,12 @@ static void follow_virtual_column(struct program *program, struct instruction *i
         instruction->vtab = vtab;
         instruction->column = column;
         instruction->path = "";
-        flow.origins[flow.origin_count++] = address_of(program, instruction);
+        flow.origins[flow.origin_count++] = sql_address_of(program, instruction);
     } else {
         bool is_timestamp = strcmp(vtab->columns[column].name, "timestamp") == 0;
         flow.traits = SQL_IS_NUMBER | (is_timestamp ? SQL_IS_MILLIS : 0);
     }
-    write_register(program, instruction->p3, flow);
+    sql_write_register(program, instruction->p3, flow);
 }
 
 static void follow_column(struct program *program, struct instruction *instruction)
@@ -478,27 +407,27 @@ static void follow_column(struct program *program, struct instruction *instructi
     const struct program_cursor *cursor = cursor_at(program, instruction->p1);
 
     if (cursor) {
-        write_register(program, instruction->p3, flow_at(&cursor->columns, instruction->p2));
+        sql_write_register(program, instruction->p3, flow_at(&cursor->columns, instruction->p2));
     }
 }
 
 /* The record's registers still have their values when it is inserted. */
 static void follow_make_record(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p3,
-                   (struct flow){.record_at = address_of(program, instruction)});
+    sql_write_register(program, instruction->p3,
+                       (struct flow){.record_at = sql_address_of(program, instruction)});
 }
 
 static void follow_insert(struct program *program, struct instruction *instruction)
 {
     struct program_cursor *cursor = cursor_at(program, instruction->p1);
-    int record_at = read_register(program, instruction->p2).record_at;
-    const struct instruction *record = instruction_at(program, record_at);
+    int record_at = sql_read_register(program, instruction->p2).record_at;
+    const struct instruction *record = sql_instruction_at(program, record_at);
 
     for (int index = 0; cursor && record_at > 0 && index < record->p2; index++) {
-        const struct flow flow = read_register(program, record->p1 + index);
+        const struct flow flow = sql_read_register(program, record->p1 + index);
         merge_at(program, &cursor->columns, index, flow);
-        check_sorting(program, flow, manner_of_key(program, cursor, index));
+        sql_check_sorting(program, flow, manner_of_key(program, cursor, index));
     }
 }
 
@@ -506,160 +435,57 @@ static void follow_insert(struct program *program, struct instruction *instructi
 
 static void follow_cast(struct program *program, struct instruction *instruction)
 {
-    const struct flow flow = read_register(program, instruction->p1);
+    const struct flow flow = sql_read_register(program, instruction->p1);
     unsigned traits =
-        instruction->p2 >= AFFINITY_NUMERIC ? SQL_IS_NUMBER | (flow.traits & UNITS) : 0;
+        instruction->p2 >= AFFINITY_NUMERIC ? SQL_IS_NUMBER | (flow.traits & SQL_UNITS) : 0;
 
     if (traits != 0) { /* CAST(at AS DATE) is numeric too, and leaves only the year. */
-        check_use(program, flow, SQL_USE_IN_ARITHMETIC);
+        sql_check_use(program, flow, SQL_USE_IN_ARITHMETIC);
     }
-    write_register(program, instruction->p1, (struct flow){.traits = traits});
+    sql_write_register(program, instruction->p1, (struct flow){.traits = traits});
 }
 
 /* Return the unit of a sum or difference that @own contributes. Two times make a duration. */
 static unsigned unit_of_summand(const struct flow *own, const struct flow *other)
 {
     bool may_be_time = other->traits == 0 || other->origin_count > 0 ||
-                       (other->traits & (UNITS | SQL_MAY_BE_MILLIS));
+                       (other->traits & (SQL_UNITS | SQL_MAY_BE_MILLIS));
 
-    return may_be_time ? 0 : own->traits & UNITS;
+    return may_be_time ? 0 : own->traits & SQL_UNITS;
 }
 
 /* The operands are P2 and P1, in that order. */
 static void follow_arithmetic(struct program *program, struct instruction *instruction)
 {
-    const struct flow left = read_register(program, instruction->p2);
-    const struct flow right = read_register(program, instruction->p1);
+    const struct flow left = sql_read_register(program, instruction->p2);
+    const struct flow right = sql_read_register(program, instruction->p1);
     const char *names = instruction->opcode->names;
     unsigned both = left.traits | right.traits;
     unsigned unit = 0;
 
-    check_use(program, left, SQL_USE_IN_ARITHMETIC);
-    check_use(program, right, SQL_USE_IN_ARITHMETIC);
+    sql_check_use(program, left, SQL_USE_IN_ARITHMETIC);
+    sql_check_use(program, right, SQL_USE_IN_ARITHMETIC);
     if (strstr(names, " Add ")) {
-        const struct flow left_unit = {.traits = left.traits & UNITS};
-        const struct flow right_unit = {.traits = right.traits & UNITS};
-        compare_flows(program, left_unit, right_unit, 0);
+        const struct flow left_unit = {.traits = left.traits & SQL_UNITS};
+        const struct flow right_unit = {.traits = right.traits & SQL_UNITS};
+        sql_compare_flows(program, left_unit, right_unit, 0);
         unit = unit_of_summand(&left, &right) | unit_of_summand(&right, &left);
     } else if (strstr(names, " Multiply ") && (both & SQL_IS_THOUSAND)) {
         unit = both & SQL_IS_SECONDS ? SQL_IS_MILLIS : 0;
     } else if (strstr(names, " Divide ") && (right.traits & SQL_IS_THOUSAND)) {
         unit = left.traits & SQL_IS_MILLIS ? SQL_IS_SECONDS : 0;
     }
-    write_register(program, instruction->p3, (struct flow){.traits = SQL_IS_NUMBER | unit});
+    sql_write_register(program, instruction->p3, (struct flow){.traits = SQL_IS_NUMBER | unit});
 }
 
 static void follow_concat(struct program *program, struct instruction *instruction)
 {
-    unsigned both = read_register(program, instruction->p1).traits |
-                    read_register(program, instruction->p2).traits;
+    unsigned both = sql_read_register(program, instruction->p1).traits |
+                    sql_read_register(program, instruction->p2).traits;
     bool is_text = both & (SQL_IS_TIME | SQL_IS_TIME_PREFIX | SQL_IS_WORD | SQL_IS_TEXT);
 
-    write_register(program, instruction->p3,
-                   (struct flow){.traits = is_text ? SQL_IS_TEXT : SQL_IS_DIGITS});
-}
-
-/* -- Functions -- */
-
-/* Return argument @index of @call, or a flow without traits if it has fewer. EXPLAIN does not show
- * their number. P1 has a bit for each constant one, and the others are computed in order. */
-static struct flow argument_of(const struct program *program,
-                               const struct instruction *call,
-                               int index)
-{
-    bool exists = call->p2 > 0;
-
-    for (int later = 1; later <= index && exists; later++) {
-        exists = ((unsigned)call->p1 >> later & 1) ||
-                 read_register(program, call->p2 + later).written_at >
-                     read_register(program, call->p2 + later - 1).written_at;
-    }
-    return exists ? read_register(program, call->p2 + index) : (struct flow){.traits = 0};
-}
-
-static unsigned traits_of_format(const char *format)
-{
-    if (format && strncmp(format, "%Y-%m-%d", strlen("%Y-%m-%d")) == 0) {
-        return SQL_IS_TIME;
-    }
-    if (format && strcmp(format, "%s") == 0) {
-        return SQL_IS_FORMATTED | SQL_IS_SECONDS;
-    }
-    return SQL_IS_FORMATTED | (format && strpbrk(format, "-/: ") ? SQL_IS_TEXT : 0);
-}
-
-static struct flow follow_date_function(struct program *program, const struct instruction *call)
-{
-    int first = is_call_of(call, " strftime ") ? 1 : 0;
-    struct flow time = argument_of(program, call, first);
-    const char *modifier = argument_of(program, call, first + 1).literal;
-    bool reads_seconds = modifier && (sqlite3_stricmp(modifier, "unixepoch") == 0 ||
-                                      sqlite3_stricmp(modifier, "auto") == 0);
-    unsigned traits = SQL_IS_TIME;
-
-    if (time.literal && sqlite3_strglob("[A-Za-z]*", time.literal) == 0 &&
-        sqlite3_strlike("subsec%", time.literal, 0) != 0 &&
-        sqlite3_stricmp(time.literal, "now") != 0) {
-        time.traits = SQL_IS_BAD_TIME; /* Such as 'yesterday'. */
-    }
-    check_use(program, time, reads_seconds ? SQL_USE_AS_SECONDS : SQL_USE_AS_DATE);
-    if (first == 1) {
-        traits = traits_of_format(argument_of(program, call, 0).literal);
-    } else if (is_call_of(call, " unixepoch ")) {
-        traits = SQL_IS_NUMBER | SQL_IS_SECONDS;
-    } else if (is_call_of(call, " julianday ")) {
-        traits = SQL_IS_NUMBER | SQL_IS_DAYS;
-    } else if (is_call_of(call, " time current_time ")) {
-        traits = SQL_IS_TEXT;
-    }
-    return (struct flow){.traits = traits};
-}
-
-/* The value of a header is never an object, so a path with an unquoted dot matches nothing. */
-static void check_header_path(struct program *program, const char *path)
-{
-    const char *name = strncmp(path, "$.", 2) == 0 ? path + 2 : path;
-
-    if (name[0] != '"' && strchr(name, '.') && program->err == PYR_OK) {
-        program->err = err_set(
-            program->error, PYR_ERR_INVALID,
-            "a header name with a dot needs quotes: write headers ->> '$.\"%.100s\"'", name);
-    }
-}
-
-static struct flow follow_extraction(struct program *program, struct instruction *call)
-{
-    const struct flow json = argument_of(program, call, 0);
-    const char *path = argument_of(program, call, 1).literal;
-    struct flow flow = {.traits = is_call_of(call, " -> ") ? SQL_IS_JSON : 0};
-
-    if (json.origin_count == 0) {
-        return flow;
-    }
-    const struct instruction *origin = instruction_at(program, json.origins[0]);
-    bool is_header = origin->column == origin->vtab->source->headers_column && !origin->path[0];
-    if (is_header && path) {
-        check_header_path(program, path);
-    }
-    if (flow.traits == 0 && path && !origin->path[0]) {
-        call->vtab = origin->vtab;
-        call->column = origin->column;
-        call->path = path;
-        flow.origins[flow.origin_count++] = address_of(program, call);
-    }
-    flow.traits |= is_header ? SQL_IS_HEADER : 0;
-    return flow;
-}
-
-/* LIKE and GLOB are calls whose first argument is the pattern. */
-static void check_pattern(struct program *program, const struct instruction *call)
-{
-    const char *pattern = argument_of(program, call, 0).literal;
-
-    if (pattern && sqlite3_strglob("[12][0-9][0-9][0-9]-[01]*", pattern) == 0) {
-        compare_flows(program, argument_of(program, call, 1),
-                      (struct flow){.traits = SQL_IS_TIME_PREFIX}, 0);
-    }
+    sql_write_register(program, instruction->p3,
+                       (struct flow){.traits = is_text ? SQL_IS_TEXT : SQL_IS_DIGITS});
 }
 
 static void follow_collation(struct program *program, struct instruction *instruction)
@@ -667,52 +493,9 @@ static void follow_collation(struct program *program, struct instruction *instru
     program->collation = instruction->p4;
 }
 
-static void follow_function(struct program *program, struct instruction *call)
-{
-    struct flow flow = {.traits = 0};
-
-    if (is_call_of(call, " date datetime time strftime unixepoch julianday current_date "
-                         "current_time current_timestamp ")) {
-        flow = follow_date_function(program, call);
-    } else if (is_call_of(call, " -> ->> json_extract ")) {
-        flow = follow_extraction(program, call);
-    } else if (is_call_of(call, " min max ")) {
-        for (int index = 0; index < ARGUMENTS_MAX; index++) {
-            const struct flow argument = argument_of(program, call, index);
-            compare_flows(program, flow, argument,
-                          SQL_UNCONVERTED | manner_of_collation(program, program->collation));
-            merge_flow(&flow, &argument);
-        }
-    } else if (is_call_of(call, " like glob ")) {
-        check_pattern(program, call);
-    } else if (is_call_of(call, " nullif abs round floor ceil ceiling ")) {
-        flow = argument_of(program, call, 0);
-    }
-    write_register(program, call->p3, flow);
-}
-
-static void follow_aggregate(struct program *program, struct instruction *call)
-{
-    const struct flow argument = argument_of(program, call, 0);
-    struct flow flow = {.traits = 0};
-
-    if (is_call_of(call, " min max ")) {
-        check_sorting(program, argument, manner_of_collation(program, program->collation));
-        flow = argument;
-    } else if (is_call_of(call, " first_value last_value nth_value ")) {
-        flow = argument;
-    } else if (is_call_of(call, " avg sum total ")) {
-        check_use(program, argument, SQL_USE_IN_ARITHMETIC);
-        flow.traits = SQL_IS_NUMBER | (is_call_of(call, " avg ") ? argument.traits & UNITS : 0);
-    } else if (is_call_of(call, " count ")) {
-        flow.traits = SQL_IS_NUMBER;
-    }
-    write_register(program, call->p3, flow);
-}
-
 static void follow_aggregate_value(struct program *program, struct instruction *instruction)
 {
-    write_register(program, instruction->p3, read_register(program, instruction->p1));
+    sql_write_register(program, instruction->p3, sql_read_register(program, instruction->p1));
 }
 
 /* -- Programs -- */
@@ -752,14 +535,14 @@ static const struct opcode opcodes[] = {
     {" Remainder ", follow_arithmetic},
     {" Concat ", follow_concat},
     {" CollSeq ", follow_collation},
-    {" Function PureFunc ", follow_function},
-    {" AggStep AggStep1 ", follow_aggregate},
+    {" Function PureFunc ", sql_follow_function},
+    {" AggStep AggStep1 ", sql_follow_aggregate},
     {" AggValue ", follow_aggregate_value},
 };
 
 static void follow_instruction(struct program *program, int address)
 {
-    struct instruction *instruction = instruction_at(program, address);
+    struct instruction *instruction = sql_instruction_at(program, address);
 
     if (instruction->merged_register > 0) {
         merge_at(program, &program->registers, instruction->merged_register, instruction->merged);
@@ -775,7 +558,7 @@ static void finish_program(struct program *program)
 {
     int count = program->err == PYR_OK ? program->instruction_count : 0;
     /* The first instruction jumps to the constants, unless the program is that of a trigger. */
-    int constants = count > 0 ? instruction_at(program, 0)->p2 : 0;
+    int constants = count > 0 ? sql_instruction_at(program, 0)->p2 : 0;
 
     constants = constants > 1 ? MIN(constants, count) : count;
     for (int address = constants; address < count; address++) {
@@ -785,7 +568,7 @@ static void finish_program(struct program *program)
         follow_instruction(program, program->address);
     }
     for (int address = 0; address < program->instruction_count; address++) {
-        sqlite3_free(instruction_at(program, address)->p4);
+        sqlite3_free(sql_instruction_at(program, address)->p4);
     }
     for (int number = 0; number < program->cursors.count; number++) {
         sqlite3_free(((struct program_cursor *)program->cursors.data)[number].columns.data);
