@@ -24,8 +24,7 @@ enum {
 
 /* -- State -- */
 
-/* Return element @index, or NULL if it is negative or memory runs out. This moves the elements. */
-static void *element_at(struct program *program, struct growing *array, int index, size_t bytes)
+void *sql_element_at(struct program *program, struct growing *array, int index, size_t bytes)
 {
     if (index >= array->count) {
         int count = index + (index / 2) + 1;
@@ -54,7 +53,7 @@ struct flow sql_read_register(const struct program *program, int number)
 
 void sql_write_register(struct program *program, int number, struct flow flow)
 {
-    struct flow *target = element_at(program, &program->registers, number, sizeof flow);
+    struct flow *target = sql_element_at(program, &program->registers, number, sizeof flow);
 
     if (target) {
         *target = flow;
@@ -63,23 +62,24 @@ void sql_write_register(struct program *program, int number, struct flow flow)
     }
 }
 
-struct instruction *sql_instruction_at(const struct program *program, int address)
+static struct instruction *instruction_at(const struct program *program, int address)
 {
     return (struct instruction *)program->instructions.data + address;
 }
 
-int sql_address_of(const struct program *program, const struct instruction *instruction)
+static int address_of(const struct program *program, const struct instruction *instruction)
 {
-    return (int)(instruction - sql_instruction_at(program, 0));
+    return (int)(instruction - instruction_at(program, 0));
 }
 
 /* Return the cursor that holds the rows of cursor @number, or NULL. */
 static struct program_cursor *cursor_at(struct program *program, int number)
 {
-    struct program_cursor *cursor = element_at(program, &program->cursors, number, sizeof *cursor);
+    struct program_cursor *cursor =
+        sql_element_at(program, &program->cursors, number, sizeof *cursor);
 
     if (cursor && cursor->same_as > 0) {
-        return element_at(program, &program->cursors, cursor->same_as - 1, sizeof *cursor);
+        return sql_element_at(program, &program->cursors, cursor->same_as - 1, sizeof *cursor);
     }
     return cursor;
 }
@@ -105,7 +105,7 @@ void sql_merge_flow(struct flow *into, const struct flow *other)
 
 static void merge_at(struct program *program, struct growing *flows, int index, struct flow other)
 {
-    struct flow *into = element_at(program, flows, index, sizeof other);
+    struct flow *into = sql_element_at(program, flows, index, sizeof other);
 
     if (into) {
         sql_merge_flow(into, &other);
@@ -129,12 +129,14 @@ static struct sql_operand operand_of(struct program *program, const struct flow 
     if (index >= flow->origin_count) {
         return operand;
     }
-    const struct instruction *origin = sql_instruction_at(program, flow->origins[index]);
-    if (origin->path[0] || origin->vtab->columns[origin->column].is_field) {
-        operand.watch = sql_watch_column(origin->vtab, origin->column, origin->path);
-        if (!operand.watch) {
-            program->err = sql_no_memory(program->error);
-        }
+    const struct sql_origin origin = sql_origin_of(program, flow, index);
+    if (!origin.vtab) {
+        operand.traits |= sql_sample_origin(program->catalog, &origin);
+        return operand;
+    }
+    operand.watch = sql_watch_origin(&origin);
+    if (!operand.watch) {
+        program->err = sql_no_memory(program->error);
     }
     return operand;
 }
@@ -209,7 +211,15 @@ static void follow_comparison(struct program *program, struct instruction *instr
                       sql_read_register(program, instruction->p1), manner);
 }
 
-/* IN and an automatic index look up P4 registers, from P3 on, in a temporary table. */
+static struct flow flow_of_cursor(struct program *program,
+                                  const struct program_cursor *cursor,
+                                  int index)
+{
+    return cursor->root_page > 0 ? sql_flow_of_local(program, cursor, index)
+                                 : flow_at(&cursor->columns, index);
+}
+
+/* IN and a search in an index look up P4 registers, from P3 on. */
 static void follow_lookup(struct program *program, struct instruction *instruction)
 {
     const struct program_cursor *cursor = cursor_at(program, instruction->p1);
@@ -217,7 +227,7 @@ static void follow_lookup(struct program *program, struct instruction *instructi
 
     for (int index = 0; cursor && index < count; index++) {
         const struct flow key = sql_read_register(program, instruction->p3 + index);
-        sql_compare_flows(program, key, flow_at(&cursor->columns, index),
+        sql_compare_flows(program, key, flow_of_cursor(program, cursor, index),
                           manner_of_key(program, cursor, index) |
                               (key.is_converted ? 0 : SQL_UNCONVERTED));
     }
@@ -234,20 +244,22 @@ static void follow_affinity(struct program *program, struct instruction *instruc
 
 /* -- Literals and copies -- */
 
-static void follow_integer(struct program *program, struct instruction *instruction)
-{
-    char digits[16];
-
-    sqlite3_snprintf(sizeof digits, digits, "%d", instruction->p1);
-    sql_write_register(program, instruction->p2,
-                       (struct flow){.traits = sql_traits_of_number(bytes_of_text(digits))});
-}
-
 static void follow_number(struct program *program, struct instruction *instruction)
 {
-    sql_write_register(
-        program, instruction->p2,
-        (struct flow){.traits = sql_traits_of_number(bytes_of_text(instruction->p4))});
+    sql_write_register(program, instruction->p2,
+                       (struct flow){.traits = sql_traits_of_number(bytes_of_text(instruction->p4)),
+                                     .literal = instruction->p4});
+}
+
+static void follow_integer(struct program *program, struct instruction *instruction)
+{
+    sqlite3_free(instruction->p4);
+    instruction->p4 = sqlite3_mprintf("%d", instruction->p1);
+    if (instruction->p4) {
+        follow_number(program, instruction);
+    } else {
+        program->err = sql_no_memory(program->error);
+    }
 }
 
 static void follow_string(struct program *program, struct instruction *instruction)
@@ -290,10 +302,10 @@ static void follow_copy(struct program *program, struct instruction *instruction
 
 static void carry_register(struct program *program, const struct instruction *jump, int number)
 {
-    if (jump->p2 <= sql_address_of(program, jump) || jump->p2 >= program->instruction_count) {
+    if (jump->p2 <= address_of(program, jump) || jump->p2 >= program->instruction_count) {
         return;
     }
-    struct instruction *target = sql_instruction_at(program, jump->p2);
+    struct instruction *target = instruction_at(program, jump->p2);
     const struct flow flow = sql_read_register(program, number);
 
     if (target->merged_register != number) {
@@ -335,17 +347,65 @@ static void follow_end_coroutine(struct program *program, struct instruction *in
 
 /* -- Cursors -- */
 
+/* Return the table or topic with @name, which is the P4 of a VOpen, or NULL. */
+static const struct sql_vtab *find_vtab(const struct program *program, const char *name)
+{
+    char own[32];
+
+    for (const struct sql_vtab *vtab = program->catalog->vtabs; vtab; vtab = vtab->next) {
+        sqlite3_snprintf(sizeof own, own, "vtab:%p", (const void *)&vtab->base);
+        if (strcmp(own, name) == 0) {
+            return vtab;
+        }
+    }
+    return NULL;
+}
+
 static void follow_open_virtual(struct program *program, struct instruction *instruction)
 {
     struct program_cursor *cursor = cursor_at(program, instruction->p1);
-    char name[32];
 
-    for (const struct sql_vtab *vtab = program->catalog->vtabs; cursor && vtab; vtab = vtab->next) {
-        sqlite3_snprintf(sizeof name, name, "vtab:%p", (const void *)&vtab->base);
-        if (strcmp(name, instruction->p4) == 0) {
-            cursor->vtab = vtab;
-        }
+    if (!cursor) {
+        return;
     }
+    cursor->vtab = find_vtab(program, instruction->p4);
+    if (!cursor->vtab && (program->reads_cluster || program->catalog->options)) {
+        cursor->json_function = sql_find_json_function(program, instruction->p4);
+    }
+}
+
+/* The registers from P3 on hold the plan, the number of arguments, and the arguments. */
+static void follow_filter(struct program *program, struct instruction *instruction)
+{
+    struct program_cursor *cursor = cursor_at(program, instruction->p1);
+    const char *count = sql_read_register(program, instruction->p3 + 1).literal;
+
+    if (!cursor || !cursor->json_function || !count || strcmp(count, "0") == 0) {
+        return;
+    }
+    cursor->json = sql_read_register(program, instruction->p3 + 2);
+    if (strcmp(count, "1") != 0) {
+        cursor->json =
+            sql_follow_path(program, cursor->json, sql_read_register(program, instruction->p3 + 3));
+        return;
+    }
+    cursor->json.traits = sql_is_headers(program, &cursor->json) ? SQL_IS_HEADER : 0;
+}
+
+static void follow_open_local(struct program *program, struct instruction *instruction)
+{
+    enum { ROOT_IS_REGISTER = 0x10 }; /* In P5: the statement creates the table or index. */
+
+    struct program_cursor *cursor = cursor_at(program, instruction->p1);
+    bool writes = strstr(instruction->opcode->names, " OpenWrite ") != NULL;
+
+    if (!cursor) {
+        return;
+    }
+    cursor->root_page = writes && (instruction->p5 & ROOT_IS_REGISTER) ? 0 : instruction->p2;
+    cursor->database = instruction->p3;
+    /* In the extension, the application has chosen the order of its indexes. */
+    cursor->key_info = writes && !program->catalog->options ? NULL : instruction->p4;
 }
 
 static void follow_open_temporary(struct program *program, struct instruction *instruction)
@@ -360,7 +420,8 @@ static void follow_open_temporary(struct program *program, struct instruction *i
 
 static void share_rows(struct program *program, int reader, int holder)
 {
-    struct program_cursor *cursor = element_at(program, &program->cursors, reader, sizeof *cursor);
+    struct program_cursor *cursor =
+        sql_element_at(program, &program->cursors, reader, sizeof *cursor);
 
     if (cursor) {
         cursor->same_as = holder + 1;
@@ -385,19 +446,18 @@ static void follow_virtual_column(struct program *program, struct instruction *i
     int column = instruction->p2;
     struct flow flow = {.traits = 0};
 
-    if (!vtab || column >= vtab->column_count || column == vtab->source->key_column) {
-        forget_p3(program, instruction);
-        return;
-    }
-    if (vtab->columns[column].is_field || column == vtab->source->key_column + 1 ||
-        column == vtab->source->headers_column) {
-        instruction->vtab = vtab;
-        instruction->column = column;
-        instruction->path = "";
-        flow.origins[flow.origin_count++] = sql_address_of(program, instruction);
-    } else {
-        bool is_timestamp = strcmp(vtab->columns[column].name, "timestamp") == 0;
-        flow.traits = SQL_IS_NUMBER | (is_timestamp ? SQL_IS_MILLIS : 0);
+    if (cursor && cursor->json_function) {
+        flow = sql_flow_of_members(program, cursor, column);
+    } else if (vtab && column < vtab->column_count) {
+        const char *name = vtab->columns[column].name;
+        bool is_integer = !vtab->columns[column].is_field && column != vtab->source->key_column &&
+                          column != vtab->source->key_column + 1 &&
+                          column != vtab->source->headers_column;
+        if (is_integer) {
+            flow.traits = SQL_IS_NUMBER | (strcmp(name, "timestamp") == 0 ? SQL_IS_MILLIS : 0);
+        } else {
+            flow = sql_flow_of_column(program, vtab, column);
+        }
     }
     sql_write_register(program, instruction->p3, flow);
 }
@@ -407,7 +467,8 @@ static void follow_column(struct program *program, struct instruction *instructi
     const struct program_cursor *cursor = cursor_at(program, instruction->p1);
 
     if (cursor) {
-        sql_write_register(program, instruction->p3, flow_at(&cursor->columns, instruction->p2));
+        sql_write_register(program, instruction->p3,
+                           flow_of_cursor(program, cursor, instruction->p2));
     }
 }
 
@@ -415,14 +476,14 @@ static void follow_column(struct program *program, struct instruction *instructi
 static void follow_make_record(struct program *program, struct instruction *instruction)
 {
     sql_write_register(program, instruction->p3,
-                       (struct flow){.record_at = sql_address_of(program, instruction)});
+                       (struct flow){.record_at = address_of(program, instruction)});
 }
 
 static void follow_insert(struct program *program, struct instruction *instruction)
 {
     struct program_cursor *cursor = cursor_at(program, instruction->p1);
     int record_at = sql_read_register(program, instruction->p2).record_at;
-    const struct instruction *record = sql_instruction_at(program, record_at);
+    const struct instruction *record = instruction_at(program, record_at);
 
     for (int index = 0; cursor && record_at > 0 && index < record->p2; index++) {
         const struct flow flow = sql_read_register(program, record->p1 + index);
@@ -478,16 +539,6 @@ static void follow_arithmetic(struct program *program, struct instruction *instr
     sql_write_register(program, instruction->p3, (struct flow){.traits = SQL_IS_NUMBER | unit});
 }
 
-static void follow_concat(struct program *program, struct instruction *instruction)
-{
-    unsigned both = sql_read_register(program, instruction->p1).traits |
-                    sql_read_register(program, instruction->p2).traits;
-    bool is_text = both & (SQL_IS_TIME | SQL_IS_TIME_PREFIX | SQL_IS_WORD | SQL_IS_TEXT);
-
-    sql_write_register(program, instruction->p3,
-                       (struct flow){.traits = is_text ? SQL_IS_TEXT : SQL_IS_DIGITS});
-}
-
 static void follow_collation(struct program *program, struct instruction *instruction)
 {
     program->collation = instruction->p4;
@@ -503,7 +554,7 @@ static void follow_aggregate_value(struct program *program, struct instruction *
 static const struct opcode opcodes[] = {
     {" Eq Ne ", follow_comparison},
     {" Lt Le Gt Ge ", follow_comparison},
-    {" Found NotFound SeekGE SeekLE ", follow_lookup},
+    {" Found NotFound SeekGE SeekGT SeekLE SeekLT IdxGE IdxGT IdxLE IdxLT ", follow_lookup},
     {" Affinity ", follow_affinity},
     {" Integer ", follow_integer},
     {" Int64 Real ", follow_number},
@@ -520,6 +571,9 @@ static const struct opcode opcodes[] = {
     {" Yield ", follow_yield},
     {" EndCoroutine ", follow_end_coroutine},
     {" VOpen ", follow_open_virtual},
+    {" VFilter ", follow_filter},
+    {" OpenRead ReopenIdx ", follow_open_local},
+    {" OpenWrite ", follow_open_local},
     {" OpenEphemeral ", follow_open_temporary},
     {" SorterOpen ", follow_open_temporary},
     {" OpenDup ", follow_open_duplicate},
@@ -533,7 +587,7 @@ static const struct opcode opcodes[] = {
     {" Multiply ", follow_arithmetic},
     {" Divide ", follow_arithmetic},
     {" Remainder ", follow_arithmetic},
-    {" Concat ", follow_concat},
+    {" Concat ", sql_follow_concat},
     {" CollSeq ", follow_collation},
     {" Function PureFunc ", sql_follow_function},
     {" AggStep AggStep1 ", sql_follow_aggregate},
@@ -542,7 +596,7 @@ static const struct opcode opcodes[] = {
 
 static void follow_instruction(struct program *program, int address)
 {
-    struct instruction *instruction = sql_instruction_at(program, address);
+    struct instruction *instruction = instruction_at(program, address);
 
     if (instruction->merged_register > 0) {
         merge_at(program, &program->registers, instruction->merged_register, instruction->merged);
@@ -558,7 +612,7 @@ static void finish_program(struct program *program)
 {
     int count = program->err == PYR_OK ? program->instruction_count : 0;
     /* The first instruction jumps to the constants, unless the program is that of a trigger. */
-    int constants = count > 0 ? sql_instruction_at(program, 0)->p2 : 0;
+    int constants = count > 0 ? instruction_at(program, 0)->p2 : 0;
 
     constants = constants > 1 ? MIN(constants, count) : count;
     for (int address = constants; address < count; address++) {
@@ -568,11 +622,15 @@ static void finish_program(struct program *program)
         follow_instruction(program, program->address);
     }
     for (int address = 0; address < program->instruction_count; address++) {
-        sqlite3_free(sql_instruction_at(program, address)->p4);
+        sqlite3_free(instruction_at(program, address)->p4);
     }
     for (int number = 0; number < program->cursors.count; number++) {
         sqlite3_free(((struct program_cursor *)program->cursors.data)[number].columns.data);
     }
+    for (int index = 0; index < program->origin_count; index++) {
+        sqlite3_free(((struct sql_origin *)program->origins.data)[index].query);
+    }
+    sqlite3_free(program->origins.data);
     sqlite3_free(program->instructions.data);
     sqlite3_free(program->registers.data);
     sqlite3_free(program->yielded.data);
@@ -588,8 +646,8 @@ static void add_instruction(struct program *program, sqlite3_stmt *listing)
 {
     const char *name = (const char *)sqlite3_column_text(listing, 1);
     char *p4 = sqlite3_mprintf("%s", sqlite3_column_text(listing, 5));
-    struct instruction *instruction = element_at(program, &program->instructions,
-                                                 program->instruction_count, sizeof *instruction);
+    struct instruction *instruction = sql_element_at(
+        program, &program->instructions, program->instruction_count, sizeof *instruction);
     char word[32];
 
     if (!name || !p4 || !instruction) {
@@ -603,6 +661,7 @@ static void add_instruction(struct program *program, sqlite3_stmt *listing)
                                         .p3 = sqlite3_column_int(listing, 4),
                                         .p4 = p4,
                                         .p5 = sqlite3_column_int(listing, 6)};
+    program->reads_cluster |= strcmp(name, "VOpen") == 0 && find_vtab(program, p4);
     sqlite3_snprintf(sizeof word, word, " %s ", name);
     for (size_t index = 0; index < COUNT_OF(opcodes) && !instruction->opcode; index++) {
         instruction->opcode = strstr(opcodes[index].names, word) ? &opcodes[index] : NULL;

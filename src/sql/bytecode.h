@@ -15,12 +15,11 @@ enum {
 struct flow {
     unsigned traits;
     bool is_converted;   /* SQLite has turned a numeric text into a number. */
-    const char *literal; /* The text, if the value is one literal. */
+    const char *literal; /* The text or the digits, if the value is one literal. */
     int written_at;      /* The address of the latest write, or 0 for a constant. */
     int record_at;       /* The address of the MakeRecord, if the value is a record. */
     int origin_count;
-    /* The addresses of the bytecode instructions that have read this value from a table's row. */
-    int origins[SQL_ORIGINS_MAX];
+    int origins[SQL_ORIGINS_MAX]; /* Positions in program.origins. */
 };
 
 struct instruction {
@@ -30,10 +29,6 @@ struct instruction {
     int p3;
     int p5;
     char *p4;
-    /* If the instruction is an origin: the column that it reads, and the JSON path in it. */
-    const struct sql_vtab *vtab;
-    int column;
-    const char *path;
     /* A register that has another value if a jump leads here, as at the end of a CASE. */
     int merged_register;
     struct flow merged;
@@ -51,7 +46,11 @@ struct program_cursor {
     int same_as;                 /* One more than the cursor whose rows it reads, or 0. */
     const char *key_info;        /* The collations of its keys, as in "k(2,-B,NOCASE)". */
     bool is_sorter;
-    struct growing columns; /* Of struct flow. */
+    int root_page; /* Of a local table or index, in the database `database`; otherwise 0. */
+    int database;
+    const char *json_function; /* "json_each" or "json_tree" if the cursor is one, or NULL. */
+    struct flow json;          /* The argument of that function. */
+    struct growing columns;    /* Of struct flow. */
 };
 
 struct program {
@@ -61,7 +60,10 @@ struct program {
     struct growing registers;
     struct growing yielded; /* The registers at each Yield of the current coroutine. */
     struct growing cursors;
-    int address; /* 0 in the block of constants. */
+    struct growing origins; /* Of struct sql_origin. */
+    int origin_count;
+    bool reads_cluster; /* It opens a table or topic. */
+    int address;        /* 0 in the block of constants. */
     int last_written;
     const char *collation; /* Of the next call of min or max. */
     enum pyr_err err;
@@ -104,11 +106,57 @@ void sql_check_sorting(struct program *program, struct flow flow, unsigned manne
 /** Follow @call, which calls a scalar function. */
 void sql_follow_function(struct program *program, struct instruction *call);
 
+/** Follow @instruction, which is the operator ||. */
+void sql_follow_concat(struct program *program, struct instruction *instruction);
+
+/** Return the values at @path in @json. If the path is not a literal, they are unknown, and any
+ * part of @json may be converted. */
+struct flow sql_follow_path(struct program *program, struct flow json, struct flow path);
+
+/** Return whether @flow is the column `headers`. */
+bool sql_is_headers(const struct program *program, const struct flow *flow);
+
 /** Follow @call, which is a step of an aggregate. */
 void sql_follow_aggregate(struct program *program, struct instruction *call);
 
-/** Return the instruction at @address. */
-struct instruction *sql_instruction_at(const struct program *program, int address);
+/** Return element @index of @array, or NULL if it is negative or memory runs out. This moves the
+ * elements. */
+void *sql_element_at(struct program *program, struct growing *array, int index, size_t bytes);
 
-/** Return the address of @instruction. */
-int sql_address_of(const struct program *program, const struct instruction *instruction);
+/* -- bytecode_origins.c. If memory runs out, these set program->err and return no origins. -- */
+
+/** Return the origin @index of @flow. */
+struct sql_origin sql_origin_of(const struct program *program, const struct flow *flow, int index);
+
+/** Return the values of @column in the table or topic @vtab. */
+struct flow sql_flow_of_column(struct program *program, const struct sql_vtab *vtab, int column);
+
+/** Return the values of column @index of the local table or index that @cursor reads. */
+struct flow sql_flow_of_local(struct program *program,
+                              const struct program_cursor *cursor,
+                              int index);
+
+/** Return the values at @path, which is a literal, in those of @json. */
+struct flow sql_flow_at_path(struct program *program, struct flow json, struct flow path);
+
+/** Return the results of the SQL expression @before X @after, where X is each value of @flow. */
+struct flow sql_flow_through(struct program *program,
+                             struct flow flow,
+                             const char *before,
+                             const char *after);
+
+/** Return the values of @column of @cursor, which has a `json_function`. */
+struct flow sql_flow_of_members(struct program *program,
+                                const struct program_cursor *cursor,
+                                int column);
+
+/** Return "json_each" or "json_tree" if @name, the P4 of a VOpen, is that function, or NULL. */
+const char *sql_find_json_function(const struct program *program, const char *name);
+
+/** Watch @json for numbers and texts that lose a part in @conversion. */
+void sql_watch_conversion(struct program *program,
+                          struct flow json,
+                          enum sql_conversion conversion);
+
+/** Append the literal of @flow to @text as SQL. */
+void sql_append_literal(sqlite3_str *text, const struct flow *flow);

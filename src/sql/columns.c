@@ -7,6 +7,8 @@
 #include "sql/fields.h"
 #include "sql/time_checks.h"
 
+static const char escaped_nul[] = "\\u0000";
+
 static int bind_value(sqlite3_stmt *statement, struct bytes value)
 {
     return sqlite3_bind_text64(statement, 1, (const char *)value.data, value.count, SQLITE_STATIC,
@@ -35,9 +37,8 @@ static struct bytes find_field(struct bytes value, const struct sql_column *colu
 /* Bind the field @json to the statement json_field. SQLite's parser would end a string at a NUL. */
 static int bind_field(sqlite3_stmt *statement, struct bytes json)
 {
-    static const char nul[] = "\\u0000";
-
-    if (!json.data || json.data[0] != '"' || !memmem(json.data, json.count, nul, strlen(nul))) {
+    if (!json.data || json.data[0] != '"' ||
+        !memmem(json.data, json.count, escaped_nul, strlen(escaped_nul))) {
         return bind_value(statement, json);
     }
     uint8_t *text = sqlite3_malloc64(json.count);
@@ -106,18 +107,50 @@ static int check_column(struct sql_vtab *vtab, int column, struct bytes json)
     return SQLITE_OK;
 }
 
-static void note_rounding(const struct sql_vtab *vtab, int column, struct bytes json)
+static void note_rounding(const struct sql_vtab *vtab, const char *field, struct bytes json)
 {
     struct sql_catalog *catalog = vtab->catalog;
 
     if (catalog->rounded_field[0] || !kv_field_is_rounded(json)) {
         return;
     }
-    sqlite3_snprintf(sizeof catalog->rounded_field, catalog->rounded_field, "%s",
-                     vtab->columns[column].name);
+    sqlite3_snprintf(sizeof catalog->rounded_field, catalog->rounded_field, "%s", field);
     if (!catalog->options) {
         sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_ROUNDED, vtab->name,
                     catalog->rounded_field);
+    }
+}
+
+static void note_cut(const struct sql_vtab *vtab, const char *field)
+{
+    struct sql_catalog *catalog = vtab->catalog;
+
+    if (catalog->cut_field[0]) {
+        return;
+    }
+    sqlite3_snprintf(sizeof catalog->cut_field, catalog->cut_field, "%s", field);
+    if (!catalog->options) {
+        sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_CUT, vtab->name, catalog->cut_field);
+    }
+}
+
+void sql_note_conversion(const struct sql_vtab *vtab, const char *field, struct bytes json)
+{
+    bool is_in_string = false;
+
+    for (size_t index = 0; index < json.count; index++) {
+        const struct bytes rest = {json.data + index, json.count - index};
+        if (rest.data[0] == '"') {
+            is_in_string = !is_in_string;
+        } else if (rest.data[0] == '\\') {
+            if (rest.count >= strlen(escaped_nul) &&
+                memcmp(rest.data, escaped_nul, strlen(escaped_nul)) == 0) {
+                note_cut(vtab, field);
+            }
+            index++;
+        } else if (!is_in_string && (index == 0 || strchr("[:, \t\r\n", json.data[index - 1]))) {
+            note_rounding(vtab, field, rest);
+        }
     }
 }
 
@@ -142,7 +175,7 @@ static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, in
             return SQLITE_NOMEM;
         }
         sqlite3_result_value(context, value);
-        note_rounding(cursor->vtab, column, json);
+        note_rounding(cursor->vtab, cursor->vtab->columns[column].name, json);
     }
     return SQLITE_OK;
 }
@@ -250,7 +283,7 @@ int sql_cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int c
         memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
     }
     bool is_headers = column == cursor->vtab->source->headers_column;
-    if ((is_headers || column == key_column + 1) &&
+    if ((is_headers || column == key_column || column == key_column + 1) &&
         check_column(cursor->vtab, column, is_headers ? cursor->headers : bytes) != SQLITE_OK) {
         return SQLITE_ERROR;
     }

@@ -18,7 +18,9 @@
 #include "sql/advisor.h"
 #include "sql/prepare.h"
 #include "sql/schemas.h"
+#include "sql/starts.h"
 #include "sql/text.h"
+#include "sql/time_checks.h"
 #include "sql/times.h"
 
 enum {
@@ -251,7 +253,8 @@ static int authorize(void *ctx,
         sql->saw_volatile |= sqlite3_strlike(patterns[index], function, 0) == 0;
     }
     bool is_denied = action == SQLITE_ATTACH || action == SQLITE_CREATE_TABLE ||
-                     (action == SQLITE_PRAGMA && sqlite3_strlike("table%", first, 0) != 0) ||
+                     (action == SQLITE_PRAGMA && sqlite3_strlike("table%", first, 0) != 0 &&
+                      sqlite3_stricmp(first, "index_xinfo") != 0) ||
                      strcmp(function, "fts3_tokenizer") == 0;
     return is_denied ? SQLITE_DENY : SQLITE_OK;
 }
@@ -511,6 +514,9 @@ static void write_notes(const struct sql_catalog *catalog, const char *text, str
     if (catalog->rounded_field[0]) {
         strbuf_format(next_note(&notes), SQL_NOTE_ROUNDED, catalog->rounded_field);
     }
+    if (catalog->cut_field[0]) {
+        strbuf_format(next_note(&notes), SQL_NOTE_CUT, catalog->cut_field);
+    }
 }
 
 /* Run @statement, whose parameters are bound, and fill @result. */
@@ -540,11 +546,13 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
                        !statement->plan && !statement->is_volatile};
     result->generation = catalog->generation;
+    sql_clear_starts(catalog);
+    sql_clear_comparisons(catalog);
+    enum pyr_err err = sql_inspect_bytecode(catalog, statement->query, reterr);
     sql->saw_volatile = false;
-    enum pyr_err err;
-    if (statement->plan) {
+    if (err == PYR_OK && statement->plan) {
         err = explain(statement, result, reterr);
-    } else {
+    } else if (err == PYR_OK) {
         err = read_rows(sql, statement->query, result, &sql->profile.rows_returned, reterr);
     }
     if (err == PYR_OK && result_has_failed(result)) {

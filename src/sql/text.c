@@ -250,20 +250,14 @@ static enum pyr_err check_with_views(struct sql_vtab *vtab,
 enum pyr_err sql_check_running_statements(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     struct sql_catalog *catalog = vtab->catalog;
-    bool is_session = catalog->options != NULL;
 
-    if (is_session && catalog->cursor_count > 0) { /* A session runs one statement at a time. */
-        return PYR_OK;
-    }
     sql_clear_comparisons(catalog);
     for (sqlite3_stmt *statement = sqlite3_next_stmt(catalog->db, NULL); statement;
          statement = sqlite3_next_stmt(catalog->db, statement)) {
         if (!sqlite3_stmt_busy(statement)) {
             continue;
         }
-        if (!is_session) { /* A session has checked the text while it compiled it. */
-            TRY(check_with_views(vtab, sqlite3_sql(statement), reterr));
-        }
+        TRY(check_with_views(vtab, sqlite3_sql(statement), reterr));
         TRY(sql_inspect_bytecode(catalog, statement, reterr));
     }
     return PYR_OK;

@@ -60,6 +60,12 @@ static const struct time_rule time_rules[] = {
      "cannot compare the result of strftime(), which is a text, with a number; write "
      "unixepoch(...) "
      "for seconds since 1970, or CAST(strftime(...) AS INTEGER)"},
+    {ANY_CLOCK, SQL_IS_NUMBER, SQL_IS_EDITED, 0,
+     "cannot compare a time in a number with the result of a text function; write "
+     "unixepoch(...) * 1000 for a time in a text, or CAST(... AS INTEGER) for digits"},
+    {SQL_IS_EDITED, 0, SQL_IS_NUMBER, SQL_UNCONVERTED,
+     "cannot compare the result of a text function with a number; write CAST(... AS INTEGER), or "
+     "put the number in single quotes"},
     {ANY_CLOCK, SQL_IS_NUMBER, SQL_IS_DIGITS, SQL_UNCONVERTED,
      "cannot compare a time in a number with digits in a text; write CAST(... AS INTEGER)"},
     {SQL_IS_HEADER, 0, SQL_IS_NUMBER, SQL_UNCONVERTED,
@@ -190,30 +196,120 @@ static unsigned traits_of_json(struct bytes json)
     return is_number ? sql_traits_of_number(json) : 0;
 }
 
-/* Return the traits of `@json ->> @path`. SQLite's parser is slower, so it gets only the paths that
- * are more than names with dots. */
-static unsigned traits_at_path(const struct sql_catalog *catalog,
-                               struct bytes json,
-                               const char *path)
+/* -- Origins -- */
+
+/* Return `@json -> @path`, which is valid until catalog->json_path is reset. SQLite's parser is
+ * slower, so it gets only the paths that are more than names with dots. */
+static struct bytes json_at_path(const struct sql_catalog *catalog,
+                                 struct bytes json,
+                                 const char *path)
 {
     sqlite3_stmt *statement = catalog->json_path;
-    unsigned traits = 0;
 
-    if (!path[0] || !json.data) {
-        return traits_of_json(json);
+    if (!path[0]) {
+        return json;
     }
-    if (!strpbrk(path, "[\"")) {
-        const char *field = strncmp(path, "$.", 2) == 0 ? path + 2 : path;
-        return traits_of_json(kv_field_find(json, bytes_of_text(field)));
+    if (!strpbrk(path, "[\"") && strcmp(path, "$") != 0) {
+        return kv_field_find(json, bytes_of_text(strncmp(path, "$.", 2) == 0 ? path + 2 : path));
     }
     (void)sqlite3_bind_text64(statement, 1, (const char *)json.data, json.count, SQLITE_STATIC,
                               SQLITE_UTF8);
     (void)sqlite3_bind_text(statement, 2, path, -1, SQLITE_STATIC);
-    if (sqlite3_step(statement) == SQLITE_ROW) {
-        traits = traits_of_json(sql_text_of(sqlite3_column_value(statement, 0)));
+    if (sqlite3_step(statement) != SQLITE_ROW) {
+        return (struct bytes){0};
     }
-    (void)sqlite3_reset(statement);
+    return sql_text_of(sqlite3_column_value(statement, 0));
+}
+
+static const char *name_of_watch(const struct sql_watch *watch)
+{
+    return watch->path[0] && strcmp(watch->path, "$") != 0 ? watch->path : watch->column;
+}
+
+static void note_conversion(const struct sql_watch *watch,
+                            const struct sql_vtab *vtab,
+                            struct bytes json)
+{
+    bool is_scalar = json.count > 0 && json.data[0] != '{' && json.data[0] != '[';
+
+    if (watch->conversion == SQL_CONVERTS_CONTENTS ||
+        (watch->conversion == SQL_CONVERTS_SCALAR && is_scalar)) {
+        sql_note_conversion(vtab, name_of_watch(watch), json);
+    }
+}
+
+/* Return the traits of the values that @query selects. If they are of several kinds, as the members
+ * of an object are, the statement must be picking some of them, and nothing is known. @watch and
+ * @vtab may be NULL. */
+static unsigned traits_of_query(sqlite3_stmt *query,
+                                const struct sql_watch *watch,
+                                const struct sql_vtab *vtab)
+{
+    unsigned kinds = SQL_IS_NUMBER | SQL_IS_TIME | SQL_IS_BAD_TIME | SQL_IS_DIGITS;
+    unsigned all = 0;
+
+    while (sqlite3_step(query) == SQLITE_ROW) {
+        const struct bytes json = sql_text_of(sqlite3_column_value(query, 0));
+        unsigned traits = traits_of_json(json);
+        if (traits != 0) {
+            kinds &= traits;
+            all |= traits;
+        }
+        if (watch) {
+            note_conversion(watch, vtab, json);
+        }
+    }
+    (void)sqlite3_reset(query);
+    return kinds != 0 ? all : 0;
+}
+
+static bool has_digit(struct bytes text)
+{
+    for (size_t index = 0; index < text.count; index++) {
+        if (isdigit(text.data[index])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return the traits that @watch finds in @value, which is @column of the current row of @vtab. */
+static unsigned examine_row(const struct sql_watch *watch,
+                            const struct sql_vtab *vtab,
+                            int column,
+                            struct bytes value)
+{
+    const struct bytes json = json_at_path(vtab->catalog, value, watch->path);
+    unsigned traits = 0;
+
+    if (watch->query[0]) {
+        /* Only a value with a digit can be a time, be rounded, or have \u0000. */
+        if (watch->statement && has_digit(json)) {
+            (void)sqlite3_bind_text64(watch->statement, 1, (const char *)json.data, json.count,
+                                      SQLITE_STATIC, SQLITE_UTF8);
+            traits = traits_of_query(watch->statement, watch, vtab);
+        }
+    } else if (watch->path[0] || vtab->columns[column].is_field) {
+        traits = traits_of_json(json);
+        note_conversion(watch, vtab, json);
+    } else if (sql_traits_of_text(json, false) & ANY_DATE) {
+        traits = SQL_IS_TEXT; /* A key or a whole value may be compared with any other text. */
+    }
+    (void)sqlite3_reset(vtab->catalog->json_path);
     return traits;
+}
+
+unsigned sql_sample_origin(const struct sql_catalog *catalog, const struct sql_origin *origin)
+{
+    sqlite3_stmt *query = NULL;
+    unsigned traits = 0;
+
+    if (sqlite3_prepare_v2(catalog->db, origin->query, -1, &query, NULL) == SQLITE_OK) {
+        traits = traits_of_query(query, NULL, NULL);
+    }
+    (void)sqlite3_finalize(query);
+    /* In the extension, the application has chosen the collations of its tables. */
+    return catalog->is_binary_replaced ? traits : traits & ~(unsigned)SQL_IS_ZONED;
 }
 
 /* -- Comparisons -- */
@@ -243,9 +339,8 @@ static enum pyr_err check_comparison(const struct sql_comparison *comparison,
             (comparison->manner & rule->manner) == rule->manner &&
             (breaks_rule(rule, traits[0], traits[1]) || breaks_rule(rule, traits[1], traits[0]));
         if (is_broken && watch) {
-            return err_set(reterr, PYR_ERR_INVALID, "%.40s in '%.40s': %s",
-                           watch->path[0] ? watch->path : watch->column, watch->table,
-                           rule->message);
+            return err_set(reterr, PYR_ERR_INVALID, "%.40s in '%.40s': %s", name_of_watch(watch),
+                           watch->table, rule->message);
         }
         if (is_broken) {
             return err_set(reterr, PYR_ERR_INVALID, "%s", rule->message);
@@ -283,27 +378,46 @@ static bool is_watching(const struct sql_watch *watch, const struct sql_vtab *vt
            strcmp(watch->table, vtab->name) == 0;
 }
 
-struct sql_watch *sql_watch_column(const struct sql_vtab *vtab, int column, const char *path)
+/* Copy @text to *@at, and move that past the copy. */
+static const char *append_text(char **at, const char *text)
 {
+    size_t bytes = strlen(text) + 1;
+    const char *copy = memcpy(*at, text, bytes);
+
+    *at += bytes;
+    return copy;
+}
+
+struct sql_watch *sql_watch_origin(const struct sql_origin *origin)
+{
+    const struct sql_vtab *vtab = origin->vtab;
     struct sql_catalog *catalog = vtab->catalog;
-    const char *name = vtab->columns[column].name;
+    const char *name = vtab->columns[origin->column].name;
+    const char *query = origin->query ? origin->query : "";
     struct sql_watch *watch = catalog->watches;
 
     for (; watch; watch = watch->next) {
-        if (is_watching(watch, vtab, column) && strcmp(watch->path, path) == 0) {
+        if (is_watching(watch, vtab, origin->column) && strcmp(watch->path, origin->path) == 0 &&
+            strcmp(watch->query, query) == 0) {
             return watch;
         }
     }
-    const size_t bytes[] = {strlen(vtab->name) + 1, strlen(name) + 1, strlen(path) + 1};
-    watch = sqlite3_malloc64(sizeof *watch + bytes[0] + bytes[1] + bytes[2]);
-    if (watch) {
-        char *texts = (char *)(watch + 1);
-        *watch = (struct sql_watch){.next = catalog->watches,
-                                    .table = memcpy(texts, vtab->name, bytes[0]),
-                                    .column = memcpy(texts + bytes[0], name, bytes[1]),
-                                    .path = memcpy(texts + bytes[0] + bytes[1], path, bytes[2])};
-        catalog->watches = watch;
+    watch = sqlite3_malloc64(sizeof *watch + strlen(vtab->name) + 1 + strlen(name) + 1 +
+                             strlen(origin->path) + 1 + strlen(query) + 1);
+    if (!watch) {
+        return NULL;
     }
+    char *texts = (char *)(watch + 1);
+    *watch = (struct sql_watch){.next = catalog->watches};
+    watch->table = append_text(&texts, vtab->name);
+    watch->column = append_text(&texts, name);
+    watch->path = append_text(&texts, origin->path);
+    watch->query = append_text(&texts, query);
+    if (sqlite3_prepare_v2(catalog->json_db, query, -1, &watch->statement, NULL) == SQLITE_NOMEM) {
+        sqlite3_free(watch);
+        return NULL;
+    }
+    catalog->watches = watch;
     return watch;
 }
 
@@ -315,9 +429,9 @@ enum pyr_err sql_check_watches(const struct sql_vtab *vtab,
     const struct sql_catalog *catalog = vtab->catalog;
     unsigned new_traits = 0;
 
-    for (struct sql_watch *watch = catalog->watches; watch; watch = watch->next) {
+    for (struct sql_watch *watch = catalog->watches; watch && json.data; watch = watch->next) {
         if (is_watching(watch, vtab, column)) {
-            unsigned traits = traits_at_path(catalog, json, watch->path);
+            unsigned traits = examine_row(watch, vtab, column, json);
             new_traits |= traits & ~watch->traits;
             watch->traits |= traits;
         }
@@ -338,6 +452,7 @@ void sql_clear_comparisons(struct sql_catalog *catalog)
     for (struct sql_watch *next; catalog->watches && catalog->cursor_count == 0;
          catalog->watches = next) {
         next = catalog->watches->next;
+        (void)sqlite3_finalize(catalog->watches->statement);
         sqlite3_free(catalog->watches);
     }
 }

@@ -9,7 +9,11 @@
  * known at once. Those of a field depend on the rows, so the field is watched: whenever a row shows
  * a new trait, time_checks.c applies its rules to the comparisons again.
  *
- * A value that cannot be followed has no traits, and is never refused.
+ * A value that is computed from a field, as by json_each or substr(), is watched with a query that
+ * repeats the computation. A value from a local table is judged by that table's first rows. A value
+ * that cannot be followed has no traits, and is never refused.
+ *
+ * The watches also notice when one of SQLite's JSON functions rounds a number or cuts a text.
  */
 #pragma once
 
@@ -37,11 +41,12 @@ enum sql_trait {
     SQL_IS_JSON = 1 << 17,        /* The result of the operator ->. */
     SQL_IS_BASIC_DATE = 1 << 18,  /* A literal such as '20270102'. */
     SQL_IS_YEAR = 1 << 19,        /* A literal such as '2027'. */
+    SQL_IS_EDITED = 1 << 20,      /* The result of a text function, such as substr(). */
     /* The remaining traits stand for a use of the other operand. */
-    SQL_USE_AS_DATE = 1 << 20,    /* The argument of a date function. */
-    SQL_USE_AS_SECONDS = 1 << 21, /* The same with the modifier 'unixepoch'. */
-    SQL_USE_IN_ARITHMETIC = 1 << 22,
-    SQL_USE_IN_SORTING = 1 << 23, /* Without a collation for times. */
+    SQL_USE_AS_DATE = 1 << 21,    /* The argument of a date function. */
+    SQL_USE_AS_SECONDS = 1 << 22, /* The same with the modifier 'unixepoch'. */
+    SQL_USE_IN_ARITHMETIC = 1 << 23,
+    SQL_USE_IN_SORTING = 1 << 24, /* Without a collation for times. */
 };
 
 /* How two operands are compared. */
@@ -51,13 +56,33 @@ enum sql_manner {
     SQL_UNCONVERTED = 1 << 2, /* SQLite does not first turn numeric texts into numbers. */
 };
 
-/* A field, or a JSON path in a column, whose values a running statement compares. */
+/* Where values come from. */
+struct sql_origin {
+    const struct sql_vtab *vtab; /* NULL for a local table or a literal. */
+    int column;
+    const char *path; /* The right operand of ->>, or "". */
+    /* Selects the values as JSON in the column j, from the JSON ?1 at `path`. NULL if that is the
+     * value itself. */
+    char *query;
+};
+
+/* What SQLite converts from JSON to SQL values. */
+enum sql_conversion {
+    SQL_CONVERTS_NOTHING,
+    SQL_CONVERTS_SCALAR,   /* The value, unless it is an array or an object. */
+    SQL_CONVERTS_CONTENTS, /* Anything in the value. */
+};
+
+/* An origin in a table or topic, whose values a running statement compares or converts. */
 struct sql_watch {
     struct sql_watch *next;
     const char *table;
     const char *column;
-    const char *path; /* The right operand of ->>, or "". */
-    unsigned traits;  /* Of the rows so far. */
+    const char *path;
+    const char *query;       /* Or "". */
+    sqlite3_stmt *statement; /* Of `query`; NULL if that is empty or nested too deeply. */
+    enum sql_conversion conversion;
+    unsigned traits; /* Of the rows so far. */
 };
 
 struct sql_operand {
@@ -71,9 +96,12 @@ unsigned sql_traits_of_text(struct bytes text, bool is_literal);
 /** Return the traits of the number that is written as @digits. */
 unsigned sql_traits_of_number(struct bytes digits);
 
-/** Return the watch for @path in @column of @vtab, or NULL if memory runs out. The catalog owns
+/** Return the watch for @origin, which has a `vtab`, or NULL if memory runs out. The catalog owns
  * it. */
-struct sql_watch *sql_watch_column(const struct sql_vtab *vtab, int column, const char *path);
+struct sql_watch *sql_watch_origin(const struct sql_origin *origin);
+
+/** Return the traits of the values of @origin, which has no `vtab`. */
+unsigned sql_sample_origin(const struct sql_catalog *catalog, const struct sql_origin *origin);
 
 /** Return an error if the two @operands cannot be compared in @manner, and otherwise remember the
  * comparison for sql_check_watches. */

@@ -127,6 +127,7 @@ void sql_clear_notes(struct sql_catalog *catalog)
     catalog->scan_count = 0;
     memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
     catalog->rounded_field[0] = '\0';
+    catalog->cut_field[0] = '\0';
     catalog->trimmed_topic[0] = '\0';
 }
 
@@ -134,10 +135,12 @@ void sql_clear_notes(struct sql_catalog *catalog)
 
 static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
-    if (vtab->catalog->cursor_count == 0) {
-        sql_clear_starts(vtab->catalog);
+    if (!vtab->catalog->options) { /* A session checks its statement before it runs it. */
+        if (vtab->catalog->cursor_count == 0) {
+            sql_clear_starts(vtab->catalog);
+        }
+        TRY(sql_check_running_statements(vtab, reterr));
     }
-    TRY(sql_check_running_statements(vtab, reterr));
     enum pyr_err err = sql_vtab_check(vtab, reterr);
     if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
         sql_catalog_replan(vtab->catalog);

@@ -45,6 +45,9 @@ enum {
     "the oldest records of '%.64s' were deleted, and some may have been in the range of time"
 #define SQL_NOTE_ROUNDED \
     "the field %s has a number that SQL has rounded; the column value has all its digits"
+#define SQL_NOTE_CUT                                                                               \
+    "the field %s has a text with a NUL, at which SQLite's JSON functions may end it; the column " \
+    "value has all of it"
 #define SQL_NOTE_HIDDEN_FIELD                                                                \
     "the column %s is the record's own, and hides the JSON field of that name; to read the " \
     "field, write value ->> '%s'"
@@ -190,6 +193,7 @@ struct sql_catalog {
      * "". */
     char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
     char rounded_field[64];   /* The first field whose number the statement has rounded, or "". */
+    char cut_field[64];       /* The same for a text that a JSON function has cut at a NUL. */
     char trimmed_topic[64];   /* The first topic that needs SQL_NOTE_DELETED, or "". */
     bool defers_new_fields;   /* The session can still drop its rows and start over (fields.h). */
     bool has_new_fields;      /* `SELECT *` has met a field that its columns lack. */
@@ -374,6 +378,10 @@ void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error 
 /** Return @column, which is not `value` or `headers`, of the current row, or NULL if it is
  * malformed or memory runs out. The result is valid until the next call or row. */
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column);
+
+/** Add a note if SQLite's JSON functions would round a number or cut a text in @json, which is the
+ * current value of @field in @vtab. */
+void sql_note_conversion(const struct sql_vtab *vtab, const char *field, struct bytes json);
 
 /** Return SQLITE_ERROR if the value of the current row is neither NULL nor JSON. */
 int sql_cursor_validate(struct sql_cursor *cursor);

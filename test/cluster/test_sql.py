@@ -84,6 +84,8 @@ REFUSED_TIMES = [
             "SELECT max(timestamp) m FROM av HAVING m > '2027-01-01'",
             "SELECT id FROM ev WHERE timestamp > (SELECT datetime('now', '-1 hour'))",
             "SELECT id FROM ev WHERE timestamp > '2027'",
+            "CREATE TEMP TABLE seen AS SELECT '2027-01-01' day; SELECT id FROM ev WHERE timestamp > (SELECT day FROM seen)",
+            """SELECT at FROM ev, json_each('["2027-01-01"]') j WHERE timestamp > j.value""",
             "SELECT id FROM ev WHERE timestamp LIKE '2027-01%'",
             "SELECT id FROM ev WHERE timestamp > '2027-01'",
             "SELECT id FROM ev WHERE timestamp > '2027/01/01'",
@@ -93,6 +95,7 @@ REFUSED_TIMES = [
         ]
     ),
     *((f"SELECT at FROM av WHERE at > {number}", "unixepoch(") for number in ["1799055000000", "timestamp", "strftime('%s', 'now')"]),
+    ("SELECT id FROM ev WHERE timestamp > substr(at, 1, 10)", "write unixepoch("),
     ("SELECT id FROM ev WHERE timestamp / 1000 > strftime('%s', 'now', '-1 hour')", "write unixepoch("),
     *(
         (f"SELECT id FROM ev WHERE date({number}) = '2027-01-04'", "date(timestamp / 1000, 'unixepoch')")

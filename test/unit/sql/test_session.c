@@ -667,6 +667,96 @@ TEST(sql, refuses_to_compare_a_time_with_a_number)
     fixture_close(&fixture);
 }
 
+TEST(sql, follows_a_time_through_functions_and_local_tables)
+{
+    static const char *const cases[][2] = {
+        {"CREATE TEMP TABLE copy AS SELECT ms, at FROM users", ""},
+        {"CREATE TEMP TABLE plain(day PRIMARY KEY, n) WITHOUT ROWID", ""},
+        {"INSERT INTO plain VALUES ('2027-01-02', 1)", ""},
+        {"SELECT 1 FROM users WHERE ms > substr(at, 1, 10)", "text function"},
+        {"SELECT 1 FROM users WHERE substr(at, 1, 4) = 2027", "text function"},
+        {"SELECT 1 FROM users WHERE CAST(unixepoch() AS INTEGER) > printf('%d-%d', ms, ms)",
+         "text function"},
+        {"SELECT 1 FROM users WHERE ms > at || ''", "with a number"},
+        {"SELECT 1 FROM users WHERE upper(at) > 'yesterday'", "not a time"},
+        {"SELECT 1 FROM users WHERE replace(substr(at, 1, 10), '-', '/') > '2027-01-02'",
+         "another format"},
+        {"SELECT trim(at) - 1 FROM users", "cannot calculate"},
+        {"SELECT 1 FROM users WHERE value -> 'trip' ->> 'start' > 5", "with a number"},
+        {"SELECT 1 FROM users, json_each(stops) s WHERE s.value > 5", "with a number"},
+        {"SELECT 1 FROM users u, json_each(u.value, '$.legs') l WHERE l.value ->> 'ms' > "
+         "'2027-01-02'",
+         "with a number"},
+        {"SELECT date(t.atom) FROM users u, json_tree(u.value, '$.legs') t",
+         "cannot read milliseconds"},
+        {"SELECT 1 FROM users WHERE ms IN (SELECT value FROM json_each('[\"2027-01-02\"]'))",
+         "with a number"},
+        {"SELECT 1 FROM users WHERE unixepoch() > key", "with a text"},
+        {"SELECT 1 FROM users WHERE ms > (SELECT max(at) FROM copy)", "with a number"},
+        {"SELECT 1 FROM copy WHERE ms > '2027-01-02'", "with a number"},
+        {"SELECT 1 FROM plain WHERE day > 5", "with a number"},
+        {"CREATE INDEX temp.by_time ON copy(at)", "add COLLATE"},
+        {"SELECT 1 FROM users CROSS JOIN plain ON day = at", "add COLLATE"},
+        /* These are right. */
+        {"SELECT count(*) FROM users WHERE CAST(substr(at, 1, 4) AS INTEGER) = 2027", "5|"},
+        {"SELECT count(*) FROM users WHERE substr(at, 12, 5) > '09:00'", "2|"},
+        {"SELECT count(*) FROM users u, json_each(u.value) m WHERE m.key = 'ms' AND m.value > 2",
+         "2|"},
+        {"SELECT max(s.value) FROM users, json_each(stops) s", "2027-01-02T00:00:01.500Z|"},
+        {"SELECT ms FROM copy WHERE at > '2027-01-02 00:20' ORDER BY at DESC", "4|3|"},
+        {"SELECT count(*) FROM users WHERE key < 'a'", "6|"},
+    };
+    struct fixture fixture;
+    open_events(&fixture, false);
+    put(&fixture, "2027-01-02",
+        "{\"trip\":{\"start\":\"2027-01-02\"},\"legs\":[{\"ms\":1799055000000}],"
+        "\"stops\":[\"2027-01-02T00:00:01Z\",\"2027-01-02T00:00:01.500Z\"]}");
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        const char *result = run(&fixture, cases[index][0]);
+        bool is_refusal = strchr(cases[index][1], ' ') != NULL;
+        bool is_expected = is_refusal ? strstr(result, cases[index][1]) != NULL
+                                      : strcmp(result, cases[index][1]) == 0;
+        if (!is_expected) {
+            CHECK_TEXT(result, cases[index][0]);
+        }
+    }
+    fixture_close(&fixture);
+}
+
+TEST(sql, notes_what_a_json_function_rounds_or_cuts)
+{
+    static const char *const cases[][2] = {
+        {"SELECT value ->> 'big' FROM users", "big has a number"},
+        {"SELECT json_extract(value, '$.list[1].big') FROM users", "has a number"},
+        {"SELECT value -> 'list' -> 1 ->> 'big' FROM users", "has a number"},
+        {"SELECT inner_json ->> 'big' FROM users", "inner_json has a number"},
+        {"SELECT value ->> ('b' || substr(key, 1, 0) || 'ig') FROM users", "value has a number"},
+        {"SELECT e.value FROM users u, json_each(u.value, '$.numbers') e", "numbers has a number"},
+        {"SELECT value ->> 'nul' FROM users", "nul has a text with a NUL"},
+        {"SELECT e.atom FROM users u, json_tree(u.value) e", "value has a text with a NUL"},
+        {"SELECT value -> 'big', value ->> 'list', value ->> 'at', value ->> 'escaped', nul FROM "
+         "users",
+         NULL},
+        {"SELECT e.key FROM users u, json_each(u.value) e", NULL},
+    };
+    struct fixture fixture;
+    open_events(&fixture, false);
+    put(&fixture, "odd",
+        "{\"big\":1234567890123456.78,\"list\":[1,{\"big\":1e400}],\"numbers\":[1, "
+        "9223372036854775808],"
+        "\"inner_json\":\"{\\\"big\\\":1e400}\",\"nul\":\"a\\u0000b\",\"escaped\":\"\\\\u0000 "
+        "1e400\"}");
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        CHECK(!strstr(run(&fixture, cases[index][0]), "PYR_ERR"));
+        const char *note = fixture.result.note;
+        bool is_expected = cases[index][1] ? note && strstr(note, cases[index][1]) : !note;
+        CHECK_TEXT(is_expected ? "" : cases[index][0], "");
+    }
+    fixture_close(&fixture);
+}
+
 /* These use the same registers or temporary tables for times and numbers, or look like the refused
  * comparisons. */
 TEST(sql, accepts_times_next_to_numbers)
