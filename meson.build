@@ -2,7 +2,7 @@
 # Pyralog's modules form layers, and each module links only against lower layers (src/README.md).
 # libdir is set because Meson defaults to lib64 without dpkg-dev, and Debian's linker and pkg-config do not search there.
 project('pyralog', 'c',
-  version: '0.4.0',
+  version: '0.5.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.1',
   default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true', 'libdir=lib'])

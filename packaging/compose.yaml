@@ -6,7 +6,7 @@
 name: pyralog
 
 x-container: &container
-  image: localhost/pyralog:0.4.0
+  image: localhost/pyralog:0.5.0
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

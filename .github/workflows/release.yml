@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# For a tag such as v0.4.0: build and test the packages, and attach them to a draft release. A maintainer publishes the draft.
+# For a tag such as v0.5.0: build and test the packages, and attach them to a draft release. A maintainer publishes the draft.
 name: Release
 
 on:

@@ -11,7 +11,7 @@ import org.testcontainers.containers.wait.strategy.Wait;
 
 public class PyralogContainer extends GenericContainer<PyralogContainer> {
     public PyralogContainer() {
-        super("localhost/pyralog:0.4.0");
+        super("localhost/pyralog:0.5.0");
         withExposedPorts(9092, 9194);
         waitingFor(Wait.forHttp("/ready").forPort(9194));
     }

@@ -15,7 +15,7 @@ import (
 
 // runPyralog returns the container and its bootstrap address. The caller must terminate the container.
 func runPyralog(ctx context.Context) (testcontainers.Container, string, error) {
-	container, err := testcontainers.Run(ctx, "localhost/pyralog:0.4.0",
+	container, err := testcontainers.Run(ctx, "localhost/pyralog:0.5.0",
 		testcontainers.WithExposedPorts("9092/tcp", "9194/tcp"),
 		testcontainers.WithWaitStrategy(wait.ForHTTP("/ready").WithPort("9194/tcp")))
 	if err != nil {

@@ -10,7 +10,7 @@ from testcontainers.core.wait_strategies import HttpWaitStrategy
 
 
 class PyralogContainer(DockerContainer):
-    def __init__(self, image="localhost/pyralog:0.4.0"):
+    def __init__(self, image="localhost/pyralog:0.5.0"):
         super().__init__(image)
         self.with_exposed_ports(9092, 9194)
         self.waiting_for(HttpWaitStrategy(9194, "/ready"))

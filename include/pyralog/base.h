@@ -83,7 +83,7 @@ PYR_API const char *pyr_err_text(enum pyr_err err);
  *     printf("%s: %s\n", pyr_version(), pyr_version_details());
  */
 
-/** Return this library's version, such as "0.4.0". */
+/** Return this library's version, such as "0.5.0". */
 PYR_API const char *pyr_version(void);
 
 /** Return one line with the version, the git commit, the linked libraries and the built-in
