@@ -74,7 +74,8 @@ TEST(kv_full, reopens_with_the_same_options)
         struct full_table table = {.store = store};
         pyr_kv_options_init(&table.options);
         table.options.sync = PYR_SYNC_OS;
-        table.options.memory_max_size = (2 * MIB) + (round * 50 * KIB);
+        /* In a smaller table, the holes that KV-20 allows can take all that the deletes free. */
+        table.options.memory_max_size = (4 * MIB) + (round * 50 * KIB);
         table.options.is_ordered = round % 4 > 0;
         table.options.indexes = &index;
         table.options.index_count = round % 4 > 1;
