@@ -8,7 +8,7 @@ project('pyralog', 'c',
   default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true', 'libdir=lib'])
 
 cc = meson.get_compiler('c')
-python = import('python').find_installation()
+python = find_program(run_command('tools/python.sh', check: true).stdout().strip())
 if cc.sizeof('void *') < 8
   error('Pyralog needs a 64-bit machine: offsets, mappings and WAL positions are 64 bits wide.')
 endif

@@ -18,6 +18,10 @@ ROOT = Path(__file__).resolve().parent.parent
 KINDS = ["release", *sorted(path.stem for path in ROOT.glob("tools/meson/*.ini"))]
 # Cross builds run under an emulator, with the libraries that tools/sysroot.py downloads.
 EMULATORS = {"arm64": "qemu-aarch64-static", "s390x": "qemu-s390x-static"}
+# Without this version, tools/python.sh chooses the system's Python, which cannot build or run bindings/python.
+PYTHON_VERSION = (ROOT / ".python-version").read_text().strip()
+IS_PYTHON_TOO_OLD = sys.version_info < tuple(map(int, PYTHON_VERSION.split(".")))
+PYTHON_TOO_OLD = f"the Python package needs Python {PYTHON_VERSION}, and there is no python{PYTHON_VERSION} on the PATH"
 
 
 class Unavailable(Exception):

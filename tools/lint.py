@@ -42,7 +42,7 @@ CLANG_TIDY = "clang-tidy"
 CLANG_FORMAT = "clang-format"
 # Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
 FORMAT_VERSION = "version 14."
-RUFF_VERSION = "0.17.8"
+RUFF_VERSION = "0.17.9"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 # Only gcc knows the first of these flags. The others do not change any finding, and differ between checkouts.
 FLAGS_IGNORED = ("-mstringop-strategy", "-ffile-prefix-map", "-Werror")

@@ -74,8 +74,14 @@ def main():
     options = parser.parse_args()
     if unknown := set(options.kinds) - set(KINDS):
         parser.error(f"unknown kind {unknown.pop()}; choose from {', '.join(KINDS)}")
+    kinds = set(options.kinds or KINDS)
+    if "wheel" in kinds and build.IS_PYTHON_TOO_OLD:
+        if options.kinds:
+            sys.exit(f"package: cannot build the wheel: {build.PYTHON_TOO_OLD}")
+        print(f"package: leaving out the wheel: {build.PYTHON_TOO_OLD}")
+        kinds.remove("wheel")
     try:
-        pack(set(options.kinds or KINDS), [TARGETS[arch] for arch in options.arch or TARGETS])
+        pack(kinds, [TARGETS[arch] for arch in options.arch or TARGETS])
     except build.Unavailable as reason:
         sys.exit(f"package: {reason}")
 

@@ -6,4 +6,4 @@ set -euo pipefail
 tools=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 [ "${1-}" = --help ] || bash "$tools/setup.sh" package </dev/null
-exec /usr/bin/python3 -B "$tools/package.py" "$@"
+exec "$(bash "$tools/python.sh")" -B "$tools/package.py" "$@"

@@ -18,9 +18,10 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 build=$root/build
 
 bash "$root/tools/setup.sh" run </dev/null
+python=$(bash "$root/tools/python.sh")
 mkdir -p "$build"
 # The lock waits for a test run that is using build/.
-flock "$build/.lock" python3 -B "$root/tools/build.py" release src/cli/pyralog src/cli/pyralog-load </dev/null
+flock "$build/.lock" "$python" -B "$root/tools/build.py" release src/cli/pyralog src/cli/pyralog-load </dev/null
 next_steps=$(bash "$root/tools/link.sh")
 
 # Keep the data under build/, because /tmp may be a tmpfs, where fsync costs nothing.

@@ -39,12 +39,12 @@ packages_run=(
 # Only the compiler for the other architecture is a separate package.
 [ "$HOSTTYPE" = aarch64 ] && cross_compiler=g++-x86-64-linux-gnu || cross_compiler=g++-aarch64-linux-gnu
 packages_package=(
-    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates debian-archive-keyring
+    debhelper dpkg-dev make patch cmake nasm buildah python3-venv ca-certificates debian-archive-keyring
     "$cross_compiler"
 )
 packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
-    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind libuv1-dev
+    curl iproute2 libtcmalloc-minimal4 valgrind libuv1-dev
 )
 packages_ci=(abigail-tools ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from PyPI.
@@ -52,7 +52,7 @@ packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
-packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc podman qemu-user-static)
+packages_interop+=("${packages_package[@]}" lintian debootstrap systemd runc podman qemu-user-static)
 # Go, Rust and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v cargo >/dev/null || packages_interop+=(cargo)
@@ -86,8 +86,7 @@ declare -A provides=(
     [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
     [libuv1-dev]="header uv.h" [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
-    [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
-    [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
+    [python3-venv]="module ensurepip"
     [llvm]=unchecked [libclang-rt-dev]=unchecked [ca-certificates]=unchecked
     [mkdocs-material]="module material" [python3-pymdownx]="module pymdownx"
 )

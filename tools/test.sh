@@ -5,13 +5,9 @@
 set -u
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd) || exit 1
 
-# Debian's Python is optimized, and starts several times faster than a version manager's wrapper.
-python=python3
-[ ! -e /etc/debian_version ] || python=/usr/bin/python3
-
 # setup.sh installs Python, or says that the system is too old. suite.py installs the packages of the tests that will run.
-if ! "$python" -c 'import json, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null &&
-    ! bash "$root/tools/setup.sh" run </dev/null; then
+find_python() { python=$(bash "$root/tools/python.sh"); }
+if ! find_python && ! { bash "$root/tools/setup.sh" run </dev/null && find_python; }; then
     printf 'FAILED: cannot install the required packages\n0 passed, 1 failed, 0 skipped\n'
     exit 1
 fi

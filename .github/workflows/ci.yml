@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     container:
-      image: debian:12
+      image: python:3.15-slim-bookworm # Debian 12 with the Python of .python-version
       # The tests use io_uring, loop devices and namespaces, which Docker blocks by default. --init reaps killed processes.
       options: --privileged --init --shm-size=10g --volume /dev:/dev
     steps:

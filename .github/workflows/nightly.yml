@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:12
+      image: python:3.15-slim-bookworm # Debian 12 with the Python of .python-version
       # The tests use io_uring, loop devices, namespaces and control groups, which Docker blocks by default.
       options: --privileged --init --cgroupns=host --shm-size=10g --volume /dev:/dev
     steps:

@@ -57,7 +57,7 @@ def create_link(delay_s):
     fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"far", IFF_TUN | IFF_NO_PI))
     for words in "link set lo up", f"address add {NEAR} peer {FAR} dev far", "link set far mtu 65000 txqueuelen 5000 up":
         subprocess.run(["ip", *words.split()], check=True)
-    multiprocessing.Process(target=reflect, args=[device, delay_s], daemon=True).start()
+    multiprocessing.get_context("fork").Process(target=reflect, args=[device, delay_s], daemon=True).start()
 
 
 @contextlib.contextmanager

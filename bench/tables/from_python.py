@@ -12,7 +12,6 @@ import tempfile
 import time
 from pathlib import Path
 
-PYTHON = "/usr/bin/python3"  # It has Debian's cffi and setuptools.
 KEYS, VALUE, BATCH, ROUNDS = 200_000, b"v" * 100, 1000, 3
 FIGURES = ("get", "scanned row", "open")
 
@@ -40,14 +39,18 @@ def measure(directory):
 
 def run(execute, builds, directory):
     """Yield the results. @builds are the meson build directories of this version and of 0.4.0, by their source trees."""
+    sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "test" / "interop"))
+    import interop
+
+    python = interop.virtualenv(*interop.BUILD_PACKAGES) / "bin" / "python"
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
         packages = [Path(scratch, f"package{number}") for number in range(len(builds))]
         for package, (tree, build) in zip(packages, builds.items()):
             execute(["ninja", "-C", build, "src/lib/libpyralog.a"])
-            setup = [PYTHON, "setup.py", "build", f"--build-lib={package}", f"--build-temp={scratch}"]
+            setup = [python, "setup.py", "build", f"--build-lib={package}", f"--build-temp={scratch}"]
             execute(["env", "-C", tree / "bindings" / "python", *setup], None, {"PYRALOG_BUILD": str(build)})
         rounds = [
-            [json.loads(execute([PYTHON, __file__, f"{package}.{number}"], None, {"PYTHONPATH": str(package)})) for package in packages]
+            [json.loads(execute([python, __file__, f"{package}.{number}"], None, {"PYTHONPATH": str(package)})) for package in packages]
             for number in range(ROUNDS)
         ]
     for index, figure in enumerate(FIGURES):

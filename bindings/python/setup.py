@@ -93,7 +93,7 @@ def bundled_files():
 class BuildExtension(build_ext):
     def build_extension(self, extension):
         if not Path(sysconfig.get_path("include"), "Python.h").exists():
-            sys.exit("pyralog: Python's C headers are missing. On Debian, install the package python3-dev.")
+            sys.exit("pyralog: Python's C headers are missing. Install the development files of this Python.")
         extension.extra_link_args = [*build_library(), "-Wl,-z,relro,-z,now"]
         ffi = cffi.FFI()
         ffi.cdef(read_declarations())
@@ -106,7 +106,7 @@ class BuildExtension(build_ext):
 if not (INCLUDE / "pyralog.h").exists():
     sys.exit(
         f"pyralog: {INCLUDE}/pyralog.h does not exist. This package must be built inside a clone of "
-        "Pyralog: run `pip install ./bindings/python` there, with pip 21.3 or later."
+        "Pyralog: run `pip install ./bindings/python` there."
     )
 WORK.mkdir(parents=True, exist_ok=True)
 shutil.rmtree(WORK / "build", ignore_errors=True)  # It may have files for another architecture.
@@ -120,6 +120,6 @@ setup(
     options={
         "build": {"build_base": str(WORK / "build"), "force": True},
         "egg_info": {"egg_base": str(WORK)},
-        "bdist_wheel": {"py_limited_api": "cp311"},
+        "bdist_wheel": {"py_limited_api": "cp315"},
     },
 )

@@ -14,6 +14,7 @@ import re
 import select
 import signal
 import subprocess
+import sys
 import unittest
 import urllib.request
 
@@ -378,8 +379,7 @@ class Sql(unittest.TestCase):
         self.need_extension()
         code = re.search(r"```python\n(.*?)```", (harness.ROOT / "docs/guides/sql.md").read_text(), re.S)[1]
         code = code.replace("libpyralog_sql", str(self.extension)).replace("127.0.0.1:9192", self.address)
-        # Debian's Python can load extensions, which not every build of Python can.
-        output = subprocess.run(["/usr/bin/python3", "-c", code], capture_output=True, text=True, timeout=120, check=False)
+        output = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=False)
         expected = self.sqlite3(self.plain + "SELECT key FROM users WHERE age > 40;").replace('"', "").split()[1:]
         self.assertEqual(sorted(re.findall(r"'(.*?)'", output.stdout)), sorted(expected), output.stderr)
 
@@ -587,7 +587,7 @@ for commands in [], {[list(map(str, command)) for command in changes]}, []:
         print(db.execute("SELECT key FROM again").fetchall())
     except sqlite3.Error as error:
         print(error)"""
-        output = subprocess.run(["/usr/bin/python3", "-c", code], capture_output=True, text=True, timeout=120, check=False)
+        output = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=False)
         self.assertRegex(output.stdout, r"^\[\('old',\)\]\n.*run the query again\n\[\('new',\)\]\n$", output.stderr)
 
     def test_shell(self):

@@ -8,6 +8,7 @@ import re
 import select
 import shutil
 import subprocess
+import sys
 import tempfile
 import termios
 import threading
@@ -346,5 +347,5 @@ db.enable_load_extension(True)
 db.load_extension("{extension}")
 db.execute("SELECT pyralog_connect('', 'leader', '{self.profile}')").fetchall()
 print(db.execute("SELECT key FROM lite").fetchall())"""
-        done = subprocess.run(["/usr/bin/python3", "-c", code], capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
         self.assertEqual(done.stdout, "[('key',)]\n", done.stderr)

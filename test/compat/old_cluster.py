@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Move the data of a running cluster of version 0.3.0 into this version, in each way that docs/guides/upgrade.md describes.
 

@@ -6,7 +6,6 @@ that tests send themselves.
 """
 
 import contextlib
-import hashlib
 import http.client
 import json
 import re
@@ -16,7 +15,6 @@ import sys
 import time
 import urllib.parse
 import urllib.request
-import zipfile
 from pathlib import Path
 
 import harness
@@ -25,27 +23,17 @@ sys.path.append(str(harness.ROOT / "test" / "interop"))
 import interop
 
 PACKAGE, SHA256 = "seaweedfs-4.18-hfc2019e_0", "9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288"
-BOTOCORE = "1.35.99"
+BOTOCORE = "1.45.15"
 BUCKET, KEY_ID, USER_ID, READER_ID, SECRET = "pyralog", "AKIATESTADMIN", "AKIATESTUSER", "AKIATESTREADER", "secret/of+the/tests"
 
 
 def unpack(directory):
-    archive = directory / "package.conda"
-    urllib.request.urlretrieve(f"https://conda.anaconda.org/conda-forge/linux-64/{PACKAGE}.conda", archive)
-    assert hashlib.sha256(archive.read_bytes()).hexdigest() == SHA256, f"{PACKAGE} has the wrong checksum"
-    with zipfile.ZipFile(archive) as package:
-        subprocess.run(["tar", "--zstd", "-x", "bin/weed"], input=package.read(f"pkg-{PACKAGE}.tar.zst"), cwd=directory, check=True)
-    archive.unlink()
-
-
-def install_botocore(directory):
-    interop.run(sys.executable, "-m", "venv", directory / "installer")
-    interop.run(directory / "installer" / "bin" / "pip", "install", "--only-binary=:all:", "--target", directory, f"botocore=={BOTOCORE}")
+    interop.unpack_conda(f"linux-64/{PACKAGE}", SHA256, directory, "bin/weed")
 
 
 def install():
     """Make botocore importable, and return the path of weed."""
-    sys.path.insert(0, str(interop.cached(f"botocore-{BOTOCORE}", install_botocore)))
+    interop.make_importable(f"botocore=={BOTOCORE}")
     return shutil.which("weed") or interop.cached(PACKAGE, unpack) / "bin" / "weed"
 
 

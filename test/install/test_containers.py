@@ -5,8 +5,7 @@ import json
 import re
 import shutil
 
-from chroot import released, run
-import yaml
+from chroot import interop, released, run
 from engine import EngineCase, unpack_image
 from shared import ROOT
 
@@ -105,6 +104,9 @@ class Containers(EngineCase):
 
     def test_compose(self):
         """containers: the compose file forms a secure cluster that serves both the host and other containers"""
+        interop.make_importable("pyyaml==6.0.5")
+        import yaml
+
         compose = yaml.safe_load((ROOT / "packaging" / "compose.yaml").read_text())
         services = {}
         for name, service in compose["services"].items():

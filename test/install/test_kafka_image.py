@@ -7,7 +7,6 @@ Testcontainers talks to Podman's Docker API. Ryuk, its cleanup container, is tur
 import hashlib
 import os
 import subprocess
-import sys
 import unittest
 
 from chroot import NATIVE_ARCH, Network, Server, interop, released, run, wait_for
@@ -15,7 +14,7 @@ from shared import ROOT, Case
 
 PROGRAMS = ROOT / "test/install/testcontainers"
 # Testcontainers' Kafka module imports `packaging`, but does not declare that dependency.
-PYTHON_PACKAGES = ["testcontainers==4.15.0", "confluent-kafka==2.16.2", "packaging==26.4"]
+PYTHON_PACKAGES = ["testcontainers==4.16.0", "confluent-kafka==2.16.2", "packaging==26.4"]
 MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 # Without default_ulimits, Podman asks for more than a nested container may give.
 ENGINE_SETTINGS = """[containers]
@@ -100,12 +99,7 @@ class KafkaImage(Case):
 
     def test_python(self):
         """kafka image: Testcontainers' Python module starts it, also in KRaft mode under a tag that the module accepts"""
-
-        def fill(directory):
-            run(sys.executable, "-m", "venv", directory)
-            run(directory / "bin/pip", "install", "--only-binary=:all:", *PYTHON_PACKAGES)
-
-        python = interop.cached("-".join([*PYTHON_PACKAGES, sys.implementation.cache_tag]).replace("==", "-"), fill) / "bin/python"
+        python = interop.virtualenv(*PYTHON_PACKAGES) / "bin/python"
         self.podman("tag", self.image, "localhost/pyralog-kafka:7.0.0")
         for arguments in ([self.image], ["localhost/pyralog-kafka:7.0.0", "--kraft"]):
             self.assertIn("read hello", run(*self.enter, python, PROGRAMS / "kafka_module.py", *arguments))

@@ -3,8 +3,14 @@
 
 import os
 import shutil
+import sys
+import unittest
 
+from build import IS_PYTHON_TOO_OLD, PYTHON_TOO_OLD
 from shared import ROOT, Case
+
+sys.path.append(str(ROOT / "test" / "interop"))
+import interop
 
 PACKAGE = ROOT / "bindings" / "python"
 USER_PROGRAM = """import pyralog
@@ -16,15 +22,17 @@ with pyralog.Store("data") as store:
 """
 
 
+@unittest.skipIf(IS_PYTHON_TOO_OLD, PYTHON_TOO_OLD)
 class Pip(Case):
     def pip_install(self, source, status=0):
         self.python = self.directory / "venv" / "bin" / "python"
-        self.run_program(["/usr/bin/python3", "-m", "venv", self.directory / "venv"])
+        self.run_program([sys.executable, "-m", "venv", self.directory / "venv"])
         env = {name: value for name, value in os.environ.items() if name != "PYRALOG_BUILD"}
         return self.run_program([self.python, "-m", "pip", "install", source], status, cwd=ROOT, env=env, timeout=1800)
 
     def mypy(self, *words, status=0):
-        return self.run_program(["mypy", "--strict", "--cache-dir", self.directory / "cache", *words], status, cwd=self.directory)
+        mypy = interop.virtualenv("mypy==2.5.0", "pytest==9.2.0") / "bin" / "mypy"
+        return self.run_program([mypy, "--strict", "--cache-dir", self.directory / "cache", *words], status, cwd=self.directory)
 
     def test_install(self):
         """pip: the install builds the library, leaves the source clean, and gives a working, typed package"""

@@ -18,21 +18,16 @@ from pathlib import Path
 
 import interop
 import registry
+from build import IS_PYTHON_TOO_OLD, PYTHON_TOO_OLD
 
-PACKAGES = ["pyarrow==27.0.0", "duckdb==2.0.1", "polars==2.2.0", "pandas==3.1.2", "cffi==2.0.0"]
+PACKAGES = ["pyarrow==27.0.0", "duckdb==2.0.1", "polars==2.2.0", "pandas==3.1.2", *interop.BUILD_PACKAGES]
 START = datetime(2027, 1, 1, tzinfo=UTC)
 pyralog = pa = pq = duckdb = polars = pandas = fastavro = None  # The modules, once they are installed.
 
 
 def install():
     """Return the directories with the third-party packages."""
-
-    def fill(directory):
-        interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(directory / "venv" / "bin" / "pip", "install", "--only-binary=:all:", "--target", directory / "packages", *PACKAGES)
-
-    versions = "-".join(package.partition("==")[2] for package in PACKAGES)
-    return [interop.cached(f"arrow-{versions}-{sys.implementation.cache_tag}", fill) / "packages", registry.install_python()]
+    return [interop.make_importable(*PACKAGES), registry.install_python()]
 
 
 def build_package(directory):
@@ -397,4 +392,7 @@ def run(target, report):
 
 
 if __name__ == "__main__":
-    interop.main(run, install, nodes=1)
+    if IS_PYTHON_TOO_OLD:
+        print(f"1..1\nok 1 - read_arrow # SKIP {PYTHON_TOO_OLD}")
+    else:
+        interop.main(run, install, nodes=1)

@@ -6,7 +6,6 @@ Unlike Debian's librdkafka, this one uses the flexible protocol versions, topic 
 """
 
 import importlib
-import sys
 import time
 import uuid
 
@@ -18,21 +17,8 @@ ck = admin_api = None  # The modules confluent_kafka and confluent_kafka.admin, 
 
 
 def install():
-    def fill(directory):
-        interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(
-            directory / "venv" / "bin" / "pip",
-            "install",
-            "--only-binary=:all:",
-            "--no-deps",
-            "--target",
-            directory / "packages",
-            f"confluent-kafka=={VERSION}",
-            "typing-extensions==4.15.0",
-        )
-
     global ck, admin_api
-    sys.path.insert(0, str(interop.cached(f"confluent-kafka-{VERSION}-{sys.implementation.cache_tag}", fill) / "packages"))
+    interop.make_importable(f"confluent-kafka=={VERSION}")
     ck, admin_api = map(importlib.import_module, ("confluent_kafka", "confluent_kafka.admin"))
 
 

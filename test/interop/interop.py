@@ -17,7 +17,9 @@ is how a failing test is compared with Apache Kafka.
 import argparse
 import contextlib
 import fcntl
+import hashlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -25,6 +27,8 @@ import sys
 import tempfile
 import time
 import traceback
+import urllib.request
+import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -37,6 +41,9 @@ CACHE = Path(os.environ.get("PYRALOG_INTEROP_CACHE", ROOT / "build" / "interop")
 OUTPUT_LINES_MAX = 40
 # A node must also shut down cleanly, unless it has more logs than it can close within its time limit.
 CLEAN_STOP_LOGS_MAX = 300
+# The packages that build bindings/python.
+CFFI = "cffi==2.1.1"
+BUILD_PACKAGES = [CFFI, "setuptools==84.2.1"]
 
 
 class CommandError(Exception):
@@ -104,6 +111,33 @@ def cached(name, fill):
             fill(directory)
             marker.touch()
     return directory
+
+
+def virtualenv(*packages):
+    """Return the directory of a virtual environment that has @packages from PyPI, such as "cffi==2.1.1"."""
+
+    def fill(directory):
+        run(sys.executable, "-m", "venv", directory)
+        run(directory / "bin" / "pip", "install", "--only-binary=:all:", *packages)
+
+    return cached(re.sub(r"[^\w.]+", "-", " ".join([*packages, sys.implementation.cache_tag])), fill)
+
+
+def make_importable(*packages):
+    """Install @packages from PyPI, add their directory to sys.path, and return it."""
+    (directory,) = virtualenv(*packages).glob("lib/python*/site-packages")
+    sys.path.insert(0, str(directory))
+    return directory
+
+
+def unpack_conda(package, sha256, directory, *members):
+    """Unpack conda-forge's @package, such as "linux-64/NAME-VERSION-BUILD", or only its files @members, into @directory."""
+    archive = directory / "package.conda"
+    urllib.request.urlretrieve(f"https://conda.anaconda.org/conda-forge/{package}.conda", archive)
+    assert hashlib.sha256(archive.read_bytes()).hexdigest() == sha256, f"{package} has the wrong checksum"
+    with zipfile.ZipFile(archive) as outer:
+        subprocess.run(["tar", "--zstd", "-x", *members], input=outer.read(f"pkg-{Path(package).name}.tar.zst"), cwd=directory, check=True)
+    archive.unlink()
 
 
 def save_log(name, output):

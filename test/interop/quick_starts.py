@@ -18,6 +18,7 @@ import interop
 import arrow_readers
 import confluent_python
 import franz_go
+from build import IS_PYTHON_TOO_OLD, PYTHON_TOO_OLD
 from manual_page import Page, downloads
 
 DOCS = interop.ROOT / "docs"
@@ -73,7 +74,11 @@ def main():
                 check_code(path)
                 follow(path, HAS_COMMITTED)
     for path in sorted(DOCS.glob("recipes/*.md")):
-        if report.wants(path.stem) and downloads(path.read_text()):
+        if not report.wants(path.stem) or not downloads(path.read_text()):
+            continue
+        if IS_PYTHON_TOO_OLD and "./bindings/python" in path.read_text():
+            report.skip(f"recipe: {path.stem}", PYTHON_TOO_OLD)
+        else:
             with report.case(f"recipe: {path.stem}"):
                 follow(path)
     print(f"1..{report.count}")

@@ -5,7 +5,6 @@ import base64
 import http.client
 import json
 import struct
-import sys
 
 import apache_kafka
 import interop
@@ -13,25 +12,15 @@ import interop
 PYTHON_PACKAGES = [
     "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2",
     "protobuf==7.37.1",
-    "googleapis-common-protos==1.76.0",
-    "fastavro==1.15.0",
+    "googleapis-common-protos==1.76.1",
+    "fastavro==1.16.0",
     "python-schema-registry-client==2.6.1",
 ]
 
 
 def install_python():
     """Make Confluent's client and the packages of its serializers importable, and return their directory."""
-
-    def fill(directory):
-        interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(
-            directory / "venv" / "bin" / "pip", "install", "--only-binary=:all:", "--target", directory / "packages", *PYTHON_PACKAGES
-        )
-
-    versions = "-".join(package.partition("==")[2] for package in PYTHON_PACKAGES)
-    packages = interop.cached(f"serializers-{versions}-{sys.implementation.cache_tag}", fill) / "packages"
-    sys.path.insert(0, str(packages))
-    return packages
+    return interop.make_importable(*PYTHON_PACKAGES)
 
 
 def fetch_artifact(artifact, directory):

@@ -3,32 +3,20 @@
 """Creates the topics of the package sentry-kafka-schemas, with the requests that Sentry sends and from a deployment file."""
 
 import json
-import sys
 
 import interop
 import confluent_python
-import yaml
 
-VERSION = "3.0.2"
+VERSION = "3.0.4"
 MIB = 1 << 20
 
 
 def read_topics():
     """Return {topic: its settings}."""
+    packages = interop.make_importable(f"sentry-kafka-schemas=={VERSION}", "pyyaml==6.0.5")
+    import yaml
 
-    def fill(directory):
-        interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(
-            directory / "venv/bin/pip",
-            "install",
-            "--only-binary=:all:",
-            "--no-deps",
-            "--target",
-            directory / "packages",
-            f"sentry-kafka-schemas=={VERSION}",
-        )
-
-    files = interop.cached(f"sentry-kafka-schemas-{VERSION}", fill).glob("packages/sentry_kafka_schemas/topics/*.yaml")
+    files = packages.glob("sentry_kafka_schemas/topics/*.yaml")
     topics = {path.stem: yaml.safe_load(path.read_text()).get("topic_creation_config", {}) for path in files}
     assert any(int(settings.get("max.message.bytes", 0)) > 16 * MIB for settings in topics.values())
     return topics

@@ -34,8 +34,8 @@ BINARIES = {
     "libjs-dygraphs": "MIT",
     "libprotobuf-dev": "BSD-3-Clause",
 }
-# For the Python extension, for the image, and for the header of libprotobuf's parser.
-EXTRAS = ["libpython3-dev", "ca-certificates", "libprotoc-dev"]
+# For the image, and for the header of libprotobuf's parser.
+EXTRAS = ["ca-certificates", "libprotoc-dev"]
 CFLAGS = "-O2 -fPIC -ffunction-sections -fdata-sections -fstack-protector-strong -D_FORTIFY_SOURCE=2"
 
 

@@ -9,14 +9,14 @@ from pathlib import Path
 from .libraries import CFLAGS
 from .target import OUTPUT, ROOT, VERSION, WORK, run
 
-TOOLS = ["setuptools==80.9.0", "cffi==1.17.1", "auditwheel==6.5.0", "patchelf==0.17.2.4"]
+TOOLS = ["setuptools==84.2.1", "cffi==2.1.1", "auditwheel==6.8.2", "patchelf==0.19.3.0"]
 # The extension module is linked against the C library of Debian 13, but uses nothing newer than this version; see old_glibc.c.
 POLICY = "manylinux_2_34"
 
 
 def install_tools():
     """Return the directory with the programs of a virtual environment that has TOOLS."""
-    environment = WORK / "python"
+    environment = WORK / sys.implementation.cache_tag
     if not environment.exists():
         run(sys.executable, "-m", "venv", environment)
     run(environment / "bin" / "pip", "install", *TOOLS)
@@ -26,15 +26,14 @@ def install_tools():
 def pack(target):
     programs = install_tools()
     compiler = shlex.join(target.compiler)
-    (python_headers,) = target.sysroot.glob("usr/include/python3.*")
     old_glibc = target.directory / "old_glibc.o"
     run(*target.compiler, "-std=c17", *CFLAGS.split(), "-c", Path(__file__).with_name("old_glibc.c"), "-o", old_glibc)
+    # This Python's headers serve both architectures: the module uses only the stable ABI, whose types are the same on both.
     variables = {
         "PYRALOG_BUILD": target.build,
         "PYRALOG_BUNDLE": target.tree,
         "CC": compiler,
         "LDSHARED": f"{compiler} -shared -s -Wl,--gc-sections {shlex.quote(str(old_glibc))}",
-        "CPPFLAGS": f"-I{python_headers}",
         "PKG_CONFIG_LIBDIR": f"{target.libdir}/pkgconfig:{target.build}/meson-private",
         "_PYTHON_HOST_PLATFORM": f"linux-{target.cpu}",
     }

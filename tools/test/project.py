@@ -15,6 +15,7 @@ class ProjectCase(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="a clone ")))
         shutil.copytree(ROOT / "tools", self.root / "tools")
+        shutil.copy(ROOT / ".python-version", self.root)
         self.write("tools/setup.sh", 'echo "$1" >>"${0%/*}/levels"')
         self.write("test/harness/wrapper.py", (ROOT / "test/harness/wrapper.py").read_text())
         self.write("test/skips.txt", "")

@@ -28,6 +28,7 @@ class Run(unittest.TestCase):
         for name in ("run.sh", "link.sh"):
             shutil.copy(TOOLS / name, self.root / "tools")
         (self.root / "tools/setup.sh").write_text("exit 0\n")
+        (self.root / "tools/python.sh").write_text("echo python3\n")
         (self.fakes / "python3").write_text(FAKE_BUILD)
         (self.fakes / "python3").chmod(0o755)
         # Leave out the directories of a real Pyralog installation, and /usr/local/bin in particular.

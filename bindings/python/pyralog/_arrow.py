@@ -5,7 +5,7 @@ import importlib
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from ._handle import Resource, call
 from ._native import ffi, lib
@@ -13,8 +13,8 @@ from ._options import make_options
 from ._records import END, FIRST, gap_error
 from .errors import InvalidError, OutOfRangeError
 
-Position: TypeAlias = datetime | int | Mapping[int, int]
-Errors: TypeAlias = Literal["raise", "keep"]
+type Position = datetime | int | Mapping[int, int]
+type Errors = Literal["raise", "keep"]
 
 # The structs ArrowSchema and ArrowArray of Arrow's C data interface are at most ten words long.
 STRUCT = "uint64_t[10]"

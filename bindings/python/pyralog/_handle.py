@@ -17,12 +17,11 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from ._native import ffi, lib
 from .errors import BusyError, ClosedError, Error, ForkedError
 
-T = TypeVar("T")
 ERRORS = {kind.code: kind for kind in Error.__subclasses__()}
 # A long wait returns to Python this often, to notice Ctrl-C and close().
 WAIT_STEP_S = 0.1
@@ -58,7 +57,7 @@ def error_from_c(code: int, details: Any) -> Error:
 class Handle:
     """Owns one C handle. It never refers to a Resource, so that it cannot keep one alive."""
 
-    def __init__(self, kind: str, parent: "Handle | None", is_shared: bool, flush: Any, keep: object) -> None:
+    def __init__(self, kind: str, parent: Handle | None, is_shared: bool, flush: Any, keep: object) -> None:
         self.kind, self._parent, self._is_shared, self._flush = kind, parent, is_shared, flush
         self._keep = keep  # Memory that the C handle points to.
         self._slot = ffi.new(f"struct pyr_{kind} **")
@@ -88,7 +87,7 @@ class Handle:
 
         parent.run(open_child)
 
-    def run(self, body: Callable[..., T], *arguments: Any) -> T:
+    def run[T](self, body: Callable[..., T], *arguments: Any) -> T:
         """Return body(pointer, *arguments). The handle stays valid meanwhile, so `body` can copy the library's memory."""
         if _process is not self._process:
             raise ForkedError(f"the {self.kind} was opened before fork(); open another one in the child process")
@@ -118,7 +117,7 @@ class Handle:
 
         self.call(hand_over, *arguments)
 
-    def wait(self, attempt: Callable[[Any, int], T | None], timeout: float | None) -> T | None:
+    def wait[T](self, attempt: Callable[[Any, int], T | None], timeout: float | None) -> T | None:
         """Repeat attempt(pointer, timeout_ms) until it has a result, or for `timeout` seconds (None: forever)."""
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         while True:
@@ -134,7 +133,7 @@ class Handle:
         if self._flush:
             try:
                 self.call(self._flush)
-            except (ClosedError, ForkedError):
+            except ClosedError, ForkedError:
                 pass
 
     def close(self, *, wait: bool = True) -> None:
@@ -183,7 +182,7 @@ class Resource:
     def __init__(
         self,
         kind: str,
-        parent: "Resource | None",
+        parent: Resource | None,
         function: Any,
         *arguments: Any,
         is_shared: bool = True,

@@ -10,7 +10,7 @@ from ._options import encode_name
 from ._records import to_c
 from .errors import InvalidError
 
-Kind = Literal["text", "number", "bytes"]
+type Kind = Literal["text", "number", "bytes"]
 KINDS: tuple[Kind, ...] = ("text", "number", "bytes")  # In the order of enum pyr_kv_index_kind.
 
 

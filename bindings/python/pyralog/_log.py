@@ -85,7 +85,7 @@ class Log(Resource):
         """Write all appended records to stable storage, regardless of the sync policy."""
         self._handle.call(lib.pyr_log_sync)
 
-    def backup(self, path: "str | os.PathLike[str]") -> None:
+    def backup(self, path: str | os.PathLike[str]) -> None:
         """Copy the log, while it is in use, into the store at `path`, which is created if necessary.
 
         Calling this again copies only the new records. To restore, open `path` as a Store.

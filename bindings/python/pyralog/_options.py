@@ -3,15 +3,15 @@
 
 import os
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from ._native import ffi, lib
 from .errors import InvalidError
 
-Option: TypeAlias = "int | float | str | os.PathLike[str] | Mapping[str, Option]"
+type Option = int | float | str | os.PathLike[str] | Mapping[str, Option]
 
 
-def encode_name(name: "str | os.PathLike[str]") -> bytes:
+def encode_name(name: str | os.PathLike[str]) -> bytes:
     encoded = os.fsencode(name)
     if b"\0" in encoded:
         raise InvalidError("a name, path or option must not contain a NUL character")

@@ -13,8 +13,8 @@ FIRST: Final[int] = lib.PYR_READ_FIRST
 END: Final[int] = lib.PYR_READ_END
 """Start reading after the newest record."""
 
-Data = bytes | str
-Headers = Sequence[tuple[str, bytes | None]]
+type Data = bytes | str
+type Headers = Sequence[tuple[str, bytes | None]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ class Store(Resource):
     `options` are the fields of struct pyr_store_options.
     """
 
-    def __init__(self, path: "str | os.PathLike[str]", **options: Option) -> None:
+    def __init__(self, path: str | os.PathLike[str], **options: Option) -> None:
         keep: list[object] = []
         super().__init__("store", None, lib.pyr_store_open, encode_name(path), make_options("pyr_store_options", options, keep), keep=keep)
         self._path = os.path.abspath(path)
@@ -41,7 +41,7 @@ class Store(Resource):
         return list_tables(self._path)
 
 
-def list_tables(path: "str | os.PathLike[str]") -> list[str]:
+def list_tables(path: str | os.PathLike[str]) -> list[str]:
     """Return the sorted names of the tables in the store at `path`, which another process may have open."""
     slot = ffi.new("struct pyr_kv_list **")
     call(lib.pyr_kv_list, encode_name(path), slot)
@@ -49,7 +49,7 @@ def list_tables(path: "str | os.PathLike[str]") -> list[str]:
         return [ffi.string(name).decode() for name in tables.names[0 : tables.count]]
 
 
-def read_table(path: "str | os.PathLike[str]", name: str, *, indexes: Sequence[Index] | None = None, **options: Option) -> Table:
+def read_table(path: str | os.PathLike[str], name: str, *, indexes: Sequence[Index] | None = None, **options: Option) -> Table:
     """Return a read-only copy of a table as it is now. Another process may have the store at `path` open.
 
     The other arguments are those of Store.table.

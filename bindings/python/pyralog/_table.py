@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._arrow import ArrowSource, Errors, arrow_options
-from ._handle import Resource, T, call
+from ._handle import Resource, call
 from ._index import Index, index_from_c, indexes_to_c
 from ._log import Reader
 from ._native import ffi, lib
@@ -80,7 +80,7 @@ class Scan(Resource, Iterator[Entry]):
     def __next__(self) -> Entry:
         entry = None if self._handle.is_closed else next(self._entries, None)
         if entry is None:
-            self._entries = map(Entry, *self._read_page())
+            self._entries = map(Entry, *self._read_page(), strict=True)
             return next(self._entries)
         return entry
 
@@ -109,7 +109,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         self._has_ended = False  # Stays False if the table is closed, so that the commit reports the lost writes.
         self._conflict: ConditionError | None = None
 
-    def _run(self, body: Callable[[Any], T]) -> T:
+    def _run[T](self, body: Callable[[Any], T]) -> T:
         """Return body(pointer), or raise the transaction's error, so that a failed read never looks like a miss."""
 
         def checked(txn: Any) -> T:
@@ -362,7 +362,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         """Begin a transaction, for a `with` block. To retry after conflicts, use transact."""
         return Transaction(self)
 
-    def transact(self, body: Callable[[Transaction], T], *, attempts: int = 1000) -> T:
+    def transact[T](self, body: Callable[[Transaction], T], *, attempts: int = 1000) -> T:
         """Run `body` in a transaction and return its result. After a conflict, run it again, up to `attempts` times."""
         while True:
             transaction = self.transaction()
@@ -378,7 +378,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         """Let compaction remove the published events below `version`. Call this again after a restart."""
         self._handle.call(lib.pyr_kv_partition_events_done, partition, version)
 
-    def backup(self, path: "str | os.PathLike[str]") -> None:
+    def backup(self, path: str | os.PathLike[str]) -> None:
         """Copy an embedded table into the store at `path`, like Log.backup."""
 
         def copy(table: Any) -> None:

@@ -11,7 +11,7 @@ import itertools
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from . import _client, _log, _table
 from ._handle import Handle, Resource, error_from_c
@@ -22,13 +22,12 @@ from .errors import ClosedError, Error
 
 __all__ = ["Consumer", "Producer", "Watch"]
 
-T = TypeVar("T")
 
 # A task whose calls never have to wait lets the other tasks run after this many.
 _CALLS_PER_TURN = 100
 
 
-def _settle(future: asyncio.Future[T], result: T | Error) -> None:
+def _settle[T](future: asyncio.Future[T], result: T | Error) -> None:
     if future.done():
         return  # Its task was canceled.
     if isinstance(result, Error):
@@ -71,7 +70,7 @@ class _Descriptor:
         if next(self._calls) % _CALLS_PER_TURN == 0:
             await asyncio.sleep(0)
 
-    async def retry(self, attempt: Callable[[], T | None]) -> T:
+    async def retry[T](self, attempt: Callable[[], T | None]) -> T:
         """Call `attempt` until it returns a result. It must reset the descriptor when it returns None."""
         await self.take_turns()
         while (result := attempt()) is None:
@@ -190,7 +189,7 @@ class Producer(_AsyncResource):
         finally:
             self._polled = None
 
-    async def _poll_until(self, future: asyncio.Future[T]) -> T:
+    async def _poll_until[T](self, future: asyncio.Future[T]) -> T:
         self._waiter_count += 1
         self._poller = self._poller or asyncio.create_task(self._poll_forever())
         try:
