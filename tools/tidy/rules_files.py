@@ -20,6 +20,7 @@ ROOT_FILES = {
     "meson.build",
     "meson_options.txt",
     ".clang-format",
+    ".python-version",
     ".ruff.toml",
     ".clang-tidy",
     ".gitignore",
