@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Pyralog for Testcontainers. Needs org.testcontainers:testcontainers and org.apache.kafka:kafka-clients.
+// Pyralog for Testcontainers. Needs JDK 25, org.testcontainers:testcontainers and org.apache.kafka:kafka-clients.
 import com.github.dockerjava.api.command.InspectContainerResponse;
 import java.io.IOException;
 import java.util.Map;
@@ -33,12 +33,12 @@ public class PyralogContainer extends GenericContainer<PyralogContainer> {
         }
     }
 
-    public static void main(String[] arguments) throws Exception {
+    static void main() throws Exception {
         try (var pyralog = new PyralogContainer()) {
             pyralog.start();
             Map<String, Object> settings = Map.of("bootstrap.servers", pyralog.getBootstrapServers());
             try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
-                System.out.println("wrote offset " + producer.send(new ProducerRecord<>("orders", "hello")).get().offset());
+                IO.println("wrote offset " + producer.send(new ProducerRecord<>("orders", "hello")).get().offset());
             }
         }
     }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Pyralog for Testcontainers. Run it with: go mod init example && go mod tidy && go run .
+// Pyralog for Testcontainers. Run it with: go mod tidy && go run .
 package main
 
 import (
