@@ -20,6 +20,9 @@
 #   peers      test, plus the systems that the benchmarks compare against
 #   optional   only the packages that the other levels can do without
 #
+# Debian's CMake, Go, JDK, Maven, Node.js and Rust are too old for the levels package, clients and interop.
+# Install the versions that tools/toolchains.py lists.
+#
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
 # not start the services of installed packages, and concurrent runs wait for each other. An optional
@@ -39,7 +42,7 @@ packages_run=(
 # Only the compiler for the other architecture is a separate package.
 [ "$HOSTTYPE" = aarch64 ] && cross_compiler=g++-x86-64-linux-gnu || cross_compiler=g++-aarch64-linux-gnu
 packages_package=(
-    debhelper dpkg-dev make patch cmake nasm buildah python3-venv ca-certificates debian-archive-keyring
+    debhelper dpkg-dev make patch nasm buildah python3-venv ca-certificates debian-archive-keyring
     "$cross_compiler"
 )
 packages_test=(
@@ -51,12 +54,8 @@ packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from P
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
-packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
+packages_interop=(rapidjson-dev zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd runc podman qemu-user-static)
-# Go, Rust and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
-command -v go >/dev/null || packages_interop+=(golang-go)
-command -v cargo >/dev/null || packages_interop+=(cargo)
-command -v npm >/dev/null || packages_clients+=(npm)
 packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
 packages_guest=(qemu-system-x86 qemu-utils mmdebstrap)
 

@@ -28,6 +28,11 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # The part `upgrade` builds an earlier version.
+      - name: Install Node.js for KafkaJS
+        if: matrix.part == 'nodes'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits
       - name: Build and test

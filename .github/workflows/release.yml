@@ -25,9 +25,14 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           grep -qx "  version: '${GITHUB_REF_NAME#v}'," meson.build
-      - name: Test the packages
+      - name: Install the build tools
         run: |
           tools/setup.sh interop
+          python3 -m venv /opt/cmake
+          /opt/cmake/bin/pip install 'cmake==4.4.*'
+          ln -s /opt/cmake/bin/cmake /usr/local/bin
+      - name: Test the packages
+        run: |
           for name in archive containers wheel packages; do tools/test.sh --test "$name"; done
       - name: Build the packages
         run: tools/package.sh

@@ -10,12 +10,13 @@ import subprocess
 import unittest
 
 from chroot import NATIVE_ARCH, Network, Server, interop, released, run, wait_for
+import toolchains  # chroot has put tools on the path.
 from shared import ROOT, Case
 
 PROGRAMS = ROOT / "test/install/testcontainers"
 # Testcontainers' Kafka module imports `packaging`, but does not declare that dependency.
 PYTHON_PACKAGES = ["testcontainers==4.16.0", "confluent-kafka==2.16.2", "packaging==26.4"]
-MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 # Without default_ulimits, Podman asks for more than a nested container may give.
 ENGINE_SETTINGS = """[containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
@@ -80,6 +81,7 @@ class KafkaImage(Case):
         """kafka image: Testcontainers' Java module for apache/kafka starts it"""
 
         def fill(directory):
+            toolchains.require("javac", "mvn")
             run(
                 "mvn",
                 "--batch-mode",

@@ -27,9 +27,10 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = not sys.pycache_prefix
-sys.path.insert(0, str(HERE.parent / "harness"))
+sys.path[:0] = [str(HERE.parent / "harness"), str(HERE.parent.parent / "tools")]
 import harness  # noqa: E402
 import kafka_raw  # noqa: E402
+import toolchains  # noqa: E402
 
 HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
 JARS_SHA256 = {
@@ -39,7 +40,7 @@ JARS_SHA256 = {
 RELEASE = "4.4.0"
 CONNECTORS_RELEASE = "4.2.0"  # The latest for which Maven Central has the file connectors and MirrorMaker.
 LIBS = HOME / RELEASE
-COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
 START_SECONDS_MAX = 300
 SEPARATE_CONTROLLER = 0  # The node id of a controller that is not a broker.
@@ -66,18 +67,13 @@ def jars_sha256(release):
     return digest.hexdigest()
 
 
-def install_java():
-    if not shutil.which("javac") or not shutil.which("mvn"):
-        subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
-
-
 def install(release=RELEASE):
-    """Install a JDK, Maven and Kafka's jars, unless they are present."""
+    """Install Kafka's jars, unless they are present."""
     libs = HOME / release
     HOME.mkdir(parents=True, exist_ok=True)
     with open(HOME / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        install_java()
+        toolchains.require("javac", "mvn")
         if jars_sha256(release) == JARS_SHA256[release]:
             return
         shutil.rmtree(libs, ignore_errors=True)

@@ -6,16 +6,13 @@ Its TestGroupETL passes records through three consumer groups whose members come
 record arrives exactly once and in order.
 """
 
-import json
 import os
 import re
-import shutil
 
 import interop
+import golang
 
-MODULE = "github.com/twmb/franz-go@v1.22.3"
-# Debian 12's Go is too old for this module, but it can download a newer toolchain as a module.
-TOOLCHAIN = "go1.26.8"
+MODULE = "github.com/twmb/franz-go@v1.22.6"
 # A test function that calls one of these helpers contacts a broker.
 BROKER_HELPERS = re.compile(r"\b(newTestClient|tmpTopic|tmpTopicPartitions|tmpGroup|adm|getSeedBrokers)\(")
 RECORD_COUNT = 100_000  # Per ETL test. The suite's default is 500,000.
@@ -28,38 +25,10 @@ SETTINGS = {
 }
 
 
-def download(go, module, directory, env):
-    output = interop.run(go, "mod", "download", "-json", module, cwd=directory, env=env)
-    return json.loads(output[output.index("{") :])["Dir"]
-
-
-def install_go(directory):
-    """Download the Go toolchain to @directory/go. Return the path of its go command, and the environment for it."""
-    env = {
-        "GOPATH": str(directory / "go"),
-        "GOMODCACHE": str(directory / "go" / "modules"),
-        "GOCACHE": str(directory / "go" / "cache"),
-        "GOFLAGS": "-modcacherw",
-        "GOTOOLCHAIN": "local",
-        "CGO_ENABLED": "0",
-    }
-    architecture = interop.run("go", "env", "GOARCH", env=env).strip()
-    toolchain = download("go", f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}", directory, env)
-    interop.run("chmod", "-R", "+x", f"{toolchain}/bin", f"{toolchain}/pkg/tool")  # A module does not record file modes.
-    return f"{toolchain}/bin/go", env | {"GOROOT": toolchain}
-
-
-def build(directory):
-    go, env = install_go(directory)
-    shutil.copytree(download(go, MODULE, directory, env), directory / "source")
-    interop.run(
-        go, "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo", cwd=directory / "source", env=env, seconds_max=3600
-    )
-    shutil.rmtree(directory / "go")
-
-
 def install():
-    return interop.cached(f"franz-go-{MODULE.partition('@')[2]}-{TOOLCHAIN}", build)
+    return interop.cached(
+        f"franz-go-{MODULE.partition('@')[2]}", lambda directory: golang.build_tests(MODULE, "./pkg/kgo", directory / "kgo.test")
+    )
 
 
 def list_tests(package):

@@ -32,6 +32,7 @@ def install():
             EXAMPLE / "pom.xml",
             f"-DoutputDirectory={directory}",
             f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}",
+            "validate",
             apache_kafka.COPY_GOAL,
         ),
     )

@@ -24,6 +24,7 @@ from pathlib import Path
 import apache_kafka
 import interop
 from interop import harness
+import toolchains
 
 HOME = interop.HERE / "kafka_tests"
 JARS_SHA256 = {
@@ -117,7 +118,7 @@ def install_jars(release):
                 f"the jars in {directory} have the digest {found}, not {JARS_SHA256[release]}; if you changed pom.xml, update JARS_SHA256"
             )
 
-    apache_kafka.install_java()
+    toolchains.require("javac", "mvn")
     return interop.cached(f"kafka-tests-{release}-{JARS_SHA256[release][:12]}", download)
 
 

@@ -3,6 +3,7 @@
 """Test KafkaJS, a client that shares no code with the others and uses older protocol versions. The cases are in kafkajs.js."""
 
 import interop
+import toolchains
 
 VERSION = "2.2.4"
 SCRIPT = interop.HERE / "kafkajs.js"
@@ -10,6 +11,7 @@ SECONDS_MAX = 180
 
 
 def install():
+    toolchains.require("node")
     return interop.cached(
         f"kafkajs-{VERSION}",
         lambda directory: interop.run(

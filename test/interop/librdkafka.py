@@ -14,8 +14,9 @@ import time
 
 import apache_kafka
 import interop
+import toolchains
 
-PACKAGE_VERSION = "1.10.1"  # It has librdkafka 2.15.1.
+PACKAGE_VERSION = "1.11.1"  # It has librdkafka 2.16.0.
 # These tests run each subtest separately, because they are long or because only some subtests are exceptions. The
 # pattern matches the functions that are subtests.
 SPLIT_BY_FUNCTION = {
@@ -57,6 +58,7 @@ SETTINGS = {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node
 
 
 def build(directory):
+    toolchains.require("node")
     interop.run("npm", "pack", f"@confluentinc/kafka-javascript@{PACKAGE_VERSION}", cwd=directory)
     interop.run("tar", "-xf", next(directory.glob("*.tgz")), "package/deps/librdkafka", cwd=directory)
     source = (directory / "package" / "deps" / "librdkafka").rename(directory / "source")

@@ -2,32 +2,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check the traces that a cluster exports with the OpenTelemetry collector's own parser."""
 
-import hashlib
-import shutil
-
 import interop
 import collector  # interop has put test/harness on the path.
-import franz_go
+import golang
 import harness
 
-MODULE = "go.opentelemetry.io/collector/pdata@v1.71.0"
-SOURCE = interop.HERE / "otlp" / "main.go"
 TRACE_ID, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 COLLECTOR = collector.Collector()
 
 
-def build(directory):
-    go, env = franz_go.install_go(directory)
-    source = directory / "source"
-    source.mkdir()
-    shutil.copy(SOURCE, source)
-    for words in ["mod", "init", "parse"], ["get", MODULE], ["build", "-mod=mod", "-buildvcs=false", "-o", directory / "parse"]:
-        interop.run(go, *words, cwd=source, env=env)
-    shutil.rmtree(directory / "go")
-
-
 def install():
-    return interop.cached(f"otlp-{MODULE.partition('@')[2]}-{hashlib.sha256(SOURCE.read_bytes()).hexdigest()[:8]}", build)
+    return golang.install_program(interop.HERE / "otlp")
 
 
 def run(target, report):
@@ -74,7 +59,7 @@ def run(target, report):
             )
             for span in COLLECTOR.spans()
         ]
-        parsed = interop.run(install() / "parse", *paths).splitlines()
+        parsed = interop.run(install(), *paths).splitlines()
         assert parsed == sent, sorted(set(parsed) ^ set(sent))[:10]
 
 

@@ -2,43 +2,29 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check table histories from the cluster simulator and the chaos test with the Porcupine linearizability checker."""
 
-import hashlib
 import random
 import re
-import shutil
 import sys
 
 import interop
-import franz_go
+import golang
 
 sys.path.append(str(interop.ROOT / "test" / "chaos"))
 import harness
 import table_load
 
-MODULE = "github.com/anishathalye/porcupine@v1.3.1"
-SOURCE = interop.HERE / "porcupine" / "main.go"
 HISTORY_COUNT = 8
 SEEDS_MAX = 200
 CHANGES_PER_HISTORY = 10
 CHAOS_SECONDS = 20
 
 
-def build(directory):
-    go, env = franz_go.install_go(directory)
-    source = directory / "source"
-    source.mkdir()
-    shutil.copy(SOURCE, source)
-    for words in ["mod", "init", "check"], ["get", MODULE], ["build", "-mod=mod", "-buildvcs=false", "-o", directory / "check"]:
-        interop.run(go, *words, cwd=source, env=env)
-    shutil.rmtree(directory / "go")
-
-
 def install():
-    return interop.cached(f"porcupine-{MODULE.partition('@')[2]}-{hashlib.sha256(SOURCE.read_bytes()).hexdigest()[:8]}", build)
+    return golang.install_program(interop.HERE / "porcupine")
 
 
 def verdict(history):
-    return interop.run(install() / "check", lines=history).strip()
+    return interop.run(install(), lines=history).strip()
 
 
 def simulated_histories():

@@ -9,17 +9,12 @@ import subprocess
 from pathlib import Path
 
 import interop
-import franz_go
-
-
-def build(directory):
-    go, env = franz_go.install_go(directory)
-    interop.run(go, "build", "-o", directory / "pprof", "cmd/pprof", cwd=directory, env=env)  # What `go tool pprof` runs.
-    shutil.rmtree(directory / "go")
+import golang
 
 
 def install():
-    return interop.cached(f"pprof-{franz_go.TOOLCHAIN}", build)
+    """Build the program that `go tool pprof` runs."""
+    return interop.cached("pprof", lambda directory: golang.go("build", "-o", directory / "pprof", "cmd/pprof", cwd=directory))
 
 
 def run(target, report):

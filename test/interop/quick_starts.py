@@ -17,7 +17,7 @@ from pathlib import Path
 import interop
 import arrow_readers
 import confluent_python
-import franz_go
+import toolchains
 from build import IS_PYTHON_TOO_OLD, PYTHON_TOO_OLD
 from manual_page import Page, downloads
 
@@ -30,22 +30,19 @@ BUILD_SECONDS_MAX = 3600
 PAYMENTS = """{"country":"DE","total":30}\n{"country":"FR","total":12}\n{"country":"DE","total":5}"""
 # The commands that create the situation from which a recipe starts.
 SITUATIONS = {"export-to-parquet": ["pyralog topic create payments", f"echo '{PAYMENTS}' | pyralog produce payments"]}
+PROGRAMS = {"go": ["go"], "java": ["javac", "mvn"], "node": ["node"], "rust": ["cargo"]}
 
 
-def environment(name, directory):
-    """Return the variables that pin the versions for the page @name, and keep its compilers' output for the next run."""
+def environment(directory):
+    """Return the variables that pin the versions of Python packages, and keep Cargo's output for the next run."""
     constraints = directory / "constraints.txt"
     constraints.write_text("\n".join([f"confluent-kafka=={confluent_python.VERSION}", *arrow_readers.PACKAGES]))
-    variables = {
+    return {
         "PIP_CONSTRAINT": str(constraints),
         "PYRALOG_BUILD": str(interop.harness.program().parents[2]),
         "CARGO_TARGET_DIR": str(interop.CACHE / "quick-start-rust"),
         "MAVEN_OPTS": os.environ.get("MAVEN_OPTS", "") + " -Djansi.noreset=true",  # Or Maven ends its output with an escape code.
     }
-    if name == "go":
-        go, go_variables = franz_go.install_go(interop.cached(f"quick-start-{franz_go.TOOLCHAIN}", lambda _: None))
-        variables |= go_variables | {"PATH": f"{Path(go).parent}:{interop.harness.program().parent}:{os.environ['PATH']}"}
-    return variables
 
 
 def follow(path, epilogue=""):
@@ -53,7 +50,7 @@ def follow(path, epilogue=""):
     with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
         page.use_clone()
         page.seconds_max = BUILD_SECONDS_MAX
-        page.environment |= environment(path.stem, page.directory)
+        page.environment |= environment(page.directory)
         for name, code in FILE.findall(text):
             (page.directory / name).write_text(page.actual(code))
         page.prepare("pyralog dev", *SITUATIONS.get(path.stem, []))
@@ -70,6 +67,7 @@ def main():
     report = interop.Report(sys.argv[1:])
     for path in sorted(DOCS.glob("quick-starts/*.md")):
         if report.wants(path.stem):
+            toolchains.require(*PROGRAMS.get(path.stem, []))
             with report.case(f"quick start: {path.stem}"):
                 check_code(path)
                 follow(path, HAS_COMMITTED)

@@ -8,6 +8,7 @@ import struct
 
 import apache_kafka
 import interop
+import toolchains
 
 PYTHON_PACKAGES = [
     "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2",
@@ -24,7 +25,7 @@ def install_python():
 
 
 def fetch_artifact(artifact, directory):
-    apache_kafka.install_java()
+    toolchains.require("javac", "mvn")
     interop.run(
         "mvn",
         "--batch-mode",

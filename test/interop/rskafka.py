@@ -10,19 +10,30 @@ import shutil
 from pathlib import Path
 
 import interop
+import toolchains
 
 VERSION = "0.6.0"
 # The remaining program, produce_consume, compares rskafka with two other clients, and needs these crates to build them.
 PROGRAMS = ["client", "consumer", "producer"]
 UNUSED_CRATES = ["criterion", "j4rs", "proptest", "proptest-derive", "rdkafka"]
 SECONDS_MAX = 60
+# This package only makes Cargo download the crate's source.
+MANIFEST = f"""[package]
+name = "fetch"
+edition = "2024"
+rust-version = "1.100"
+
+[dependencies]
+rskafka = "={VERSION}"
+"""
 
 
 def build(directory):
+    toolchains.require("cargo")
     env = {"CARGO_PROFILE_TEST_DEBUG": "false"}
     (directory / "src").mkdir()
     (directory / "src" / "lib.rs").touch()
-    (directory / "Cargo.toml").write_text(f'[package]\nname = "fetch"\nedition = "2021"\n[dependencies]\nrskafka = "={VERSION}"\n')
+    (directory / "Cargo.toml").write_text(MANIFEST)
     interop.run("cargo", "vendor", cwd=directory)
     source = directory / "vendor" / "rskafka"
     (source / "rust-toolchain.toml").unlink()
@@ -30,7 +41,7 @@ def build(directory):
     for crate in UNUSED_CRATES:
         manifest = re.sub(rf"^\[dev-dependencies\.{crate}\]\n(.+\n)+", "", manifest, flags=re.M)
     (source / "Cargo.toml").write_text(manifest + "\n[workspace]\n")
-    interop.run("cargo", "update", "rsasl", "--precise=2.3.1", cwd=source)  # The locked version does not compile with Rust 1.95.
+    (source / "Cargo.lock").unlink()  # The locked version of rsasl does not compile with current Rust.
     selection = [f"--test={program}" for program in PROGRAMS]
     output = interop.run("cargo", "test", "--no-run", *selection, cwd=source, env=env, seconds_max=3600)
     for program, path in re.findall(r"Executable tests/(\w+)\.rs \((.+)\)", output):

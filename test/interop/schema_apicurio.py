@@ -7,16 +7,13 @@ Apicurio is a second opinion, not a judge. A request whose responses differ must
 
 import contextlib
 import json
-import re
 import subprocess
-from pathlib import Path
 
 import interop
 from interop import harness
 import registry
 
 ARTIFACT = "io.apicurio:apicurio-registry-app:3.3.3:tar.gz:all"
-JAVA_MIN = 21
 COMPARED = ("error_code", "version", "subject", "is_compatible", "compatibility", "compatibilityLevel", "mode", "references")
 
 
@@ -121,41 +118,23 @@ REQUESTS = [
 ]
 
 
-def install_java():
-    """Return a Java program that is new enough: the system's, or else conda-forge's."""
-    for release in Path("/usr/lib/jvm").glob("*/release"):
-        if int(re.search(r'JAVA_VERSION="(\d+)', release.read_text())[1]) >= JAVA_MIN:
-            return release.parent / "bin" / "java"
-    return (
-        interop.cached(
-            "openjdk-25",
-            lambda directory: interop.run(
-                "micromamba", "create", "--yes", "--prefix", directory / "env", "--channel=conda-forge", "openjdk=25"
-            ),
-        )
-        / "env"
-        / "bin"
-        / "java"
-    )
-
-
 def install():
     def fill(directory):
         registry.fetch_artifact(ARTIFACT, directory)
         interop.run("tar", "-xf", archive := next(directory.glob("*.tar.gz")), cwd=directory)
         archive.unlink()
 
-    return install_java(), interop.cached("apicurio-" + ARTIFACT.split(":")[2], fill)
+    return interop.cached("apicurio-" + ARTIFACT.split(":")[2], fill)
 
 
 @contextlib.contextmanager
 def apicurio(directory):
-    (java, home), port, management = install(), harness.Port(), harness.Port()
+    home, port, management = install(), harness.Port(), harness.Port()
     words = [
         "setpriv",
         "--pdeathsig",
         "KILL",
-        java,
+        "java",
         "-XX:TieredStopAtLevel=1",
         f"-Dquarkus.http.host={harness.HOST}",
         f"-Dquarkus.http.port={port.number}",

@@ -11,11 +11,12 @@ import re
 import shutil
 
 import interop
-import franz_go
+import golang
 import registry
+import toolchains
 
-NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@29.7.0", "kafkajs@2.2.4"]
-GO_MODULE = "github.com/confluentinc/confluent-kafka-go/v2@v2.14.1"
+NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@30.5.2", "kafkajs@2.2.4"]
+GO_MODULE = "github.com/confluentinc/confluent-kafka-go/v2@v2.16.1"
 PAYMENT = {
     "type": "record",
     "name": "Payment",
@@ -28,6 +29,7 @@ PAYMENT = {
 
 
 def install_javascript():
+    toolchains.require("node")
     return interop.cached(
         "-".join(package.split("/")[-1] for package in NPM_PACKAGES),
         lambda directory: interop.run(
@@ -37,23 +39,10 @@ def install_javascript():
 
 
 def install_go():
-    def build(directory):
-        go, env = franz_go.install_go(directory)
-        shutil.copytree(franz_go.download(go, GO_MODULE, directory, env), directory / "source")
-        interop.run(
-            go,
-            "test",
-            "-c",
-            "-vet=off",
-            "-o",
-            directory / "registry.test",
-            "./schemaregistry",
-            cwd=directory / "source",
-            env=env | {"CGO_ENABLED": "1"},
-        )
-        shutil.rmtree(directory / "go")
-
-    return interop.cached(f"confluent-kafka-go-{GO_MODULE.partition('@')[2]}-{franz_go.TOOLCHAIN}", build)
+    return interop.cached(
+        f"confluent-kafka-go-{GO_MODULE.partition('@')[2]}",
+        lambda directory: golang.build_tests(GO_MODULE, "./schemaregistry", directory / "registry.test"),
+    )
 
 
 def install():

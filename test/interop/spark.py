@@ -10,6 +10,7 @@ from decimal import Decimal
 import apache_kafka
 import interop
 import registry
+import toolchains
 
 GUIDE = (interop.ROOT / "docs" / "guides" / "arrow.md").read_text()
 SPARK = re.search(r"pyspark==(\S+)", GUIDE)[1]
@@ -22,7 +23,7 @@ def install():
     """Return the directory with Spark and pyarrow in venv/, and with the connectors in jars/."""
 
     def fill(directory):
-        apache_kafka.install_java()
+        toolchains.require("javac", "mvn")
         interop.run(sys.executable, "-m", "venv", directory / "venv")
         interop.run(directory / "venv/bin/pip", "install", "--no-cache-dir", f"pyspark=={SPARK}", f"pyarrow=={PYARROW}", seconds_max=1800)
         # spark-submit --packages would ignore Maven's mirrors and its cache.

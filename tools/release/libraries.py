@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import sysroot
+import toolchains
 from .target import run
 
 # The Debian release that provides the libraries, whichever release runs the build.
@@ -64,6 +65,7 @@ def write_pkg_config(target, name, library, source, requires=""):
 
 
 def build_with_cmake(target, source, options):
+    toolchains.require("cmake")
     build = source / "static-build"
     options = {
         "CMAKE_SYSTEM_NAME": "Linux",
@@ -81,7 +83,9 @@ def build_with_cmake(target, source, options):
 
 
 def build_cjson(target, source):
-    build_with_cmake(target, source, {"ENABLE_CJSON_TEST": "OFF", "ENABLE_CUSTOM_COMPILER_FLAGS": "OFF"})
+    # cJSON 1.7.18 asks for the behavior of CMake 3.0, which CMake 4 no longer has.
+    options = {"CMAKE_POLICY_VERSION_MINIMUM": "3.10", "ENABLE_CJSON_TEST": "OFF", "ENABLE_CUSTOM_COMPILER_FLAGS": "OFF"}
+    build_with_cmake(target, source, options)
 
 
 def build_nng(target, source):

@@ -1,0 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
+module porcupine
+
+go 1.27
+
+require github.com/anishathalye/porcupine v1.3.1
