@@ -10,7 +10,7 @@ import harness
 
 TARGET = "src/cli/pyralog"
 RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
-SOURCES = ("bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
+SOURCES = (".python-version", "bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
 
 
 def build(tree, build_type="plain"):
