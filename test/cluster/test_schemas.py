@@ -182,6 +182,27 @@ class Registry(WithRegistry):
         self.assertIn("deleted permanently", self.register("reuse", record(), 42205, id=outer_id))  # REG-1
         self.assertNotRegex(self.run_ok("kv", "scan", "--keys-only", "__schemas"), f"outer|/0*({inner_id}|{outer_id})(/|\n)")
 
+    def test_settings_after_deletion(self):
+        """registry: a subject keeps its level and mode until it is deleted permanently"""
+        self.register("kept", record())
+        self.ok("PUT", "/config/kept", {"compatibility": "FULL"})
+        self.ok("PUT", "/mode/kept", {"mode": "READWRITE"})
+        self.ok("DELETE", "/subjects/kept")
+        self.assertEqual(self.ok("GET", "/config/kept"), {"compatibilityLevel": "FULL"})
+        self.assertEqual(self.ok("GET", "/mode/kept"), {"mode": "READWRITE"})
+        self.ok("DELETE", "/subjects/kept?permanent=true")
+        self.refused(40408, "GET", "/config/kept")
+        self.refused(40409, "GET", "/mode/kept")
+
+        self.ok("PUT", "/config/kept", {"compatibility": "NONE"})
+        self.register("kept", record())
+        self.register("kept", record())
+        self.ok("DELETE", "/subjects/kept")
+        self.ok("DELETE", "/subjects/kept/versions/1?permanent=true")
+        self.assertEqual(self.ok("GET", "/config/kept"), {"compatibilityLevel": "NONE"})
+        self.ok("DELETE", "/subjects/kept/versions/2?permanent=true")
+        self.refused(40408, "GET", "/config/kept")
+
     def test_modes(self):
         """registry: an import keeps ids, versions and GUIDs, and a read-only subject still serves its producers"""
         old, guid = record(), "01234567-89ab-cdef-0123-456789abcdef"

@@ -123,9 +123,16 @@ static enum pyr_err begin_deletion(struct registry_call *call,
     return settings_require_writable(call, &settings, reterr);
 }
 
+static enum pyr_err remove_settings(struct registry_call *call, struct pyr_error *reterr)
+{
+    TRY(settings_remove(call, "config", reterr));
+    return settings_remove(call, "mode", reterr);
+}
+
 enum pyr_err registry_delete_version(struct registry_call *call, struct pyr_error *reterr)
 {
     struct deletion deletion;
+    struct subject_versions versions;
     struct subject_version version;
 
     TRY(begin_deletion(call, &deletion, reterr));
@@ -139,7 +146,13 @@ enum pyr_err registry_delete_version(struct registry_call *call, struct pyr_erro
     }
     deletion.number = version.number;
     outbuf_put_int(&call->response, version.number);
-    return delete_one(&deletion, version, reterr);
+    if (!deletion.is_permanent) {
+        return delete_one(&deletion, version, reterr);
+    }
+    TRY(versions_read(call, call->subject, &versions, reterr));
+    TRY(delete_one(&deletion, version, reterr));
+    bool was_last = versions.count == 1;
+    return was_last ? remove_settings(call, reterr) : PYR_OK;
 }
 
 enum pyr_err registry_delete_subject(struct registry_call *call, struct pyr_error *reterr)
@@ -166,8 +179,10 @@ enum pyr_err registry_delete_subject(struct registry_call *call, struct pyr_erro
         }
     }
     outbuf_put_text(&call->response, "]");
-    TRY(settings_remove(call, "config", reterr));
-    return settings_remove(call, "mode", reterr);
+    if (!deletion.is_permanent) {
+        return PYR_OK; /* The subject's level and mode still apply to its next versions. */
+    }
+    return remove_settings(call, reterr);
 }
 
 /* These two run as reads, whose writes are never committed. */
