@@ -182,6 +182,16 @@ class Registry(WithRegistry):
         self.assertIn("deleted permanently", self.register("reuse", record(), 42205, id=outer_id))  # REG-1
         self.assertNotRegex(self.run_ok("kv", "scan", "--keys-only", "__schemas"), f"outer|/0*({inner_id}|{outer_id})(/|\n)")
 
+    def test_ignored_attributes(self):
+        """registry: a Java client finds an Avro schema, although its parser discards the name and doc of an unnamed type"""
+        written = {"type": "array", "name": "tags", "items": {"type": "string", "doc": "A tag."}, "own": 1}
+        parsed = {"type": "array", "items": "string", "own": 1}
+        first = self.register("tags", written)
+        for spelling in json.dumps(parsed), json.dumps(written, indent=1):
+            self.assertEqual(self.ok("POST", "/subjects/tags", {"schema": spelling})["id"], first)
+        self.assertEqual(self.ok("GET", f"/schemas/ids/{first}/schema"), parsed)
+        self.assertNotEqual(self.register("tags", parsed | {"own": 2}), first)
+
     def test_settings_after_deletion(self):
         """registry: a subject keeps its level and mode until it is deleted permanently"""
         self.register("kept", record())

@@ -314,6 +314,15 @@ static enum pyr_err parse_attributes(struct avro_parser *parser,
     }
 }
 
+/* Turn the object @node into the string @name: {"type": "int"} is "int". */
+static void replace_with_name(struct json_node *node, struct bytes name)
+{
+    node->kind = JSON_STRING;
+    node->text = name;
+    node->child = NULL;
+    node->count = 0;
+}
+
 /* Fill the slot of @use, unless it refers to a named type. */
 static enum pyr_err parse_use(struct avro_parser *parser, const struct type_use *use)
 {
@@ -327,10 +336,7 @@ static enum pyr_err parse_use(struct avro_parser *parser, const struct type_use 
     enum layout_kind kind = name.data ? kind_named(name, node->kind == JSON_OBJECT) : KIND_UNION;
     if (node->kind == JSON_OBJECT &&
         (kind == KIND_COUNT || (node->count == 1 && kind == kind_named(name, false)))) {
-        node->kind = JSON_STRING; /* {"type": "int"} is "int". */
-        node->text = name;
-        node->child = NULL;
-        node->count = 0;
+        replace_with_name(node, name);
     }
     if (kind == KIND_COUNT) {
         return PYR_OK;
@@ -465,4 +471,44 @@ enum pyr_err avro_parse(struct definition *definition, struct pyr_error *reterr)
     }
     outbuf_free(&scratch);
     return region->has_failed ? definition_too_large(reterr) : PYR_OK;
+}
+
+/* Return whether Avro defines the attribute @name, but not for the unnamed type @kind. */
+static bool is_ignored_attribute(enum layout_kind kind, struct bytes name)
+{
+    static const char *const of_named_types[] = {"name",   "namespace", "doc", "aliases",
+                                                 "fields", "symbols",   "size"};
+
+    for (size_t index = 0; index < COUNT_OF(of_named_types); index++) {
+        if (bytes_equal(name, bytes_of_text(of_named_types[index]))) {
+            return true;
+        }
+    }
+    return (kind != KIND_ARRAY && bytes_equal(name, bytes_of_text("items"))) ||
+           (kind != KIND_MAP && bytes_equal(name, bytes_of_text("values")));
+}
+
+bool avro_drop_ignored_attributes(struct definition *definition)
+{
+    bool has_dropped = false;
+
+    for (struct layout_type *type = definition->layout.first; type; type = type->next) {
+        struct json_node *node = type->source;
+        bool is_named =
+            type->kind == KIND_RECORD || type->kind == KIND_ENUM || type->kind == KIND_FIXED;
+        if (is_named || node->kind != JSON_OBJECT) {
+            continue;
+        }
+        for (struct json_node *attribute = node->child, *next; attribute; attribute = next) {
+            next = attribute->next;
+            if (is_ignored_attribute(type->kind, attribute->name)) {
+                json_remove(attribute);
+                has_dropped = true;
+            }
+        }
+        if (node->count == 1) {
+            replace_with_name(node, json_text(json_get(node, "type")));
+        }
+    }
+    return has_dropped;
 }

@@ -60,7 +60,7 @@ static enum pyr_err put_compiled(struct checker *checker,
                                  struct outbuf *part,
                                  struct pyr_error *reterr)
 {
-    const struct definition *schema = &checker->schema;
+    struct definition *schema = &checker->schema;
     struct outbuf *out = checker->out;
     struct layout loaded;
 
@@ -68,7 +68,15 @@ static enum pyr_err put_compiled(struct checker *checker,
         json_tree_put(part, schema->tree);
     }
     outbuf_put(part, schema->text);
-    outbuf_put_text(out, "{\"schema\":");
+    outbuf_put_text(out, "{");
+    if (schema->layout.format == SCHEMA_AVRO && avro_drop_ignored_attributes(schema)) {
+        outbuf_put_text(out, "\"old_schema\":");
+        outbuf_put_string(out, outbuf_bytes(part));
+        outbuf_put_text(out, ",");
+        part->count = 0;
+        json_tree_put(part, schema->tree);
+    }
+    outbuf_put_text(out, "\"schema\":");
     outbuf_put_string(out, outbuf_bytes(part));
     if (schema->descriptor.data) {
         outbuf_put_text(out, ",\"descriptor\":");

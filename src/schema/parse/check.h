@@ -15,6 +15,7 @@
  * The result has these:
  *
  *     schema          the text to store, in which white space no longer matters
+ *     old_schema      the text that version 0.4.0 stored, if that has ignored Avro attributes
  *     descriptor      for Protobuf, the FileDescriptorProto in base64
  *     was_descriptor  true if the client has sent a descriptor; missing otherwise
  *     layout          the layout in base64

@@ -53,6 +53,10 @@ static inline void definition_blame(const struct json_node *document, struct pyr
 /** Parse an Avro schema. Its attributes and names get a fixed order and spelling. */
 MUST_CHECK enum pyr_err avro_parse(struct definition *definition, struct pyr_error *reterr);
 
+/** Remove the attributes that Avro's Java parser discards from the parsed @definition, such as the
+ * `name` or `doc` of an array or an int. Return whether there were any. */
+bool avro_drop_ignored_attributes(struct definition *definition);
+
 /** Parse a JSON Schema, and set the `link` of each schema that has a $ref. Nothing is
  * downloaded. */
 MUST_CHECK enum pyr_err json_schema_parse(struct definition *definition, struct pyr_error *reterr);

@@ -294,11 +294,11 @@ static enum pyr_err check_by_level(struct candidate *candidate, struct pyr_error
     return check_candidate(candidate, versions->latest, versions->latest != NULL, reterr);
 }
 
-/* Set `stored`, `hash` and `known_id`. If @inherits, metadata and rules that the request lacks are
- * those of the latest version. */
-static enum pyr_err identify_candidate(struct candidate *candidate,
-                                       bool inherits,
-                                       struct pyr_error *reterr)
+/* Like identify_candidate, with @text as the text to store. */
+static enum pyr_err identify_text(struct candidate *candidate,
+                                  struct bytes text,
+                                  bool inherits,
+                                  struct pyr_error *reterr)
 {
     static const char *const inherited[] = {"metadata", "ruleSet"};
     struct registry_call *call = candidate->call;
@@ -312,7 +312,7 @@ static enum pyr_err identify_candidate(struct candidate *candidate,
     outbuf_put_text(&form, "{\"schemaType\":");
     outbuf_put_string(&form, json_text(json_get(candidate->given, "schemaType")));
     outbuf_put_text(&form, ",\"schema\":");
-    outbuf_put_string(&form, json_text(json_get(candidate->compiled, "schema")));
+    outbuf_put_string(&form, text);
     put_member(&form, "references", json_get(candidate->given, "references"));
     for (size_t index = 0; index < COUNT_OF(inherited); index++) {
         const struct json_node *own = json_get(candidate->given, inherited[index]);
@@ -323,6 +323,25 @@ static enum pyr_err identify_candidate(struct candidate *candidate,
     TRY(storage_get(call, key_of_guid(candidate->hash), &value, reterr));
     candidate->known_id = key_number(value);
     return PYR_OK;
+}
+
+/* Set `stored`, `hash` and `known_id`. If @inherits, metadata and rules that the request lacks are
+ * those of the latest version. */
+static enum pyr_err identify_candidate(struct candidate *candidate,
+                                       bool inherits,
+                                       struct pyr_error *reterr)
+{
+    const struct json_node *old_text = json_get(candidate->compiled, "old_schema");
+
+    /* A schema that version 0.4.0 has stored must keep its id. */
+    if (old_text) {
+        TRY(identify_text(candidate, json_text(old_text), inherits, reterr));
+        if (candidate->known_id != 0) {
+            return PYR_OK;
+        }
+    }
+    return identify_text(candidate, json_text(json_get(candidate->compiled, "schema")), inherits,
+                         reterr);
 }
 
 /* Return the latest version that is known to have the schema of @candidate, or NULL. */
