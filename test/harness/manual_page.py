@@ -101,6 +101,7 @@ class Page:
         self.environment |= {
             "PKG_CONFIG_PATH": str(build / "meson-uninstalled"),
             "CPATH": str(harness.ROOT / "include"),
+            "LIBRARY_PATH": str(build / "src" / "lib"),
             "LD_LIBRARY_PATH": str(build / "src" / "lib"),
         }
 
