@@ -224,6 +224,8 @@ static void compare_plain_keywords(const struct schemas *pair, uint32_t types)
         {"maxContains", TYPE_ARRAY, LOOSER_IF_HIGHER},
         {"minProperties", TYPE_OBJECT, LOOSER_IF_LOWER},
         {"maxProperties", TYPE_OBJECT, LOOSER_IF_HIGHER},
+        {"$dynamicRef", TYPE_ANY, LOOSER_IF_ABSENT},
+        {"$recursiveRef", TYPE_ANY, LOOSER_IF_ABSENT},
     };
 
     for (size_t index = 0; index < COUNT_OF(plain); index++) {

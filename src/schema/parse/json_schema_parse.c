@@ -31,7 +31,7 @@ static const struct {
     enum shape shape;
     const char *names; /* Each is followed by a space. */
 } keywords[] = {
-    {SHAPE_ANY, "const "},
+    {SHAPE_ANY, "const $dynamicRef $recursiveRef "},
     {SHAPE_TEXT, "$ref pattern "},
     {SHAPE_BOOLEAN, "uniqueItems "},
     {SHAPE_NUMBER, "minimum maximum multipleOf minLength maxLength minItems maxItems minProperties "
@@ -337,6 +337,31 @@ static enum pyr_err check_schema(struct json_schema_parser *parser, struct json_
     return add_place(parser, schema->link);
 }
 
+/* Treat a $dynamicRef like a $ref, if it is the only constraint of @schema and leads to another
+ * checked schema. Any other is compared as a text. None is refused, because version 0.4.0 has
+ * stored schemas without looking at this keyword. */
+static void link_dynamic_reference(const struct json_schema_parser *parser,
+                                   struct json_node *schema)
+{
+    const struct json_node *reference = json_get(schema, "$dynamicRef");
+
+    if (!reference) {
+        reference = json_get(schema, "$recursiveRef"); /* Its name in draft 2019-09. */
+    }
+    if (!json_is(reference, JSON_STRING)) {
+        return;
+    }
+    JSON_FOREACH (member, schema) {
+        if (member != reference && json_schema_is_constraint(member->name)) {
+            return;
+        }
+    }
+    struct json_node *target = find_target(parser, reference);
+    if (target && target->is_marked && json_schema_resolve(target) != schema) {
+        schema->link = target;
+    }
+}
+
 static enum pyr_err parse_json_document(struct json_schema_parser *parser,
                                         struct json_node *document)
 {
@@ -358,6 +383,9 @@ static enum pyr_err parse_json_document(struct json_schema_parser *parser,
         if (json_schema_resolve(place->node)->link) {
             return json_refuse(parser->error, place->node, "the $ref leads only to other $refs");
         }
+    }
+    for (const struct schema_place *place = parser->places; place; place = place->next) {
+        link_dynamic_reference(parser, place->node);
     }
     return PYR_OK;
 }

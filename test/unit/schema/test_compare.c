@@ -16,6 +16,8 @@
 #define TREE(type)                                                              \
     "{'type':'object','properties':{'child':{'$ref':'#'},'n':{'$ref':'#/$defs/" \
     "n'}},'$defs':{'n':{'type':'" type "'}}}"
+#define DYNAMIC(type) \
+    "{'items':{'$dynamicRef':'#n'},'$defs':{'n':{'$dynamicAnchor':'n','type':'" type "'}}}"
 
 TEST(compatibility, of_avro)
 {
@@ -77,6 +79,13 @@ TEST(compatibility, of_json_schema)
         {"{'allOf':[{'type':'string'},{'maxLength':2}]}", "{'allOf':[{'type':'string'}]}", NULL},
         {"{'not':{'type':'number'}}", "{'not':{'type':'integer'}}", NULL},
         {"{'not':{'type':'integer'}}", "{'not':{'type':'number'}}", "not"},
+        {DYNAMIC("integer"), DYNAMIC("number"), NULL},
+        {DYNAMIC("number"), DYNAMIC("integer"), "TYPE_NARROWED"},
+        {"{'type':'object'}", "{'type':'object','$dynamicRef':'#/$defs/n','$defs':{'n':false}}",
+         "CONSTRAINT_ADDED"},
+        {"{'$dynamicRef':'#'}", "{'$dynamicRef':'#','title':'A cycle'}", NULL},
+        {"{'$dynamicRef':'#lost'}", "{}", NULL},
+        {"{'type':'array'}", "{'type':'array','items':{'$recursiveRef':'#'}}", "TYPE_NARROWED"},
         {TREE("integer"), TREE("number"), NULL},
         {TREE("number"), TREE("integer"), "TYPE_NARROWED"},
     };
