@@ -144,7 +144,9 @@ static enum pyr_err compare_with_version(struct checker *checker,
                                          const struct json_node *source,
                                          struct pyr_error *reterr)
 {
-    struct definition other = {.region = &checker->scratch, .normalizes = true};
+    struct definition other = {.region = &checker->scratch,
+                               .normalizes = true,
+                               .is_compared = true};
     char name[32];
     char message[128];
 
@@ -168,8 +170,10 @@ static enum pyr_err compare_with_others(struct checker *checker, struct pyr_erro
     const struct json_node *others = json_get(checker->job, "others");
     struct definition *schema = &checker->schema;
 
-    if (json_first(others) && schema->layout.format == SCHEMA_JSON && !schema->normalizes) {
-        *schema = (struct definition){.region = &checker->region, .normalizes = true};
+    if (json_first(others) && schema->layout.format == SCHEMA_JSON) {
+        *schema = (struct definition){.region = &checker->region,
+                                      .normalizes = true,
+                                      .is_compared = true};
         TRY(parse_definition(checker, json_get(checker->job, "schema"), schema, reterr));
     }
     outbuf_put_text(checker->out, ",\"messages\":[");

@@ -337,9 +337,8 @@ static enum pyr_err check_schema(struct json_schema_parser *parser, struct json_
     return add_place(parser, schema->link);
 }
 
-/* Treat a $dynamicRef like a $ref, if it is the only constraint of @schema and leads to another
- * checked schema. Any other is compared as a text. None is refused, because version 0.4.0 has
- * stored schemas without looking at this keyword. */
+/* Treat a $dynamicRef like a $ref, if it leads to another checked schema. Any other is compared as
+ * a text. None is refused, because version 0.4.0 has stored schemas without looking at it. */
 static void link_dynamic_reference(const struct json_schema_parser *parser,
                                    struct json_node *schema)
 {
@@ -348,18 +347,52 @@ static void link_dynamic_reference(const struct json_schema_parser *parser,
     if (!reference) {
         reference = json_get(schema, "$recursiveRef"); /* Its name in draft 2019-09. */
     }
-    if (!json_is(reference, JSON_STRING)) {
+    if (schema->link || !json_is(reference, JSON_STRING)) {
         return;
-    }
-    JSON_FOREACH (member, schema) {
-        if (member != reference && json_schema_is_constraint(member->name)) {
-            return;
-        }
     }
     struct json_node *target = find_target(parser, reference);
     if (target && target->is_marked && json_schema_resolve(target) != schema) {
         schema->link = target;
     }
+}
+
+/* Return whether other constraints of @schema apply besides its reference. Before draft 2019-09,
+ * those next to a $ref are ignored. */
+static bool has_more_than_reference(const struct json_node *root, const struct json_node *schema)
+{
+    const struct bytes draft = json_text(json_get(root, "$schema"));
+    bool is_dated_draft = draft.data && memmem(draft.data, draft.count, "/draft/20", 9);
+    size_t constraint_count = 0;
+
+    JSON_FOREACH (member, schema) {
+        constraint_count += json_schema_is_constraint(member->name);
+    }
+    return constraint_count > 1 && (is_dated_draft || !json_get(schema, "$ref"));
+}
+
+/* Make the link of @schema the last branch of its `allOf`, so that the rest is compared too. */
+static enum pyr_err move_link_to_branch(struct json_schema_parser *parser, struct json_node *schema)
+{
+    struct json_node *nodes = region_alloc(parser->definition->region, 2, sizeof *nodes);
+    struct json_node *all = json_get(schema, "allOf");
+
+    if (!nodes) {
+        return definition_too_large(parser->error);
+    }
+    if (!all) {
+        all = &nodes[1];
+        *all = (struct json_node){.kind = JSON_ARRAY, .name = bytes_of_text("allOf")};
+        json_prepend(schema, all);
+    }
+    struct json_node **end = &all->child;
+    while (*end) {
+        end = &(*end)->next;
+    }
+    nodes[0] = (struct json_node){.kind = JSON_OBJECT, .parent = all, .link = schema->link};
+    *end = &nodes[0];
+    all->count++;
+    schema->link = NULL;
+    return PYR_OK;
 }
 
 static enum pyr_err parse_json_document(struct json_schema_parser *parser,
@@ -386,6 +419,10 @@ static enum pyr_err parse_json_document(struct json_schema_parser *parser,
     }
     for (const struct schema_place *place = parser->places; place; place = place->next) {
         link_dynamic_reference(parser, place->node);
+        if (definition->is_compared && place->node->link &&
+            has_more_than_reference(definition->tree, place->node)) {
+            TRY(move_link_to_branch(parser, place->node));
+        }
     }
     return PYR_OK;
 }

@@ -18,6 +18,9 @@
     "n'}},'$defs':{'n':{'type':'" type "'}}}"
 #define DYNAMIC(type) \
     "{'items':{'$dynamicRef':'#n'},'$defs':{'n':{'$dynamicAnchor':'n','type':'" type "'}}}"
+#define BESIDE(draft, type, rest)                \
+    "{'$schema':'https://json-schema.org/" draft \
+    "/schema','$ref':'#/$defs/n','$defs':{'n':{'type':'" type "'}}," rest "}"
 
 TEST(compatibility, of_avro)
 {
@@ -82,9 +85,20 @@ TEST(compatibility, of_json_schema)
         {DYNAMIC("integer"), DYNAMIC("number"), NULL},
         {DYNAMIC("number"), DYNAMIC("integer"), "TYPE_NARROWED"},
         {"{'type':'object'}", "{'type':'object','$dynamicRef':'#/$defs/n','$defs':{'n':false}}",
-         "CONSTRAINT_ADDED"},
+         "TYPE_NARROWED"},
+        {"{}", "{'$dynamicRef':'#lost'}", "CONSTRAINT_ADDED"},
         {"{'$dynamicRef':'#'}", "{'$dynamicRef':'#','title':'A cycle'}", NULL},
         {"{'$dynamicRef':'#lost'}", "{}", NULL},
+        {BESIDE("draft/2020-12", "number", "'title':''"),
+         BESIDE("draft/2020-12", "number", "'maximum':1"), "maximum"},
+        {BESIDE("draft/2020-12", "number", "'maximum':1"),
+         BESIDE("draft/2020-12", "number", "'title':''"), NULL},
+        {BESIDE("draft/2020-12", "integer", "'maximum':1"),
+         BESIDE("draft/2020-12", "number", "'maximum':2"), NULL},
+        {BESIDE("draft/2020-12", "number", "'allOf':[{}]"),
+         BESIDE("draft/2020-12", "integer", "'allOf':[{}]"), ""},
+        {BESIDE("draft-07", "number", "'maximum':2"), BESIDE("draft-07", "number", "'maximum':1"),
+         NULL},
         {"{'type':'array'}", "{'type':'array','items':{'$recursiveRef':'#'}}", "TYPE_NARROWED"},
         {TREE("integer"), TREE("number"), NULL},
         {TREE("number"), TREE("integer"), "TYPE_NARROWED"},
