@@ -18,8 +18,8 @@ struct definition {
      * last is the schema itself. */
     const struct json_node *documents;
     bool normalizes;
-    bool
-        is_compared; /* JSON Schema: rewrite `tree` for a comparison. It must not be stored. */
+    /* JSON Schema: rewrite `tree` for a comparison. That tree must not be stored. */
+    bool is_compared;
     /* Protobuf: the client registered a .proto text, although `documents` now has its stored
      * descriptor. The positions of nested messages then do not count the entries of maps. */
     bool was_text;
