@@ -38,7 +38,7 @@ JARS_SHA256 = {
     "4.4.0": "19dc6afaa29a18ad7fd0c68a4cfa734cfa05217d602fbf386514ab97e1f2dba8",
 }
 RELEASE = "4.4.0"
-CONNECTORS_RELEASE = "4.2.0"  # The latest for which Maven Central has the file connectors and MirrorMaker.
+CONNECTORS_RELEASE = "4.2.0"  # The release for which java/pom.xml adds the file connectors and MirrorMaker.
 LIBS = HOME / RELEASE
 COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
