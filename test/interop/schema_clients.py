@@ -15,7 +15,8 @@ import golang
 import registry
 import toolchains
 
-NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@30.5.2", "kafkajs@2.2.4"]
+# Confluent's tests call toThrowError, which Jest 30 has removed.
+NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@29.7.0", "kafkajs@2.2.4"]
 GO_MODULE = "github.com/confluentinc/confluent-kafka-go/v2@v2.16.1"
 PAYMENT = {
     "type": "record",
