@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # Pyralog's modules form layers, and each module links only against lower layers (src/README.md).
 # libdir is set because Meson defaults to lib64 without dpkg-dev, and Debian's linker and pkg-config do not search there.
+# The standard is C23, which Debian's Meson knows as c2x.
 project('pyralog', 'c',
   version: '0.5.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.1',
-  default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true', 'libdir=lib'])
+  default_options: ['c_std=c2x', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true', 'libdir=lib'])
 
 cc = meson.get_compiler('c')
 python = find_program(run_command('tools/python.sh', check: true).stdout().strip())
@@ -22,6 +23,8 @@ add_project_arguments(cc.get_supported_arguments(
   '-Wlogical-op', '-Wduplicated-cond', '-Wduplicated-branches', '-Wjump-misses-init',
   '-Wmissing-variable-declarations', '-Wcomma', '-Wextra-semi-stmt', '-Wshorten-64-to-32',
   '-Wunreachable-code', '-Wno-format-truncation', '-fno-omit-frame-pointer'), language: 'c')
+# Since GCC 15, the initializer of a union leaves the bytes of its larger members undefined. The code expects zeros there.
+add_project_arguments(cc.get_supported_arguments('-fzero-init-padding-bits=unions'), language: 'c')
 
 # Every optimized build is one for users, unless it has a sanitizer. With --buildtype=plain, the packager sets all flags.
 has_sanitizer = get_option('b_sanitize') != 'none'

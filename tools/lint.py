@@ -44,8 +44,8 @@ CLANG_FORMAT = "clang-format"
 FORMAT_VERSION = "version 14."
 RUFF_VERSION = "0.17.9"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
-# Only gcc knows the first of these flags. The others do not change any finding, and differ between checkouts.
-FLAGS_IGNORED = ("-mstringop-strategy", "-ffile-prefix-map", "-Werror")
+# Only gcc knows the first two of these flags. The others do not change any finding, and differ between checkouts.
+FLAGS_IGNORED = ("-mstringop-strategy", "-fzero-init-padding-bits", "-ffile-prefix-map", "-Werror")
 FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
 
@@ -334,7 +334,7 @@ def check_cppcheck(tap):
 
 def check_headers(tap):
     flags = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE", "-Iinclude", "-Isrc", "-Itest", "-Ibench"]
-    jobs = [(path, ["cc", "-x", "c", "-std=c17", "-Wno-unused-function"]) for path in files(".h")]
+    jobs = [(path, ["cc", "-x", "c", "-std=c2x", "-Wno-unused-function"]) for path in files(".h")]
     public = ROOT / "include" / "pyralog.h"
     jobs.append((public, ["cc", "-x", "c", "-std=c99", "-pedantic"]))
     jobs.append((public, ["g++", "-x", "c++", "-std=c++11", "-pedantic"]))

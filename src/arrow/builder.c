@@ -219,7 +219,7 @@ enum pyr_err arrow_builder_init(struct arrow_builder *builder,
         .sink = {.put = build_event, .refuses_unknown_fields = true},
         .io = io,
         .columns = columns,
-        .vectors = io_alloc(io, columns->count * sizeof(struct vector), _Alignof(struct vector))};
+        .vectors = io_alloc(io, columns->count * sizeof(struct vector), alignof(struct vector))};
     if (!builder->vectors) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a record batch");
     }

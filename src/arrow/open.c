@@ -54,7 +54,7 @@ static enum pyr_err open_arrow(struct pyr_kv *kv,
 
     TRY(client ? api_check_fork(client, reterr)
                : io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, reterr));
-    struct pyr_arrow *arrow = io_alloc(io, sizeof *arrow, _Alignof(struct pyr_arrow));
+    struct pyr_arrow *arrow = io_alloc(io, sizeof *arrow, alignof(struct pyr_arrow));
     if (!arrow) {
         if (!client) {
             io_destroy(io);

@@ -205,7 +205,7 @@ enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
 {
     TRY(arrow_check_prepared(arrow, reterr));
     struct pyr_arrow_reader *reader =
-        io_alloc(arrow->source.io, sizeof *reader, _Alignof(struct pyr_arrow_reader));
+        io_alloc(arrow->source.io, sizeof *reader, alignof(struct pyr_arrow_reader));
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }

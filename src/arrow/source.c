@@ -151,8 +151,8 @@ enum pyr_err arrow_source_resolve(struct arrow_source *source, struct pyr_error 
         TRY(check_range(source, &wanted[index], partition_count, reterr));
         capacity += wanted[index].partition == PYR_PARTITION_ALL ? (size_t)partition_count : 1;
     }
-    source->ranges = io_alloc(source->io, capacity * sizeof all, _Alignof(struct pyr_arrow_range));
-    source->logs = io_alloc(source->io, capacity * sizeof *source->logs, _Alignof(struct log_id));
+    source->ranges = io_alloc(source->io, capacity * sizeof all, alignof(struct pyr_arrow_range));
+    source->logs = io_alloc(source->io, capacity * sizeof *source->logs, alignof(struct log_id));
     if (!source->ranges || !source->logs) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu ranges", capacity);
     }

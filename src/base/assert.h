@@ -20,5 +20,3 @@ _Noreturn void assert_fail(const char *condition, const char *file, int line);
 #else
 #define ASSERT_SLOW(condition) ((void)sizeof(condition))
 #endif
-
-#define ASSERT_STATIC(condition, reason) _Static_assert(condition, reason)

@@ -13,8 +13,8 @@
 
 enum { SUB_BITS = 7, EXACT_BITS = SUB_BITS + 1, VALUE_BITS = 64 };
 
-ASSERT_STATIC(HISTOGRAM_SUB_BUCKETS == 1 << SUB_BITS, "the shift gives the sub-bucket");
-ASSERT_STATIC(HISTOGRAM_VALUE_MAX < UINT64_C(1) << 42, "the largest value has a bucket");
+static_assert(HISTOGRAM_SUB_BUCKETS == 1 << SUB_BITS, "the shift gives the sub-bucket");
+static_assert(HISTOGRAM_VALUE_MAX < UINT64_C(1) << 42, "the largest value has a bucket");
 
 static unsigned shift_of(uint64_t value)
 {

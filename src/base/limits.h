@@ -202,9 +202,9 @@
 /* Voters of the metadata log. Five tolerate two failures. */
 #define METADATA_VOTERS_MAX 5
 
-ASSERT_STATIC(BLOCK_BYTES % SECTOR_BYTES == 0, "a block is a whole number of sectors");
-ASSERT_STATIC(STORE_SHARDS_MAX <= DIR_SHARDS_MAX,
+static_assert(BLOCK_BYTES % SECTOR_BYTES == 0, "a block is a whole number of sectors");
+static_assert(STORE_SHARDS_MAX <= DIR_SHARDS_MAX,
               "a data directory can hold all shards of a store");
-ASSERT_STATIC(BATCH_BYTES_MAX <= SEGMENT_BYTES_MAX, "every batch fits into some segment");
-ASSERT_STATIC(REPLICATION_FACTOR_MAX <= QUORUM_VOTERS_MAX,
+static_assert(BATCH_BYTES_MAX <= SEGMENT_BYTES_MAX, "every batch fits into some segment");
+static_assert(REPLICATION_FACTOR_MAX <= QUORUM_VOTERS_MAX,
               "every replica of a topic can be a voter");

@@ -14,7 +14,6 @@
  */
 #pragma once
 
-#include <stdalign.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>

@@ -242,7 +242,7 @@ enum pyr_err client_open(const struct client_options *options,
                          struct client **ret_client,
                          struct pyr_error *reterr)
 {
-    struct client *client = io_alloc(options->io, sizeof *client, _Alignof(struct client));
+    struct client *client = io_alloc(options->io, sizeof *client, alignof(struct client));
     if (!client) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }

@@ -37,7 +37,7 @@ static struct client_node *node_add(struct client *client, int32_t id, struct by
     }
     struct client_node *node =
         io_alloc(client->io, sizeof *node + (client->lanes * sizeof *node->links),
-                 _Alignof(struct client_node));
+                 alignof(struct client_node));
     if (node) {
         node->id = id;
         memcpy(node->address, address.data, address.count);

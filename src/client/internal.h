@@ -215,7 +215,7 @@ static inline uint32_t lane_of(uint32_t lane, bool is_read)
 void client_wake(struct client *client);
 
 /* Allocate @count zeroed values of @type with io_alloc. @count may be 0. */
-#define CLIENT_NEW(io, type, count) io_alloc(io, sizeof(type) * (count) + 1, _Alignof(type))
+#define CLIENT_NEW(io, type, count) io_alloc(io, sizeof(type) * (count) + 1, alignof(type))
 
 /** Return the code of @result. If it is an error, copy @result to @reterr, which may be NULL. */
 static inline enum pyr_err client_result(const struct pyr_error *result, struct pyr_error *reterr)

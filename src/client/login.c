@@ -122,7 +122,7 @@ enum pyr_err login_begin(struct client *client,
     if (client->login_type == 0 && client->relay == 0) {
         return PYR_OK;
     }
-    link->login = io_alloc(client->io, sizeof *link->login, _Alignof(struct scram));
+    link->login = io_alloc(client->io, sizeof *link->login, alignof(struct scram));
     link->login_ns = io_now_mono_ns(client->io) + LOGIN_NS_MAX;
     link->handshake_ns = io_now_mono_ns(client->io) + CLIENT_HANDSHAKE_NS;
     if (link->login && client->relay != 0) {

@@ -59,7 +59,7 @@ static bool partition_update(struct client *client,
     ASSERT(row->replica_count <= WIRE_REPLICAS_MAX);
 
     if (!partition) {
-        partition = io_alloc(client->io, sizeof *partition, _Alignof(struct client_partition));
+        partition = io_alloc(client->io, sizeof *partition, alignof(struct client_partition));
         if (!partition) {
             return false;
         }
@@ -294,7 +294,7 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     /* Copy the names, because topics may be closed while the lock is released. */
     size_t row_bytes = sizeof(struct wire_topic_name) + TOPIC_NAME_BYTES_MAX;
     struct wire_topic_name *names =
-        io_alloc(client->io, count * row_bytes, _Alignof(struct wire_topic_name));
+        io_alloc(client->io, count * row_bytes, alignof(struct wire_topic_name));
     client->refresh_ns = now_ns + CLIENT_REFRESH_NS;
     if (!names) {
         return false;
@@ -327,7 +327,7 @@ static struct client_topic *topic_retain(struct client *client, const char *name
 {
     struct client_topic *topic = topic_find(client, bytes_of_text(name));
     if (!topic) {
-        topic = io_alloc(client->io, sizeof *topic, _Alignof(struct client_topic));
+        topic = io_alloc(client->io, sizeof *topic, alignof(struct client_topic));
         if (!topic) {
             return NULL;
         }

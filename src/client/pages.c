@@ -32,7 +32,7 @@ static enum pyr_err fetch_page(struct client *client,
                                struct pyr_error *reterr)
 {
     const struct wire_message *last = call->pages ? &call->pages->response : NULL;
-    struct client_call *page = io_alloc(client->io, sizeof *page, _Alignof(struct client_call));
+    struct client_call *page = io_alloc(client->io, sizeof *page, alignof(struct client_call));
     struct wire_topic_name name;
 
     if (!page) {
@@ -65,7 +65,7 @@ static enum pyr_err join_pages(struct client *client,
                                size_t bytes,
                                struct pyr_error *reterr)
 {
-    void *rows = io_alloc_raw(client->io, bytes + 1, _Alignof(max_align_t));
+    void *rows = io_alloc_raw(client->io, bytes + 1, alignof(max_align_t));
     size_t end = bytes;
 
     if (!rows) {

@@ -57,7 +57,7 @@ struct fd_message {
     struct msghdr header;
     struct iovec part;
     uint8_t byte;
-    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
+    alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
 };
 
 static void fd_message_init(struct fd_message *message)
@@ -437,7 +437,7 @@ enum pyr_err relay_open(struct io *io,
                         int *ret_fd,
                         struct pyr_error *reterr)
 {
-    struct relay *relay = io_alloc(io, sizeof *relay, _Alignof(struct relay));
+    struct relay *relay = io_alloc(io, sizeof *relay, alignof(struct relay));
     int ends[2];
 
     if (!relay) {
@@ -497,7 +497,7 @@ static bool make_space_for_tunnel(struct relay *relay, const char *address)
 /* Start a tunnel to @address. Return the socket for the confined client, or -1. */
 static int tunnel_start(struct relay *relay, const char *address)
 {
-    struct tunnel *tunnel = io_alloc(relay->io, sizeof *tunnel, _Alignof(struct tunnel));
+    struct tunnel *tunnel = io_alloc(relay->io, sizeof *tunnel, alignof(struct tunnel));
     int ends[2];
 
     if (!tunnel || socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) {

@@ -25,7 +25,7 @@
 #define GENERATION_SHIFT 16
 #define SLOT_MASK        ((1U << GENERATION_SHIFT) - 1)
 
-ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
+static_assert(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
               "the slot index fits below the generation");
 
 struct client_call *call_find(struct client *client, uint64_t correlation)

@@ -130,7 +130,7 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         if (call->target != CLIENT_LEADER) {
             return false;
         }
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case PYR_ERR_TIMEOUT:
         if (call->target == CLIENT_LEADER) { /* The node may have lost the leadership. */
             apply_leader_hint(client, call, status->leader);
@@ -295,7 +295,7 @@ static enum pyr_err response_decode(struct client *client,
     if (has_rows(header.kind)) {
         space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
         size_t copy_bytes = is_copied(header.kind) ? data.count : 0;
-        space.data = io_alloc_raw(client->io, space.bytes + copy_bytes + 1, _Alignof(max_align_t));
+        space.data = io_alloc_raw(client->io, space.bytes + copy_bytes + 1, alignof(max_align_t));
         if (!space.data) {
             return PYR_ERR_NO_MEMORY;
         }

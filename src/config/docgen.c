@@ -249,7 +249,7 @@ static void put_default(const struct config_key *key, struct strbuf *text)
 
 void config_put_markdown(const struct config_table *table, struct strbuf *text)
 {
-    ASSERT_STATIC(COUNT_OF(scope_names) == CONFIG_SCOPE_TOPIC + 1, "all scopes");
+    static_assert(COUNT_OF(scope_names) == CONFIG_SCOPE_TOPIC + 1, "all scopes");
 
     strbuf_put(text, "| key | scope | default | allowed values | description |\n"
                      "|---|---|---|---|---|\n");

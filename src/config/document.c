@@ -6,7 +6,7 @@
 
 enum { UTF8_CONT = 0x80, UTF8_CONT_MASK = 0xC0 };
 
-ASSERT_STATIC(offsetof(struct config_token, node) == 0, "config_token_of casts a node");
+static_assert(offsetof(struct config_token, node) == 0, "config_token_of casts a node");
 
 struct document_builder {
     struct config_document *document;

@@ -39,7 +39,7 @@ static struct bytes last_component(struct bytes path)
 
 const struct config_table *config_table(void)
 {
-    ASSERT_STATIC(COUNT_OF(rows) == CONFIG_KEY_COUNT, "each row is counted");
+    static_assert(COUNT_OF(rows) == CONFIG_KEY_COUNT, "each row is counted");
     return &all_keys;
 }
 

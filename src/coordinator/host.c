@@ -29,7 +29,7 @@ void coordinator_host_reserve(struct coordinator_host *host,
 {
     struct io *io = host->hosted->broker->io;
     struct reservation *reservation =
-        bytes > 0 ? io_alloc(io, sizeof *reservation, _Alignof(struct reservation)) : NULL;
+        bytes > 0 ? io_alloc(io, sizeof *reservation, alignof(struct reservation)) : NULL;
 
     /* Skipping the reservation is safe: a node that cannot allocate one refuses all new state. */
     if (!reservation) {

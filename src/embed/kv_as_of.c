@@ -260,7 +260,7 @@ enum pyr_err kv_view_create(struct io *io,
                             struct pyr_kv **ret_view,
                             struct pyr_error *reterr)
 {
-    struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
+    struct pyr_kv *view = io_alloc(io, sizeof *view, alignof(struct pyr_kv));
     if (!view) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }

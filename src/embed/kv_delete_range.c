@@ -112,7 +112,7 @@ enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
     struct pyr_kv_reader *reader = NULL;
     TRY(kv_reader_open_current(kv, &reader, reterr));
     uint64_t deleted = 0;
-    struct chunk *chunk = io_alloc_raw(kv_io(kv), sizeof *chunk, _Alignof(struct chunk));
+    struct chunk *chunk = io_alloc_raw(kv_io(kv), sizeof *chunk, alignof(struct chunk));
     enum pyr_err err =
         chunk ? pyr_kv_scan(reader, &keys, reterr)
               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while deleting a range of keys");

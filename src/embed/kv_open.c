@@ -196,7 +196,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
                        "table '%s': cache_hit_percent requires is_cache, and must be at most 100",
                        name);
     }
-    struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, _Alignof(struct pyr_kv));
+    struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, alignof(struct pyr_kv));
     if (!kv) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening table '%s'", name);
     }
@@ -245,7 +245,7 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
     }
     struct served_table *served = NULL;
     TRY(served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr));
-    struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, _Alignof(struct pyr_kv));
+    struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, alignof(struct pyr_kv));
     if (!kv) {
         served_close(served);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory connecting to table '%s'", name);

@@ -34,7 +34,7 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
 {
     TRY(kv_check_fork(kv, reterr));
     struct io *io = kv_io(kv);
-    struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, _Alignof(struct pyr_kv_reader));
+    struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, alignof(struct pyr_kv_reader));
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
     }

@@ -55,7 +55,7 @@ static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes valu
     if (!charge(txn, bytes)) {
         return NULL;
     }
-    struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, _Alignof(struct kv_txn_write));
+    struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, alignof(struct kv_txn_write));
     if (!buffered) {
         (void)err_set(kv_txn_reterr(txn), PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         return NULL;
@@ -97,7 +97,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     /* A read-only commit validates nothing, so the snapshot must not be a stale replica's. */
     TRY(kv_reader_open_current(kv, &reader, reterr));
     struct io *io = kv_io(kv);
-    struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, _Alignof(struct pyr_kv_txn));
+    struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, alignof(struct pyr_kv_txn));
     if (!txn) {
         pyr_kv_reader_close(reader);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");

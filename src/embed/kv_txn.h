@@ -39,7 +39,7 @@ struct kv_txn_write {
     bool is_deletion;
     int64_t ttl_ms; /* As in struct pyr_kv_write. */
     size_t bytes;
-    _Alignas(void *) uint8_t value[];
+    alignas(void *) uint8_t value[];
 };
 
 struct pyr_kv_txn {

@@ -134,7 +134,7 @@ static uint8_t *add_buffer(struct pyr_kv *kv,
 {
     size_t bytes = kv_entry_value_bytes(entry);
     struct kv_loaded *loaded =
-        io_alloc_raw(kv->engine.io, sizeof *loaded + bytes, _Alignof(struct kv_loaded));
+        io_alloc_raw(kv->engine.io, sizeof *loaded + bytes, alignof(struct kv_loaded));
     if (!loaded) {
         return NULL;
     }

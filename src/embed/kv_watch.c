@@ -67,7 +67,7 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     size_t bytes = wanted->prefix.bytes + wanted->first.bytes + wanted->end.bytes;
     struct pyr_kv_watch *watch =
         io_alloc(kv_io(kv), sizeof *watch + (count * sizeof *versions) + bytes,
-                 _Alignof(struct pyr_kv_watch));
+                 alignof(struct pyr_kv_watch));
     if (!watch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a watch");
     }

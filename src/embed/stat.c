@@ -26,7 +26,7 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
     stat->scrub_bytes += report.bytes;
     stat->scrub_corruptions += report.damages;
     stat->scrub_errors += report.errors;
-    ASSERT_STATIC(sizeof stat->scrub_first_error == sizeof report.first,
+    static_assert(sizeof stat->scrub_first_error == sizeof report.first,
                   "both message buffers must have the same size");
     if (stat->scrub_first_error[0] == '\0') {
         memcpy(stat->scrub_first_error, report.first, sizeof report.first);

@@ -11,6 +11,6 @@ static const struct feature *const feature_rows[] = {
 
 enum { FEATURE_COUNT = sizeof feature_rows / sizeof(const struct feature *) };
 
-ASSERT_STATIC((int)FEATURE_COUNT <= FEATURES_MAX, "the node has a slot for each feature");
+static_assert((int)FEATURE_COUNT <= FEATURES_MAX, "the node has a slot for each feature");
 
 const struct feature_list all_features = {feature_rows, FEATURE_COUNT};

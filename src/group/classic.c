@@ -19,7 +19,7 @@ enum pyr_err coordinator_create(struct io *io,
                                 struct pyr_error *reterr)
 {
     struct coordinator *coordinator =
-        io_alloc(io, sizeof *coordinator, _Alignof(struct coordinator));
+        io_alloc(io, sizeof *coordinator, alignof(struct coordinator));
     if (!coordinator) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the group coordinator");
     }
@@ -54,7 +54,7 @@ struct group *group_create(struct coordinator *coordinator,
                            uint64_t now_ns)
 {
     struct group *group =
-        io_alloc(coordinator->io, sizeof *group + name.count, _Alignof(struct group));
+        io_alloc(coordinator->io, sizeof *group + name.count, alignof(struct group));
     ASSERT(!group_find(coordinator, name));
     if (!group) {
         return NULL;

@@ -247,7 +247,7 @@ struct subscriber group_find_subscriber(const struct group *group, struct bytes 
 
 /* -- Memory -- */
 
-ASSERT_STATIC(sizeof(struct group) + KV_MAP_ENTRY_BYTES <= GROUP_LOADED_BYTES &&
+static_assert(sizeof(struct group) + KV_MAP_ENTRY_BYTES <= GROUP_LOADED_BYTES &&
                   sizeof(struct group_member) <= MEMBER_LOADED_BYTES,
               "the charges cover the structs");
 
@@ -389,7 +389,7 @@ bool group_member_set_assignment(struct group_member *member, struct bytes assig
 struct group_member *group_member_add(struct group *group, const struct group_join_request *request)
 {
     struct io *io = group->coordinator->io;
-    struct group_member *member = io_alloc(io, sizeof *member, _Alignof(struct group_member));
+    struct group_member *member = io_alloc(io, sizeof *member, alignof(struct group_member));
     ASSERT(group->member_count < GROUP_MEMBERS_MAX);
     if (!member) {
         return NULL;
@@ -429,7 +429,7 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
     const struct group_caller *caller = &request->caller;
     size_t bytes = sizeof(struct reserved_id) + caller->member.count;
     struct reserved_id *reserved =
-        io_alloc(group->coordinator->io, bytes, _Alignof(struct reserved_id));
+        io_alloc(group->coordinator->io, bytes, alignof(struct reserved_id));
     if (!reserved) {
         return false;
     }

@@ -71,7 +71,7 @@ struct membership_member *membership_add(struct membership *group,
                                          const struct member_record *record)
 {
     struct membership_member *member =
-        io_alloc(group->all->io, sizeof *member + id.count, _Alignof(struct membership_member));
+        io_alloc(group->all->io, sizeof *member + id.count, alignof(struct membership_member));
     if (!member || !membership_update(group, member, record)) {
         io_free(group->all->io, member);
         return NULL;
@@ -350,7 +350,7 @@ struct membership *membership_load(struct memberships *all,
     const struct bytes name = commit->group;
     const struct group_record_head head = offsets_group_head(offsets, name);
     struct membership *group =
-        io_alloc(all->io, sizeof *group + name.count, _Alignof(struct membership));
+        io_alloc(all->io, sizeof *group + name.count, alignof(struct membership));
     const struct name_entry entry = {group};
 
     if (!group ||

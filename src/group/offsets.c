@@ -29,7 +29,7 @@
 #include "record/marker.h"
 #include "record/partitioner.h"
 
-ASSERT_STATIC((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
+static_assert((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
 
 bool offsets_is_group_name(struct bytes name)
 {
@@ -84,7 +84,7 @@ enum pyr_err offsets_create(struct io *io,
                             struct offsets **ret_offsets,
                             struct pyr_error *reterr)
 {
-    struct offsets *offsets = io_alloc(io, sizeof *offsets, _Alignof(struct offsets));
+    struct offsets *offsets = io_alloc(io, sizeof *offsets, alignof(struct offsets));
     if (!offsets) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory allocating the consumer offsets table");

@@ -10,7 +10,7 @@
 #define NUMA_NODES_MAX 1024UL
 
 /* Thread-local, like the affinity itself. Empty unless the thread is pinned. */
-static _Thread_local cpu_set_t cores_before_pin;
+static thread_local cpu_set_t cores_before_pin;
 
 /* Unlike a binding, a preference lets the kernel use other NUMA nodes when @node is full. A policy
  * that the operator has set, with numactl for example, stays in force. */

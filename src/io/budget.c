@@ -25,7 +25,7 @@
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
-ASSERT_STATIC(BUDGET_BYTES_MIN / FRACTION_STATE_PART * STATE_PARTS > STATE_DEDUCTION_BYTES,
+static_assert(BUDGET_BYTES_MIN / FRACTION_STATE_PART * STATE_PARTS > STATE_DEDUCTION_BYTES,
               "the smallest node can hold state");
 
 /* An account exists while it holds memory. */

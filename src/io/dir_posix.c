@@ -154,7 +154,7 @@ static int build_entries(struct io *io,
         return 0;
     }
     struct io_entry *rows =
-        io_alloc(io, (names->count * sizeof *rows) + names->bytes, _Alignof(struct io_entry));
+        io_alloc(io, (names->count * sizeof *rows) + names->bytes, alignof(struct io_entry));
     if (!rows) {
         return ENOMEM;
     }

@@ -115,7 +115,7 @@ static int file_posix_open(struct io *io,
     if ((flags & IO_OPEN_DIRECT) != 0 && kernel_of(io)->without_direct) {
         return EINVAL;
     }
-    struct file_posix *file = io_alloc(io, sizeof *file, _Alignof(struct file_posix));
+    struct file_posix *file = io_alloc(io, sizeof *file, alignof(struct file_posix));
     if (!file) {
         return ENOMEM;
     }

@@ -9,7 +9,7 @@ bool io_resize_for(struct io *io,
                    const char *file)
 {
     void *old = NULL;
-    void *grown = io_alloc_for(io, count * row_bytes, _Alignof(max_align_t), true, file);
+    void *grown = io_alloc_for(io, count * row_bytes, alignof(max_align_t), true, file);
     if (!grown) {
         return false;
     }

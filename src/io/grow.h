@@ -9,11 +9,11 @@
 
 /* Move the first @used elements of the array *@rows, which may be NULL, to a new one of @count. */
 #define IO_RESIZE(io, rows, used, count) \
-    io_resize_for(io, rows, sizeof(__typeof__(**(rows))), used, count, __FILE__)
+    io_resize_for(io, rows, sizeof(typeof(**(rows))), used, count, __FILE__)
 
 /* Make the array *@rows hold at least @count elements. If *@capacity grows, it at least doubles. */
 #define IO_RESERVE(io, rows, capacity, count) \
-    io_reserve_for(io, rows, sizeof(__typeof__(**(rows))), capacity, count, __FILE__)
+    io_reserve_for(io, rows, sizeof(typeof(**(rows))), capacity, count, __FILE__)
 
 /* Make the struct bytes_mut *@buffer hold at least @bytes. Its contents may be discarded. */
 #define IO_ENSURE(io, buffer, bytes, alignment) \

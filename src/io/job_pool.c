@@ -107,7 +107,7 @@ int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
-    struct job_pool *pool = io_alloc(io, sizeof *pool, _Alignof(struct job_pool));
+    struct job_pool *pool = io_alloc(io, sizeof *pool, alignof(struct job_pool));
     if (!pool) {
         return ENOMEM;
     }

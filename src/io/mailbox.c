@@ -22,7 +22,7 @@ int io_mailbox_init(struct io_mailbox *mailbox,
         cell_count *= 2;
     }
     struct mpsc_cell *cells =
-        io_alloc(loop->io, cell_count * sizeof *cells, _Alignof(struct mpsc_cell));
+        io_alloc(loop->io, cell_count * sizeof *cells, alignof(struct mpsc_cell));
     if (!cells) {
         return ENOMEM;
     }

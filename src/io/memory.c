@@ -62,7 +62,7 @@ static int64_t sample_weight(uint64_t bytes)
  * The library could tell the exact size, but that differs between two runs of the simulator. */
 static int64_t footprint_of(uint64_t bytes)
 {
-    return (int64_t)align_up(bytes + sizeof(struct tag) + sizeof(size_t), _Alignof(max_align_t));
+    return (int64_t)align_up(bytes + sizeof(struct tag) + sizeof(size_t), alignof(max_align_t));
 }
 
 static void count_allocation(struct io *io, struct tag *tag, void *frame)
@@ -153,7 +153,7 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     }
     void *memory = NULL;
     size_t bytes = count + sizeof(struct tag);
-    if (alignment <= _Alignof(max_align_t)) {
+    if (alignment <= alignof(max_align_t)) {
         memory = is_zeroed ? calloc(1, bytes) : malloc(bytes);
     } else if (posix_memalign(&memory, alignment, bytes) != 0) {
         memory = NULL;

@@ -219,7 +219,7 @@ static int posix_loop_create(struct io *io,
                              const struct io_loop_options *options,
                              struct io_loop **ret_loop)
 {
-    struct posix_loop *loop = io_alloc(io, sizeof *loop, _Alignof(struct posix_loop));
+    struct posix_loop *loop = io_alloc(io, sizeof *loop, alignof(struct posix_loop));
     if (!loop) {
         return ENOMEM;
     }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/region.h"
 
-#include <stdalign.h>
 #include <string.h>
 
 /* Blocks grow with the region, so that small regions stay small and large ones allocate rarely. */

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 
-static _Thread_local struct io_turn *current_turn;
+static thread_local struct io_turn *current_turn;
 
 void io_turn_begin(struct io_turn *turn, struct io_loop *loop)
 {

@@ -609,7 +609,7 @@ static int uring_loop_create(struct io *io,
                              struct io_loop **ret_loop)
 {
     size_t bytes = sizeof(struct uring_loop) + options->ops_max * sizeof(struct slot);
-    struct uring_loop *loop = io_alloc(io, bytes, _Alignof(struct uring_loop));
+    struct uring_loop *loop = io_alloc(io, bytes, alignof(struct uring_loop));
     if (!loop) {
         return ENOMEM;
     }

@@ -162,7 +162,7 @@ static bool build_order(struct kv_table *table)
         return true;
     }
     struct kv_order_row *rows =
-        io_alloc_raw(table->io, table->index.count * sizeof *rows, _Alignof(struct kv_order_row));
+        io_alloc_raw(table->io, table->index.count * sizeof *rows, alignof(struct kv_order_row));
     if (!rows) {
         return false;
     }

@@ -16,7 +16,7 @@ struct kv_page {
     bool is_detached;      /* In the list of detached pages instead, and not charged. */
 };
 
-ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
+static_assert(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
               "the page header must fit before the first entry");
 
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)

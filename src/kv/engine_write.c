@@ -119,7 +119,7 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
     size_t capacity = MAX(change_count, KV_SWEEP_MAX);
     size_t bytes = 0;
     if (!__builtin_mul_overflow(capacity, sizeof *write->records + sizeof *write->staged, &bytes)) {
-        write->records = io_alloc_raw(engine->io, bytes, _Alignof(struct pyr_record));
+        write->records = io_alloc_raw(engine->io, bytes, alignof(struct pyr_record));
     }
     if (!write->records) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing %zu changes",

@@ -55,7 +55,7 @@ struct kv_entry {
     uint8_t data[];
 };
 
-ASSERT_STATIC(sizeof(struct kv_entry) == 16, "the entry header must be 16 bytes");
+static_assert(sizeof(struct kv_entry) == 16, "the entry header must be 16 bytes");
 
 /** Return a view of the key of @entry. */
 static inline struct bytes kv_entry_key(const struct kv_entry *entry)

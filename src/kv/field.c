@@ -17,7 +17,7 @@ enum {
     ESCAPE_BYTES = 6, /* \uXXXX */
 };
 
-ASSERT_STATIC(NUMBER_BYTES <= KV_FIELD_BYTES_MAX, "an encoded number must fit in a field buffer");
+static_assert(NUMBER_BYTES <= KV_FIELD_BYTES_MAX, "an encoded number must fit in a field buffer");
 
 /* -- JSON -- */
 

@@ -17,12 +17,12 @@ enum {
 
 #define OVERFLOW_ONE (UINT64_C(1) << KV_OVERFLOW_SHIFT)
 
-ASSERT_STATIC(sizeof(struct kv_bucket) == KV_CACHE_LINE, "a bucket must be one cache line");
-ASSERT_STATIC(sizeof(struct kv_bucket) * KV_BUCKETS == KV_UNIT_BYTES,
+static_assert(sizeof(struct kv_bucket) == KV_CACHE_LINE, "a bucket must be one cache line");
+static_assert(sizeof(struct kv_bucket) * KV_BUCKETS == KV_UNIT_BYTES,
               "a subtable must be one pool unit");
-ASSERT_STATIC(KV_PROBE_MAX *KV_BUCKET_SLOTS < OVERFLOW_COUNT_MAX,
+static_assert(KV_PROBE_MAX * KV_BUCKET_SLOTS < OVERFLOW_COUNT_MAX,
               "the overflow count must fit in a byte");
-ASSERT_STATIC(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT,
+static_assert(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT,
               "a slot must store all hash bits that select a subtable");
 
 static uint32_t depth_of(const struct kv_directory *directory)

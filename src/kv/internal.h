@@ -43,9 +43,9 @@ struct kv_values {
 struct kv_table {
     /* `visible_end` has its own cache line: every reader loads it, and every write updates it. */
     /* Versions below this are visible to readers. */
-    _Alignas(KV_CACHE_LINE) _Atomic int64_t visible_end;
+    alignas(KV_CACHE_LINE) _Atomic int64_t visible_end;
 
-    _Alignas(KV_CACHE_LINE) struct io *io;
+    alignas(KV_CACHE_LINE) struct io *io;
     uint64_t seed;
     struct kv_index index;
     struct kv_order order;
@@ -61,7 +61,7 @@ struct kv_table {
     _Atomic uint32_t period;  /* Read frequencies are halved each time that this advances. */
 
     /* Only the writing thread uses this and the following fields. */
-    _Alignas(KV_CACHE_LINE) struct kv_pool pool;
+    alignas(KV_CACHE_LINE) struct kv_pool pool;
     /* Holds the entries if this key-value table is configured as a cache; otherwise unused. */
     struct kv_pages pages;
     /* Entries whose older versions have yet to be freed, in version order. */

@@ -29,7 +29,7 @@ struct kv_order_node {
     struct separator *separators[];
 };
 
-ASSERT_STATIC(offsetof(struct kv_order_node, separators) == 512,
+static_assert(offsetof(struct kv_order_node, separators) == 512,
               "a leaf must be exactly 512 bytes");
 
 /* The B-tree nodes from the root to a leaf, and the index followed in each. */

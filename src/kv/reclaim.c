@@ -35,7 +35,7 @@ struct hazard_set {
     size_t capacity;
 };
 
-ASSERT_STATIC(sizeof(struct kv_reader_slot) == KV_CACHE_LINE, "a slot must be one cache line");
+static_assert(sizeof(struct kv_reader_slot) == KV_CACHE_LINE, "a slot must be one cache line");
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
 {
@@ -122,7 +122,7 @@ uint64_t kv_epochs_list_begin(const struct kv_epochs *epochs,
     if (!list || list->capacity < count) {
         size_t bytes = sizeof *list + (2 * count * sizeof list->results[0]);
         struct kv_hazard_list *larger =
-            io_alloc(epochs->retired.pool->io, bytes, _Alignof(struct kv_hazard_list));
+            io_alloc(epochs->retired.pool->io, bytes, alignof(struct kv_hazard_list));
         if (larger) {
             larger->smaller = list;
             larger->capacity = 2 * count;

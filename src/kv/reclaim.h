@@ -69,7 +69,7 @@ struct kv_hazard_list;
 
 struct kv_reader_slot {
     /* Reclamation epoch of the reader's last lookup, or KV_EPOCH_UNUSED or KV_EPOCH_IDLE. */
-    _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
+    alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
     /* The address of the reader's last result (0 for none), the tagged address of a list of
      * results, or KV_HAZARD_READING. */
     _Atomic uintptr_t hazard;
@@ -83,8 +83,8 @@ struct kv_reader_slot {
 /* Fields are private. */
 struct kv_epochs {
     /* The current reclamation epoch, starting at 1. */
-    _Alignas(KV_CACHE_LINE) _Atomic uint64_t now;
-    _Alignas(KV_CACHE_LINE) struct kv_queue retired;
+    alignas(KV_CACHE_LINE) _Atomic uint64_t now;
+    alignas(KV_CACHE_LINE) struct kv_queue retired;
     /* Allocator that cache entries return to once no reader can see them. */
     struct kv_pages *pages;
     /* Objects still waiting to be freed after the last reclamation pass. */
@@ -96,7 +96,7 @@ struct kv_epochs {
     atomic_bool awaits_reader; /* The last stalled reader was in a read section. */
     uint32_t reserved;         /* The count of the last kv_epochs_reserve. */
     /* Readers write the remaining fields. Slots from this index on have never been used. */
-    _Alignas(KV_CACHE_LINE) _Atomic uint32_t slots_used;
+    alignas(KV_CACHE_LINE) _Atomic uint32_t slots_used;
     _Atomic uint32_t pinned; /* Number of slots with a limit. */
     struct kv_reader_slot slots[KV_READERS_MAX];
     struct kv_hazard_list *lists[KV_READERS_MAX]; /* Each belongs to the reader of that slot. */

@@ -124,7 +124,7 @@ static struct kv_node *make_node(const struct kv_map *map,
 {
     uint32_t levels = levels_of(map, key);
     struct kv_node *node =
-        io_alloc(map->io, node_bytes(levels, key.count, value.count), _Alignof(struct kv_node));
+        io_alloc(map->io, node_bytes(levels, key.count, value.count), alignof(struct kv_node));
     if (!node) {
         return NULL;
     }

@@ -48,9 +48,9 @@ struct kv_slab {
     uint32_t used;
 };
 
-ASSERT_STATIC(sizeof(struct kv_slab) <= SLAB_HEADER_BYTES,
+static_assert(sizeof(struct kv_slab) <= SLAB_HEADER_BYTES,
               "the slab header must fit before the first object");
-ASSERT_STATIC(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES,
+static_assert(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES,
               "a huge page must be a whole number of units");
 
 void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max)
@@ -169,7 +169,7 @@ static struct kv_chunk *add_chunk(struct kv_pool *pool, size_t bytes)
 {
     ASSERT(bytes % KV_UNIT_BYTES == 0);
 
-    struct kv_chunk *chunk = io_alloc(pool->io, sizeof *chunk, _Alignof(struct kv_chunk));
+    struct kv_chunk *chunk = io_alloc(pool->io, sizeof *chunk, alignof(struct kv_chunk));
     if (!chunk) {
         return NULL;
     }

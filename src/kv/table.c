@@ -19,7 +19,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
                              struct kv_table **ret_table,
                              struct pyr_error *reterr)
 {
-    struct kv_table *table = io_alloc(options->io, sizeof *table, _Alignof(struct kv_table));
+    struct kv_table *table = io_alloc(options->io, sizeof *table, alignof(struct kv_table));
     if (!table) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }

@@ -38,7 +38,7 @@ bool kv_values_init(struct kv_table *table)
 {
     size_t *page_bytes = &table->pages.page_bytes;
     *page_bytes = *page_bytes > PAGE_BYTES_MAX ? PAGE_BYTES_MAX : KV_UNIT_BYTES;
-    table->values = io_alloc(table->io, sizeof *table->values, _Alignof(struct kv_values));
+    table->values = io_alloc(table->io, sizeof *table->values, alignof(struct kv_values));
     return table->values;
 }
 

@@ -94,7 +94,7 @@ void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES])
     static const char digits[] = "0123456789abcdef";
     /* An odd multiplier keeps keys distinct. */
     uint64_t scattered = (number + 1) * UINT64_C(0x9e3779b97f4a7c15);
-    ASSERT_STATIC(LOAD_KEY_BYTES == 2 * sizeof scattered,
+    static_assert(LOAD_KEY_BYTES == 2 * sizeof scattered,
                   "a key is a 64-bit number in hexadecimal");
     for (int index = LOAD_KEY_BYTES - 1; index >= 0; index--) {
         out[index] = digits[scattered & 15];

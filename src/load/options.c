@@ -232,8 +232,8 @@ const struct args_command load_command = {
                       "5  the soak test found memory growth or latency drift"),
 };
 
-ASSERT_STATIC(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2, "one name per mode, and two aliases");
-ASSERT_STATIC(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
+static_assert(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2, "one name per mode, and two aliases");
+static_assert(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
 
 const char *load_mode_name(const struct load_options *options)
 {

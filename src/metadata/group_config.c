@@ -351,7 +351,7 @@ static enum pyr_err add_record(const struct metadata_image *meta,
     uint8_t data[CLUSTER_GROUP_CONFIG_BYTES_MAX];
     const struct bytes_mut space = {data, sizeof data};
     size_t count = 0;
-    ASSERT_STATIC(GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <= sizeof data,
+    static_assert(GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <= sizeof data,
                   "all settings fit into one record");
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {

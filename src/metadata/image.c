@@ -19,12 +19,12 @@ enum pyr_err metadata_image_create(struct io *io,
                                    struct metadata_image **ret_meta,
                                    struct pyr_error *reterr)
 {
-    struct metadata_image *meta = io_alloc(io, sizeof *meta, _Alignof(struct metadata_image));
+    struct metadata_image *meta = io_alloc(io, sizeof *meta, alignof(struct metadata_image));
     if (!meta) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the metadata image");
     }
     meta->changes =
-        io_alloc(io, CLUSTER_CHANGES_MAX * sizeof *meta->changes, _Alignof(struct cluster_change));
+        io_alloc(io, CLUSTER_CHANGES_MAX * sizeof *meta->changes, alignof(struct cluster_change));
     if (!meta->changes) {
         io_free(io, meta);
         return err_set(reterr, PYR_ERR_NO_MEMORY,

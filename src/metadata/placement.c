@@ -61,7 +61,7 @@ enum pyr_err placement_create(struct io *io,
     ASSERT(replica_count <= REPLICATION_FACTOR_MAX);
     ASSERT(scatter_width >= 0);
 
-    struct placement *placement = io_alloc(io, sizeof *placement, _Alignof(struct placement));
+    struct placement *placement = io_alloc(io, sizeof *placement, alignof(struct placement));
     if (!placement) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while placing partitions");
     }

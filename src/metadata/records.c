@@ -10,9 +10,9 @@
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
 
-ASSERT_STATIC(TOPIC_ID_BYTES == LOG_ID_BYTES,
+static_assert(TOPIC_ID_BYTES == LOG_ID_BYTES,
               "a log id is a topic id with a partition number in it");
-ASSERT_STATIC(PARTITION_POLICY_ALWAYS == 0 && PARTITION_POLICY_BATCH == 1 &&
+static_assert(PARTITION_POLICY_ALWAYS == 0 && PARTITION_POLICY_BATCH == 1 &&
                   PARTITION_POLICY_OS == 2,
               "sync policy numbers are stored in the metadata log");
 
@@ -80,7 +80,7 @@ static uint64_t code_number(struct codec *codec, uint64_t value, size_t bytes)
 
 /* Code the integer or enum @field as a number of @bytes. */
 #define CODE(codec, field, bytes) \
-    ((field) = (__typeof__(field))code_number(codec, (uint64_t)(field), bytes))
+    ((field) = (typeof(field))code_number(codec, (uint64_t)(field), bytes))
 
 /* Like CODE, for a field that must be between @least and @most. */
 #define CODE_RANGE(codec, field, bytes, least, most) \

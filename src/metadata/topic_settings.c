@@ -12,7 +12,7 @@
 
 /* -- Overrides -- */
 
-ASSERT_STATIC((int)TOPIC_CONFIG_COUNT <= TOPIC_OVERRIDE_KEY_MASK, "a key has seven bits");
+static_assert((int)TOPIC_CONFIG_COUNT <= TOPIC_OVERRIDE_KEY_MASK, "a key has seven bits");
 
 static uint32_t key_at(const struct topic_overrides *overrides, size_t at)
 {

@@ -19,7 +19,7 @@
 
 /* Precedes every allocation. */
 struct view_block {
-    _Alignas(max_align_t) struct view_block *next;
+    alignas(max_align_t) struct view_block *next;
     /* Version number of the metadata that first used this allocation. Once the allocation is
      * waiting to be freed, the number of the first version that no longer uses it. */
     uint64_t number;
@@ -239,7 +239,7 @@ static struct view_block *block_of(const void *memory)
 static void *draft_alloc(struct draft *draft, size_t bytes)
 {
     struct view_block *block =
-        io_alloc_raw(draft->source->io, sizeof *block + bytes, _Alignof(struct view_block));
+        io_alloc_raw(draft->source->io, sizeof *block + bytes, alignof(struct view_block));
     if (!block) {
         draft->has_failed = true;
         return NULL;

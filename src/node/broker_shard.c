@@ -322,7 +322,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     /* The storage engine must not remove a deleted log on its own timer. The log stays until the
      * cluster metadata says that its topic can no longer be restored; see replica_manager.h. */
     shard.delete_grace_ns = GRACE_NEVER_NS;
-    struct broker_shard *broker = io_alloc(io, sizeof *broker, _Alignof(struct broker_shard));
+    struct broker_shard *broker = io_alloc(io, sizeof *broker, alignof(struct broker_shard));
     if (!broker) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }

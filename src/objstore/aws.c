@@ -284,7 +284,7 @@ static enum pyr_err load_first_source(struct loader *loader, struct pyr_error *r
 
 static enum pyr_err load_keys(struct store_client *client, struct pyr_error *reterr)
 {
-    struct loader *loader = io_alloc(client->io, sizeof *loader, _Alignof(struct loader));
+    struct loader *loader = io_alloc(client->io, sizeof *loader, alignof(struct loader));
     if (!loader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading credentials");
     }

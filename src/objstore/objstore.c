@@ -155,7 +155,7 @@ enum pyr_err object_store_open(struct io *io,
                                struct object_store **ret_store,
                                struct pyr_error *reterr)
 {
-    struct store_client *client = io_alloc(io, sizeof *client, _Alignof(struct store_client));
+    struct store_client *client = io_alloc(io, sizeof *client, alignof(struct store_client));
     if (!client) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the object store");
     }

@@ -338,7 +338,7 @@ enum pyr_err s3_run(struct store_client *client, struct object_request *request)
     client->idle = connection ? connection->next : NULL;
     (void)pthread_mutex_unlock(&client->lock);
     if (!connection) {
-        connection = io_alloc(client->io, sizeof *connection, _Alignof(struct s3_connection));
+        connection = io_alloc(client->io, sizeof *connection, alignof(struct s3_connection));
     }
     if (!connection) {
         return err_set(&request->error, PYR_ERR_IO, "out of memory");

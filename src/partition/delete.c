@@ -80,7 +80,7 @@ static void move_done(struct io_task *task)
  * NULL if out of memory. */
 static struct log_move *move_create(struct shard *shard, const char *name, const struct log_id *id)
 {
-    struct log_move *move = io_alloc(shard->io, sizeof *move, _Alignof(struct log_move));
+    struct log_move *move = io_alloc(shard->io, sizeof *move, alignof(struct log_move));
     if (!move) {
         return NULL;
     }

@@ -157,7 +157,7 @@ enum pyr_err shard_open(struct io_loop *loop,
     ASSERT(options->cache_bytes_max > 0);
 
     struct io *io = io_loop_io(loop);
-    struct shard *shard = io_alloc(io, sizeof *shard, _Alignof(struct shard));
+    struct shard *shard = io_alloc(io, sizeof *shard, alignof(struct shard));
     if (!shard) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening shard %u", options->index);
     }

@@ -115,7 +115,7 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     if (!state.is_inline && shard->creating_count == CREATIONS_MAX) {
         return err_set(reterr, PYR_ERR_BUSY, "other logs are being created; retry");
     }
-    struct log_load *creation = io_alloc(shard->io, sizeof *creation, _Alignof(struct log_load));
+    struct log_load *creation = io_alloc(shard->io, sizeof *creation, alignof(struct log_load));
     if (!creation) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating log '%s'", name);
     }

@@ -115,7 +115,7 @@
 #define CHECKPOINT_SPREAD_NS UINT64_C(3000000000)
 #define REMOVAL_SPREAD_NS    UINT64_C(60000000000)
 #define COMPACT_SPREAD_NS    UINT64_C(10000000000)
-ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone is no backlog");
+static_assert(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone is no backlog");
 
 /* The cost of an fsync, as the size of a write that occupies the disk for about as long. */
 #define FSYNC_COST_BYTES ((uint64_t)(128 * KIB))
@@ -216,7 +216,7 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * higher because a new leader can commit nothing until its followers have all those batches. If
  * they did not fit, nothing would commit, so no space would ever be freed. */
 #define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
-ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
+static_assert(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
 
 /* When the write cache is short of space, only one follower log at a time may add uncommitted

@@ -367,7 +367,7 @@ static enum pyr_err reshard_prepare(struct reshard *reshard,
     struct dir *dir = reshard->options.dir;
 
     reshard->tables = io_alloc(reshard->io, reshard->shards * sizeof *reshard->tables,
-                               _Alignof(struct checkpoint_body));
+                               alignof(struct checkpoint_body));
     if (!reshard->tables) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the checkpoint entries");
     }

@@ -16,7 +16,7 @@ static const char *const external_names[] = {[MEMORY_EXTERNAL_LIBRARIES] = "libr
                                              [MEMORY_EXTERNAL_SOCKETS] = "sockets",
                                              [MEMORY_EXTERNAL_OVERHEAD] = "overhead"};
 
-ASSERT_STATIC(COUNT_OF(external_names) == MEMORY_EXTERNAL_COUNT, "every kind has a name");
+static_assert(COUNT_OF(external_names) == MEMORY_EXTERNAL_COUNT, "every kind has a name");
 
 static void put_uses(struct json *json, const uint64_t uses[MEMORY_USE_COUNT])
 {

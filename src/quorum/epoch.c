@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 
-ASSERT_STATIC((int64_t)EPOCH_ROUNDS_MAX *EPOCH_NODES + EPOCH_NODES - 1 <= INT32_MAX,
+static_assert((int64_t)EPOCH_ROUNDS_MAX * EPOCH_NODES + EPOCH_NODES - 1 <= INT32_MAX,
               "the highest epoch must fit in 32 bits");
 
 int32_t epoch_of(int32_t round, struct node_id node)

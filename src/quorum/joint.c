@@ -3,7 +3,7 @@
 
 #include "base/mutant.h"
 
-ASSERT_STATIC(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a voter index must fit in a byte");
+static_assert(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a voter index must fit in a byte");
 
 static int32_t find_or_add_voter(struct quorum_set *set, const struct replica_id *member)
 {

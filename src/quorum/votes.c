@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-ASSERT_STATIC((int)QUORUM_RESPONSE_GRANTED < (int)QUORUM_RESPONSE_REFUSED,
+static_assert((int)QUORUM_RESPONSE_GRANTED < (int)QUORUM_RESPONSE_REFUSED,
               "a negative response must override a positive one");
 
 bool quorum_record_response(const struct quorum_set *set,

@@ -13,7 +13,7 @@
 #include "base/endian.h"
 #include "base/limits.h"
 
-ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its signed 32-bit field");
+static_assert(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its signed 32-bit field");
 
 const char *batch_codec_name(enum batch_codec codec)
 {
@@ -188,7 +188,7 @@ void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int3
     ASSERT(base_offset >= 0);
     ASSERT(epoch >= -1);
     /* REC-2: the CRC does not cover the base offset or the epoch, so it needs no update. */
-    ASSERT_STATIC(BATCH_EPOCH_POSITION + sizeof(int32_t) <= BATCH_CRC_POSITION, "REC-2");
+    static_assert(BATCH_EPOCH_POSITION + sizeof(int32_t) <= BATCH_CRC_POSITION, "REC-2");
 
     put_be64(data.data + BATCH_OFFSET_POSITION, (uint64_t)base_offset);
     put_be32(data.data + BATCH_EPOCH_POSITION, (uint32_t)epoch);

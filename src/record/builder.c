@@ -20,7 +20,7 @@ enum {
     CONTROL_KEY_BYTES = 4,
 };
 
-ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX / 2, "a record's length must fit in a 32-bit varint");
+static_assert(BATCH_BYTES_MAX <= INT32_MAX / 2, "a record's length must fit in a 32-bit varint");
 
 void builder_init(struct builder *builder, struct bytes_mut memory)
 {

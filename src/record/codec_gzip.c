@@ -27,7 +27,7 @@ enum {
     TRAILER_BYTES_AT_END = 4, /* The gzip trailer ends with the uncompressed size, modulo 2^32. */
 };
 
-ASSERT_STATIC(BATCH_DECOMPRESSED_BYTES_MAX <= UINT32_MAX,
+static_assert(BATCH_DECOMPRESSED_BYTES_MAX <= UINT32_MAX,
               "the size limit must fit in the gzip trailer's 32-bit field");
 
 static void *workspace_alloc(void *opaque, unsigned count, unsigned bytes_each)

@@ -111,7 +111,7 @@ struct bytes_mut control_build(struct bytes_mut memory,
     size_t bytes =
         is_config ? VERSION_BYTES + control->as.config.count : value_bytes((uint16_t)control->type);
     size_t bytes_max = is_config ? CONTROL_CONFIG_BATCH_BYTES_MAX : CONTROL_BATCH_BYTES_MAX;
-    ASSERT_STATIC(BATCH_HEADER_BYTES + 64 + CONTROL_CONFIG_BYTES_MAX <=
+    static_assert(BATCH_HEADER_BYTES + 64 + CONTROL_CONFIG_BYTES_MAX <=
                       CONTROL_CONFIG_BATCH_BYTES_MAX,
                   "a configuration batch must fit in its buffer");
     ASSERT(memory.count >= bytes_max);

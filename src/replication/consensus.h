@@ -97,7 +97,7 @@ enum consensus_step_down {
  * newest. */
 #define CONSENSUS_PEERS_MAX (QUORUM_MEMBERS_MAX + QUORUM_LEARNERS_MAX)
 
-ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
+static_assert(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 
 /* Two extra peer indexes for senders that are not members of any configuration known to this
  * replica; see peers.c. */

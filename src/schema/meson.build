@@ -11,7 +11,8 @@ schema_protobuf_dep = [] # For a program that has the parser built in: a static 
 if dep_protobuf.found()
   protobuf_lib = static_library('protobuf_parser', 'parse/libprotobuf.cc', include_directories: includes, pic: true,
     implicit_include_directories: false, dependencies: dep_protobuf, gnu_symbol_visibility: 'inlineshidden',
-    override_options: ['cpp_std=c++17', is_hardened ? 'optimization=1' : 'optimization=0', 'debug=false']) # Fortifying needs -O1.
+    cpp_args: meson.get_compiler('cpp').first_supported_argument('-std=c++23', '-std=c++2b'), # Debian's Meson knows neither.
+    override_options: [is_hardened ? 'optimization=1' : 'optimization=0', 'debug=false']) # Fortifying needs -O1.
   schema_protobuf_dep = declare_dependency(dependencies: dep_protobuf, link_whole: protobuf_lib)
   if not is_static
     protobuf_parser = shared_module('pyralog_protobuf', dependencies: schema_protobuf_dep,

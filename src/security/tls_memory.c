@@ -13,7 +13,7 @@ static struct {
     void *ctx;
 } watcher;
 
-static _Thread_local struct {
+static thread_local struct {
     bool is_active;
     int64_t bytes;
 } thread_sum;

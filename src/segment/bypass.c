@@ -127,7 +127,7 @@ enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append 
         return PYR_OK;
     }
     /* The job gets a copy, because the log adds ranges while the job runs. */
-    job->skips = io_alloc(log->io, bypass->count * sizeof *job->skips, _Alignof(struct write_skip));
+    job->skips = io_alloc(log->io, bypass->count * sizeof *job->skips, alignof(struct write_skip));
     if (!job->skips) {
         return PYR_ERR_NO_MEMORY;
     }

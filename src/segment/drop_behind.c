@@ -26,7 +26,7 @@ static struct chunk_notes *ensure_notes(struct segment_handle *handle)
     struct chunk_notes *expected = handle->notes;
     if (!expected) {
         struct chunk_notes *notes =
-            io_alloc(handle->io, sizeof *notes, _Alignof(struct chunk_notes));
+            io_alloc(handle->io, sizeof *notes, alignof(struct chunk_notes));
         if (!atomic_compare_exchange_strong(&handle->notes, &expected, notes)) {
             io_free(handle->io, notes);
         }

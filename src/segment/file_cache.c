@@ -55,7 +55,7 @@ enum pyr_err segment_handle_open(struct io *io,
 {
     ASSERT(!options->is_writable || !options->use_mmap);
 
-    struct segment_handle *handle = io_alloc(io, sizeof *handle, _Alignof(struct segment_handle));
+    struct segment_handle *handle = io_alloc(io, sizeof *handle, alignof(struct segment_handle));
     if (!handle) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a segment's handle");
     }

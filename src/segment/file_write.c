@@ -43,7 +43,7 @@ enum pyr_err file_write_poll(struct file_write **slot,
                    bytes_equal(data, (struct bytes){write->data, write->count});
     if (!is_same && !file_write_is_running(write)) {
         file_write_free(slot);
-        write = io_alloc(io, sizeof *write + data.count, _Alignof(struct file_write));
+        write = io_alloc(io, sizeof *write + data.count, alignof(struct file_write));
         if (!write) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing '%s/%s'", options->dir,
                            options->name);

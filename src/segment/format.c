@@ -26,11 +26,11 @@ enum {
     HEX_DIGITS = 2 * LOG_ID_BYTES,
 };
 
-ASSERT_STATIC(HEADER_CRC_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES,
+static_assert(HEADER_CRC_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES,
               "the checksum is the header's last field");
-ASSERT_STATIC((int)SEGMENT_TAIL_AT + 2 * (int)SEGMENT_TAIL_BYTES == (int)DIGEST_ENTRIES_AT,
+static_assert((int)SEGMENT_TAIL_AT + 2 * (int)SEGMENT_TAIL_BYTES == (int)DIGEST_ENTRIES_AT,
               "the copies fill the gap");
-ASSERT_STATIC(ENTRY_CRC_AT + 4 == DIGEST_ENTRY_BYTES, "the checksum is the entry's last field");
+static_assert(ENTRY_CRC_AT + 4 == DIGEST_ENTRY_BYTES, "the checksum is the entry's last field");
 
 static const char *const kind_text[SEGMENT_KIND_COUNT] = {
     [SEGMENT_KIND_LOG] = ".log",
@@ -53,7 +53,7 @@ static const char base64_digits[] =
 
 /* -- Names -- */
 
-ASSERT_STATIC(DIR_PATH_BYTES_MAX + LOG_NAME_BYTES_MAX + 100 <= PATH_BYTES_MAX,
+static_assert(DIR_PATH_BYTES_MAX + LOG_NAME_BYTES_MAX + 100 <= PATH_BYTES_MAX,
               "the path of a log's directory leaves space for the names of its files");
 
 void segment_path(char *path,

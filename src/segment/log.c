@@ -229,7 +229,7 @@ void segment_log_on_new_files(struct segment_log *log,
 struct segment_epoch *segment_log_copy_epochs(const struct segment_log *log)
 {
     struct segment_epoch *epochs =
-        io_alloc(log->io, (log->epoch_count + 1) * sizeof *epochs, _Alignof(struct segment_epoch));
+        io_alloc(log->io, (log->epoch_count + 1) * sizeof *epochs, alignof(struct segment_epoch));
 
     if (epochs && log->epoch_count > 0) {
         memcpy(epochs, log->epochs, log->epoch_count * sizeof *epochs);

@@ -24,7 +24,7 @@
 
 enum { WINDOW_BYTES = 4096 };
 
-ASSERT_STATIC(WINDOW_BYTES > (int)BATCH_HEADER_BYTES, "a window holds a header");
+static_assert(WINDOW_BYTES > (int)BATCH_HEADER_BYTES, "a window holds a header");
 
 /* A buffered range of the .log. */
 struct window {

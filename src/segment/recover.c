@@ -693,7 +693,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
 
     struct io *io = options->io;
     size_t count = strlen(options->dir) + 1;
-    struct segment_log *log = io_alloc(io, sizeof *log, _Alignof(struct segment_log));
+    struct segment_log *log = io_alloc(io, sizeof *log, alignof(struct segment_log));
     if (!log) {
         return NULL;
     }

@@ -27,7 +27,7 @@
 /* Numeric suffixes to try for a quarantined file. */
 enum { QUARANTINE_TRIES = 1000, NAME_BYTES = 300 };
 
-ASSERT_STATIC(SEGMENT_KIND_LOG == 0, "a loop over the kinds deletes or renames the .log first");
+static_assert(SEGMENT_KIND_LOG == 0, "a loop over the kinds deletes or renames the .log first");
 
 /* -- Deleting and renaming -- */
 

@@ -79,7 +79,7 @@ static struct resident_index *load_index(const struct segment_view *view)
     const struct segment_info *info = &view->info;
     size_t count = (size_t)info->entry_count - info->history_count + 1;
     struct resident_index *index = io_alloc_raw(
-        view->io, sizeof *index + count * sizeof *index->rows, _Alignof(struct resident_index));
+        view->io, sizeof *index + count * sizeof *index->rows, alignof(struct resident_index));
     uint8_t *buffer = io_alloc_raw(view->io, (size_t)ENTRIES_PER_READ * DIGEST_ENTRY_BYTES, 1);
 
     bool is_loaded = index && buffer;

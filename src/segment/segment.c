@@ -28,7 +28,7 @@ struct segment *segment_create(struct io *io,
     ASSERT(info->end.offset >= info->identity.offset_base);
     ASSERT(info->is_cleaned == (state == SEGMENT_STATE_CLEANED));
 
-    struct segment *segment = io_alloc(io, sizeof *segment, _Alignof(struct segment));
+    struct segment *segment = io_alloc(io, sizeof *segment, alignof(struct segment));
     if (!segment) {
         return NULL;
     }

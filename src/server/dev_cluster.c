@@ -37,8 +37,8 @@ enum port_use {
     PORT_USE_KAFKA,
 };
 
-ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
-ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_HTTP, "likewise");
+static_assert(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
+static_assert(PORT_HTTP == PORT_CLIENTS + PORT_USE_HTTP, "likewise");
 
 #define STORE_SETTING "storage.remote.url="
 #define OWN_BYTES_MAX (PATH_BYTES_MAX + 256)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/dispatch.h"
 
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -525,8 +524,8 @@ struct broker_env network_broker_env(struct network *network, uint32_t index)
 /* -- Opening and closing -- */
 
 /* The enum values must match the order of the choices for the network backend setting. */
-ASSERT_STATIC(TRANSPORT_BACKEND_SOCKET == 0, "socket|nng");
-ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "socket|nng");
+static_assert(TRANSPORT_BACKEND_SOCKET == 0, "socket|nng");
+static_assert(TRANSPORT_BACKEND_NNG == 1, "socket|nng");
 
 enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {

@@ -652,7 +652,7 @@ enum pyr_err http_open(const struct http_options *options,
 {
     int file = -1;
     TRY(http_listen(options->address, &file, reterr));
-    struct http *http = io_alloc(options->io, sizeof *http, _Alignof(struct http));
+    struct http *http = io_alloc(options->io, sizeof *http, alignof(struct http));
     if (!http) {
         (void)close(file);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");

@@ -17,7 +17,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
-#include <stdalign.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -86,8 +85,8 @@ struct logger {
     char out[PIPE_BUF];
 };
 
-ASSERT_STATIC((LOGGER_LINES_MAX & (LOGGER_LINES_MAX - 1)) == 0, "must be a power of two");
-ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomic pipe write");
+static_assert((LOGGER_LINES_MAX & (LOGGER_LINES_MAX - 1)) == 0, "must be a power of two");
+static_assert(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomic pipe write");
 
 /* -- Formatting -- */
 

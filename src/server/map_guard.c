@@ -8,7 +8,7 @@
 
 /* Tells the SIGBUS handler, which takes no context argument, where to jump if the signal interrupts
  * this thread's copy from a memory-mapped file. */
-static _Thread_local struct {
+static thread_local struct {
     sigjmp_buf *volatile jump; /* Set while this thread copies from a mapping. */
     bool is_unblocked;         /* This thread has unblocked SIGBUS. */
 } this_thread;

@@ -19,7 +19,7 @@
 /* A larger write cache than this per core, or than CACHE_BYTES_DEFAULT, gains no throughput. */
 #define CACHE_BYTES_PER_CORE ((uint64_t)(64 * MIB))
 
-ASSERT_STATIC(MEMORY_BYTES_MIN == BUDGET_BYTES_MIN, "limits.memory has the budget's minimum");
+static_assert(MEMORY_BYTES_MIN == BUDGET_BYTES_MIN, "limits.memory has the budget's minimum");
 
 /* A control group is meant for the node alone. A machine also runs other programs, and a process
  * needs far more address space than memory. */

@@ -2,7 +2,6 @@
 #include "server/oauth.h"
 
 #include <errno.h>
-#include <stdalign.h>
 
 #include "base/time_units.h"
 #include "client/client.h"
@@ -17,7 +16,7 @@
 
 enum { OAUTH_TIMEOUT_MS = 5000, DOCUMENT_BYTES_MAX = 256 << 10, HTTP_STATUS_OK = 200 };
 
-ASSERT_STATIC(JWT_USER_BYTES == WIRE_USER_BYTES_MAX + 1, "the user of a token fits in a login");
+static_assert(JWT_USER_BYTES == WIRE_USER_BYTES_MAX + 1, "the user of a token fits in a login");
 
 struct oauth {
     struct io *io;

@@ -98,7 +98,7 @@ static void *sample_history(void *ctx)
 
 enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr)
 {
-    pages->history = io_alloc(pages->io, sizeof *pages->history, _Alignof(struct history));
+    pages->history = io_alloc(pages->io, sizeof *pages->history, alignof(struct history));
     if (!pages->history) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the history of the metrics");
     }

@@ -7,8 +7,6 @@
  */
 #pragma once
 
-#include <stdalign.h>
-
 #include "transport/buffer_pool.h"
 
 /* The buffer of one request frame. */

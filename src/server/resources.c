@@ -233,7 +233,7 @@ static uint32_t shard_files_min(const struct host *host, uint32_t shards)
     return (uint32_t)MIN(files, SHARD_FILES_RESERVED);
 }
 
-ASSERT_STATIC(SHARD_FILES_RESERVED / 4 == SHARD_SEGMENT_HANDLES_MAX, "the default cache fits");
+static_assert(SHARD_FILES_RESERVED / 4 == SHARD_SEGMENT_HANDLES_MAX, "the default cache fits");
 
 uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards)
 {

@@ -352,7 +352,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     node_fill(server);
     TRY(server_hold_http_port(server, reterr));
     server->workers =
-        io_alloc(server->io, shards * sizeof *server->workers, _Alignof(struct worker));
+        io_alloc(server->io, shards * sizeof *server->workers, alignof(struct worker));
     if (!server->workers) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " shards", shards);
     }
@@ -669,7 +669,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     TRY(profile_sample_stacks(server->io, reterr));
     size_t nodes = server->options.config->node.cluster_nodes.count;
-    server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, _Alignof(struct seed_node));
+    server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, alignof(struct seed_node));
     if (!server->seeds) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
@@ -702,7 +702,7 @@ enum pyr_err server_start(const struct server_options *options,
     /* Set the scheduler time slice before any thread starts, so that nng's threads inherit it. */
     kernel_set_time_slice(true);
     TRY(io_create(&io_options, &io, reterr));
-    struct server *server = io_alloc(io, sizeof *server, _Alignof(struct server));
+    struct server *server = io_alloc(io, sizeof *server, alignof(struct server));
     if (!server) {
         io_destroy(io);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");

@@ -79,7 +79,7 @@ void socket_set_linger(struct socket_set *set, int fd, uint64_t account)
     if (shutdown(fd, SHUT_RDWR) != 0 || !socket_has_output(fd)) {
         return;
     }
-    struct kept_socket *kept = io_alloc(set->io, sizeof *kept, _Alignof(struct kept_socket));
+    struct kept_socket *kept = io_alloc(set->io, sizeof *kept, alignof(struct kept_socket));
     int copy = kept ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
     if (copy < 0) {
         socket_reset_on_close(fd);
@@ -112,7 +112,7 @@ struct socket_memory *socket_set_add(struct socket_set *set,
                                      int fd,
                                      const struct socket_address *remote)
 {
-    struct kept_socket *kept = io_alloc(set->io, sizeof *kept, _Alignof(struct kept_socket));
+    struct kept_socket *kept = io_alloc(set->io, sizeof *kept, alignof(struct kept_socket));
     if (!kept) {
         return NULL;
     }

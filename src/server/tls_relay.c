@@ -150,8 +150,7 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
     const struct tls_relay_options *options = &relay->options;
     int pair[2];
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-    struct relayed *connection =
-        io_alloc(options->io, sizeof *connection, _Alignof(struct relayed));
+    struct relayed *connection = io_alloc(options->io, sizeof *connection, alignof(struct relayed));
     const char *address = connection ? connection->address : NULL;
     struct tls_session *session = tls_open(
         options->tls, &(struct tls_session_options){.requires_cert = options->requires_cert,
@@ -375,7 +374,7 @@ static void *relay_run(void *ctx)
 
 int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **ret_relay)
 {
-    struct tls_relay *relay = io_alloc(options->io, sizeof *relay, _Alignof(struct tls_relay));
+    struct tls_relay *relay = io_alloc(options->io, sizeof *relay, alignof(struct tls_relay));
     if (!relay) {
         return ENOMEM;
     }

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <semaphore.h>
-#include <stdalign.h>
 #include <stdlib.h>
 
 #include "base/time_units.h"

@@ -7,8 +7,6 @@
 #include "base/err.h"
 #include "sql/schemas.h"
 
-#define UNUSED __attribute__((unused))
-
 static enum pyr_err no_sqlite(struct pyr_error *reterr)
 {
     return err_set(reterr, PYR_ERR_UNSUPPORTED,
@@ -20,68 +18,69 @@ void pyr_sql_options_init(struct pyr_sql_options *options)
     *options = (struct pyr_sql_options){.level = PYR_LEVEL_LEADER};
 }
 
-enum pyr_err pyr_sql_open(UNUSED struct pyr_client *client,
-                          UNUSED const struct pyr_sql_options *options,
-                          UNUSED struct pyr_sql **ret_sql,
+enum pyr_err pyr_sql_open([[maybe_unused]] struct pyr_client *client,
+                          [[maybe_unused]] const struct pyr_sql_options *options,
+                          [[maybe_unused]] struct pyr_sql **ret_sql,
                           struct pyr_error *reterr)
 {
     return no_sqlite(reterr);
 }
 
-enum pyr_err pyr_sql_add_table(UNUSED struct pyr_sql *sql,
-                               UNUSED const char *name,
-                               UNUSED struct pyr_kv *kv,
+enum pyr_err pyr_sql_add_table([[maybe_unused]] struct pyr_sql *sql,
+                               [[maybe_unused]] const char *name,
+                               [[maybe_unused]] struct pyr_kv *kv,
                                struct pyr_error *reterr)
 {
     return no_sqlite(reterr);
 }
 
-enum pyr_err pyr_sql_prepare(UNUSED struct pyr_sql *sql,
-                             UNUSED const char *text,
-                             UNUSED struct pyr_sql_statement **ret_statement,
+enum pyr_err pyr_sql_prepare([[maybe_unused]] struct pyr_sql *sql,
+                             [[maybe_unused]] const char *text,
+                             [[maybe_unused]] struct pyr_sql_statement **ret_statement,
                              struct pyr_error *reterr)
 {
     return no_sqlite(reterr);
 }
 
-enum pyr_err pyr_sql_execute(UNUSED struct pyr_sql_statement *statement,
-                             UNUSED const struct pyr_sql_value *parameters,
-                             UNUSED size_t count,
-                             UNUSED struct pyr_sql_result *ret_result,
+enum pyr_err pyr_sql_execute([[maybe_unused]] struct pyr_sql_statement *statement,
+                             [[maybe_unused]] const struct pyr_sql_value *parameters,
+                             [[maybe_unused]] size_t count,
+                             [[maybe_unused]] struct pyr_sql_result *ret_result,
                              struct pyr_error *reterr)
 {
     return no_sqlite(reterr);
 }
 
-void pyr_sql_finalize(UNUSED struct pyr_sql_statement *statement)
+void pyr_sql_finalize([[maybe_unused]] struct pyr_sql_statement *statement)
 {
 }
 
-void pyr_sql_close(UNUSED struct pyr_sql *sql)
+void pyr_sql_close([[maybe_unused]] struct pyr_sql *sql)
 {
 }
 
-enum pyr_err pyr_sql_limit_memory(UNUSED struct pyr_sql *sql,
-                                  UNUSED int64_t bytes,
+enum pyr_err pyr_sql_limit_memory([[maybe_unused]] struct pyr_sql *sql,
+                                  [[maybe_unused]] int64_t bytes,
                                   struct pyr_error *reterr)
 {
     return no_sqlite(reterr);
 }
 
-const struct pyr_sql_profile *pyr_sql_last_profile(UNUSED const struct pyr_sql *sql)
+const struct pyr_sql_profile *pyr_sql_last_profile([[maybe_unused]] const struct pyr_sql *sql)
 {
     return NULL;
 }
 
-void pyr_sql_set_slow_threshold(UNUSED struct pyr_sql *sql, UNUSED uint64_t ns)
+void pyr_sql_set_slow_threshold([[maybe_unused]] struct pyr_sql *sql, [[maybe_unused]] uint64_t ns)
 {
 }
 
-void sql_use_schemas(UNUSED struct pyr_sql *sql, UNUSED struct schema_source source)
+void sql_use_schemas([[maybe_unused]] struct pyr_sql *sql,
+                     [[maybe_unused]] struct schema_source source)
 {
 }
 
-void pyr_sql_session_top(UNUSED const struct pyr_sql *sql, struct pyr_sql_top *ret_top)
+void pyr_sql_session_top([[maybe_unused]] const struct pyr_sql *sql, struct pyr_sql_top *ret_top)
 {
     ret_top->count = 0;
 }

@@ -54,7 +54,7 @@ static const struct column {
     {"disk_free_bytes", NODE_FIELD(process.disk_free_bytes), COLUMN_SUM},
 };
 
-ASSERT_STATIC(COUNT_OF(columns) == HISTORY_COLUMNS, "a sample holds every column");
+static_assert(COUNT_OF(columns) == HISTORY_COLUMNS, "a sample holds every column");
 
 static const void *value_of(const struct stats_report *report,
                             const struct column *column,

@@ -368,7 +368,7 @@ static enum pyr_err write_report(const struct stats_report *report,
         count += report->shards[shard].rows->partition_count;
     }
     struct writer *writer =
-        io_alloc(report->io, sizeof *writer + count * pointer_bytes, _Alignof(struct writer));
+        io_alloc(report->io, sizeof *writer + count * pointer_bytes, alignof(struct writer));
     if (!writer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing statistics");
     }

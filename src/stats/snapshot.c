@@ -8,7 +8,6 @@
  */
 #include "stats/snapshot.h"
 
-#include <stdalign.h>
 #include <stdatomic.h>
 #include <string.h>
 

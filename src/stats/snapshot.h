@@ -66,12 +66,12 @@ enum reported_role {
 };
 
 struct reported_replica {
-#define REPLICA_FIELD(type, member, ...) __typeof__(type)(member);
+#define REPLICA_FIELD(type, member, ...) typeof(type)(member);
 #include "stats/metrics.def"
 };
 
 struct reported_peer {
-#define LINK_FIELD(type, member, ...) __typeof__(type)(member);
+#define LINK_FIELD(type, member, ...) typeof(type)(member);
 #include "stats/metrics.def"
 };
 
@@ -94,12 +94,12 @@ enum problem_cause {
 #define ACTIVITY_REPAIR "repair"
 
 struct reported_problem {
-#define PROBLEM_FIELD(type, member, ...) __typeof__(type)(member);
+#define PROBLEM_FIELD(type, member, ...) typeof(type)(member);
 #include "stats/metrics.def"
 };
 
 struct reported_shard {
-#define HEADER_FIELD(type, member, ...) __typeof__(type)(member);
+#define HEADER_FIELD(type, member, ...) typeof(type)(member);
 #include "stats/metrics.def"
 };
 

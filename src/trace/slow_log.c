@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <pthread.h>
-#include <stdalign.h>
 #include <stdlib.h>
 
 #include "base/json.h"

@@ -21,12 +21,12 @@ bool trace_parse_parent(struct bytes text, struct trace_context *ret_context)
 {
     /* A digit stands for a hex digit of that field: version, trace id (two), parent id, flags. */
     static const char form[] = "00-11111111111111112222222222222222-3333333333333333-44";
-    static const char digits[16] = "0123456789abcdef";
+    static const char digits[] = "0123456789abcdef";
     const size_t bytes = sizeof form - 1;
     uint64_t fields[5] = {0};
 
     for (size_t at = 0; at < bytes && at < text.count; at++) {
-        const char *digit = memchr(digits, text.data[at], sizeof digits);
+        const char *digit = memchr(digits, text.data[at], sizeof digits - 1);
         if (form[at] == '-' ? text.data[at] != '-' : !digit) {
             return false;
         }

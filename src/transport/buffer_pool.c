@@ -10,7 +10,7 @@
 #define CLASS_BYTES_FIRST  256
 #define CLASS_BYTES_HEADER 256
 
-ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0,
+static_assert(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0,
               "the data after the struct is aligned");
 
 struct pool_fit pool_fit_of(size_t count)

@@ -24,7 +24,6 @@
 #pragma once
 
 #include <pthread.h>
-#include <stdalign.h>
 #include <stdatomic.h>
 
 #include "io/mutex.h"

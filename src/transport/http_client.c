@@ -27,7 +27,7 @@
     X(easy_cleanup)  \
     X(multi_init)    \
     X(multi_add_handle) X(multi_perform) X(multi_poll) X(multi_info_read) X(multi_cleanup)
-#define DECLARE(name) __typeof__(curl_##name) *(name);
+#define DECLARE(name) typeof(curl_##name) *(name);
 
 enum { POLL_MS = 100, STATUS_FINAL_MIN = 200, RECEIVE_BYTES = 256 << 10 };
 

@@ -347,7 +347,7 @@ static bool link_add(struct transport *transport,
                      struct transport_buffer *handshake)
 {
     size_t lanes_bytes = control ? 0 : transport->lane_count * sizeof *control->lanes;
-    struct link *link = io_alloc(transport->io, sizeof *link + lanes_bytes, _Alignof(struct link));
+    struct link *link = io_alloc(transport->io, sizeof *link + lanes_bytes, alignof(struct link));
     if (!link) {
         return false;
     }

@@ -339,7 +339,7 @@ void poller_destroy(struct poller *poller)
 
 enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_error *reterr)
 {
-    struct poller *poller = io_alloc(io, sizeof *poller, _Alignof(struct poller));
+    struct poller *poller = io_alloc(io, sizeof *poller, alignof(struct poller));
     if (!poller) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a socket poller");
     }

@@ -10,8 +10,8 @@
 
 #define RING_CAPACITY_INITIAL 16
 
-ASSERT_STATIC(TRANSPORT_BULK + 1 == SEND_QUEUE_PRIORITIES, "each priority has its queue");
-ASSERT_STATIC(TRANSPORT_SMALL_BYTES < TRANSPORT_GATHER_BYTES, "several small frames are gathered");
+static_assert(TRANSPORT_BULK + 1 == SEND_QUEUE_PRIORITIES, "each priority has its queue");
+static_assert(TRANSPORT_SMALL_BYTES < TRANSPORT_GATHER_BYTES, "several small frames are gathered");
 
 /* -- The ring -- */
 
@@ -33,7 +33,7 @@ static bool ring_grow(struct send_ring *queue, struct io *io)
         return false;
     }
     uint32_t capacity = queue->capacity == 0 ? RING_CAPACITY_INITIAL : 2 * queue->capacity;
-    struct transport_buffer **frames = io_alloc(io, capacity * sizeof(void *), _Alignof(void *));
+    struct transport_buffer **frames = io_alloc(io, capacity * sizeof(void *), alignof(void *));
     if (!frames) {
         return false;
     }

@@ -14,7 +14,7 @@ enum { SEND_LOCK = 1, RECEIVE_LOCK = 2 };
 #define FIRST_SEND_BYTES    ((uint64_t)(4 * KIB))
 #define FIRST_RECEIVE_BYTES ((uint64_t)(16 * KIB))
 
-ASSERT_STATIC(STRUCTURE_BYTES + FIRST_SEND_BYTES + FIRST_RECEIVE_BYTES == SOCKET_MEMORY_BYTES_MIN,
+static_assert(STRUCTURE_BYTES + FIRST_SEND_BYTES + FIRST_RECEIVE_BYTES == SOCKET_MEMORY_BYTES_MIN,
               "the base charge has three parts");
 
 /* The kernel's largest packet, by which it may exceed the size of a buffer, and what it adds to the

@@ -153,7 +153,7 @@ bool tls_stream_open(struct stream *stream,
                      void (*on_handshake_due)(void *ctx))
 {
     struct tls_stream *tls =
-        io_alloc_raw(io, sizeof *tls + INPUT_BYTES, _Alignof(struct tls_stream));
+        io_alloc_raw(io, sizeof *tls + INPUT_BYTES, alignof(struct tls_stream));
     options.receive = receive_ciphertext;
     options.send = send_ciphertext;
     options.ctx = tls;

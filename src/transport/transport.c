@@ -408,7 +408,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     struct io *io = options->io;
     uint32_t lane_count = options->shard_count + 1;
     struct transport *transport = io_alloc(io, sizeof *transport + lane_count * sizeof(struct lane),
-                                           _Alignof(struct transport));
+                                           alignof(struct transport));
     if (!transport) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
@@ -428,9 +428,9 @@ enum pyr_err transport_create(const struct transport_options *options,
         pool_init(&transport->lanes[i].pool, io, &transport->budget, lane_count);
     }
     transport->slots =
-        io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(void *));
+        io_alloc(io, transport->slots_max * sizeof *transport->slots, alignof(void *));
     transport->free_slots =
-        io_alloc(io, transport->slots_max * sizeof *transport->free_slots, _Alignof(uint32_t));
+        io_alloc(io, transport->slots_max * sizeof *transport->free_slots, alignof(uint32_t));
     transport->heartbeat = transport_buffer_acquire(transport, FRAME_READER_PREFIX_BYTES);
     if (!transport->slots || !transport->free_slots || !transport->heartbeat) {
         transport_free(transport);

@@ -38,8 +38,8 @@ enum {
     INDEX_HEAD_BYTES = 1 + 8,
 };
 
-ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
-                  _Alignof(struct wire_txn_partition) == 1,
+static_assert(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
+                  alignof(struct wire_txn_partition) == 1,
               "the partition list is read in place from the encoded record");
 
 /* -- Records -- */

@@ -329,7 +329,7 @@ enum pyr_err wal_files_open(struct wal_files *files,
     if (err == PYR_OK) {
         files->rows_max = MAX(count, options->rows_max);
         files->rows = io_alloc(files->io, (files->rows_max + 1) * sizeof files->rows[0],
-                               _Alignof(struct wal_file));
+                               alignof(struct wal_file));
         if (files->rows) {
             err = entries_add(files, &entries, reterr);
         } else {

@@ -16,14 +16,14 @@ enum {
     ENTRY_CHECKED_FROM = 8,   /* Offset in a WAL entry where its checksummed bytes start. */
 };
 
-ASSERT_STATIC(FILE_CHECKED_BYTES + 8 == WAL_FILE_HEADER_BYTES, "the checksum comes last");
-ASSERT_STATIC(FLUSH_CHECKED_BYTES + 8 == WAL_FLUSH_HEADER_BYTES, "the checksum comes last");
-ASSERT_STATIC(WAL_FLUSH_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "the first entry is aligned");
-ASSERT_STATIC(WAL_ENTRY_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "a payload is aligned");
-ASSERT_STATIC(WAL_FLUSH_HEADER_BYTES <= SECTOR_BYTES, "no crash tears a flush header");
-ASSERT_STATIC(WAL_FILE_BYTES_MAX / WAL_GROWTH_UNIT_BYTES <= UINT16_MAX,
+static_assert(FILE_CHECKED_BYTES + 8 == WAL_FILE_HEADER_BYTES, "the checksum comes last");
+static_assert(FLUSH_CHECKED_BYTES + 8 == WAL_FLUSH_HEADER_BYTES, "the checksum comes last");
+static_assert(WAL_FLUSH_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "the first entry is aligned");
+static_assert(WAL_ENTRY_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "a payload is aligned");
+static_assert(WAL_FLUSH_HEADER_BYTES <= SECTOR_BYTES, "no crash tears a flush header");
+static_assert(WAL_FILE_BYTES_MAX / WAL_GROWTH_UNIT_BYTES <= UINT16_MAX,
               "a short length fits 16 bits");
-ASSERT_STATIC(WAL_FILE_BYTES_MAX <= UINT32_MAX, "a position in a file fits 32 bits");
+static_assert(WAL_FILE_BYTES_MAX <= UINT32_MAX, "a position in a file fits 32 bits");
 
 void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[BLOCK_BYTES])
 {

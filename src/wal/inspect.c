@@ -81,7 +81,7 @@ enum pyr_err wal_inspect_open(struct io *io,
                               struct wal_inspect **ret_inspect,
                               struct pyr_error *reterr)
 {
-    struct wal_inspect *inspect = io_alloc(io, sizeof *inspect, _Alignof(struct wal_inspect));
+    struct wal_inspect *inspect = io_alloc(io, sizeof *inspect, alignof(struct wal_inspect));
     if (!inspect) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory inspecting '%s'", dir);
     }

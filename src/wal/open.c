@@ -38,7 +38,7 @@ enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 /* Extra space in a WAL write buffer, so that its last entry can run past the target write size. */
 #define FLUSH_SLACK_BYTES (64 * KIB)
 
-ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
+static_assert(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
                   2 * (FLUSH_OVERHEAD_BYTES),
               "the smallest file holds a flush with all repeats and an entry");
 
@@ -176,7 +176,7 @@ static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
     wal->resume_points =
         (void *)alloc_aligned(wal, wal->resume_points_max * sizeof wal->resume_points[0]);
     wal->flushes = (void *)alloc_aligned(wal, wal->flush_count * sizeof wal->flushes[0]);
-    wal->summary = io_alloc(wal->io, sizeof *wal->summary, _Alignof(struct wal_summary));
+    wal->summary = io_alloc(wal->io, sizeof *wal->summary, alignof(struct wal_summary));
     bool is_whole =
         wal->summary && wal->zeros && wal->repeats && wal->resume_points && wal->flushes;
     if (!is_whole || !flushes_alloc(wal)) {
@@ -395,7 +395,7 @@ enum pyr_err wal_open(struct io_loop *loop,
                       struct pyr_error *reterr)
 {
     struct io *io = io_loop_io(loop);
-    struct wal *wal = io_alloc(io, sizeof *wal, _Alignof(struct wal));
+    struct wal *wal = io_alloc(io, sizeof *wal, alignof(struct wal));
     if (!wal) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the WAL");
     }

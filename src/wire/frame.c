@@ -22,8 +22,8 @@ enum {
     AT_BOOT_ID = 44,
 };
 
-ASSERT_STATIC(AT_FIELD_BYTES + 4 == FRAME_HEADER_BYTES, "the header has no gap");
-ASSERT_STATIC(AT_BOOT_ID + 8 == FRAME_SENDER_BYTES, "the sender has no gap");
+static_assert(AT_FIELD_BYTES + 4 == FRAME_HEADER_BYTES, "the header has no gap");
+static_assert(AT_BOOT_ID + 8 == FRAME_SENDER_BYTES, "the sender has no gap");
 
 /* Return the checksum of the bytes up to @end, skipping the checksum field. */
 static uint32_t checksum_of(const uint8_t *data, size_t end)

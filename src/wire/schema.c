@@ -195,7 +195,7 @@ const char *wire_kind_name(uint32_t kind)
 
 uint8_t wire_version_common(uint32_t least, uint32_t most)
 {
-    ASSERT_STATIC(WIRE_VERSION_MIN <= WIRE_VERSION, "the version range must not be empty");
+    static_assert(WIRE_VERSION_MIN <= WIRE_VERSION, "the version range must not be empty");
     uint32_t common = MIN(most, WIRE_VERSION);
     return common >= least && common >= WIRE_VERSION_MIN ? (uint8_t)common : 0;
 }

@@ -32,7 +32,7 @@ static const struct topic_config_info infos[] = {
 #include "wire/topic_config.def"
 };
 
-ASSERT_STATIC(PYR_CLEANUP_DELETE == 1 && PYR_CLEANUP_COMPACT == 2 &&
+static_assert(PYR_CLEANUP_DELETE == 1 && PYR_CLEANUP_COMPACT == 2 &&
                   PYR_CLEANUP_COMPACT_DELETE == 3,
               "a cleanup policy is the bit mask of its words");
 

@@ -47,5 +47,5 @@
 #define WIRE_TXN_ROWS_MAX       1024
 #define WIRE_PRODUCERS_MAX      65536
 
-ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
+static_assert(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
               "the native protocol can describe every member that a Kafka client has added");

@@ -59,7 +59,7 @@ static struct {
 
 /* -- Noticing sleep -- */
 
-static _Thread_local const char *forbidding_call; /* The running call that must not sleep. */
+static thread_local const char *forbidding_call; /* The running call that must not sleep. */
 
 static void require(bool condition, const char *what)
 {

@@ -56,7 +56,7 @@ struct disk {
     uint64_t free_ns; /* When the device has worked off all requests so far. */
     uint64_t first, end;
     struct pending pending[PENDING_MAX]; /* A ring, from first to end. */
-    _Alignas(struct fuse_in_header) uint8_t buffer[PAGE_BYTES + TRANSFER_BYTES_MAX];
+    alignas(struct fuse_in_header) uint8_t buffer[PAGE_BYTES + TRANSFER_BYTES_MAX];
     uint8_t read_data[TRANSFER_BYTES_MAX];
 };
 

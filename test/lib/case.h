@@ -79,7 +79,7 @@ _Noreturn void case_skip(const char *reason);
         static struct case_entry entry = {#name, name, is_slow, NULL}; \
         case_register(&entry);                                         \
     }                                                                  \
-    static void name(void **cmocka_state __attribute__((unused)))
+    static void name([[maybe_unused]] void **cmocka_state)
 
 #define TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, false)
 

@@ -39,7 +39,7 @@ struct importer {
     /* The batches that are queued for appending, followed by space to build one more batch and to
      * compress it. */
     uint8_t data[WINDOW_BYTES + 2 * BATCH_BYTES_MAX];
-    _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[];
+    alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[];
 };
 
 struct importer *import_create(struct client *client, enum batch_codec codec)

@@ -12,7 +12,7 @@
 #include "base/err.h"
 
 struct librdkafka {
-#define FUNCTION(name) __typeof__(rd_kafka_##name) *(name);
+#define FUNCTION(name) typeof(rd_kafka_##name) *(name);
 #include "admin/kafka/librdkafka.def"
 #undef FUNCTION
 };

@@ -194,7 +194,7 @@ static enum pyr_err add_named_nodes(struct cli_session *session, struct pyr_erro
     const struct why_options *options = session->options;
     struct client_profile profile = session->args.common.profile;
     struct profile_storage storage;
-    ASSERT_STATIC(ARGS_LIST_MAX <= CONFIG_NODES_MAX, "every --http address needs a node");
+    static_assert(ARGS_LIST_MAX <= CONFIG_NODES_MAX, "every --http address needs a node");
 
     if (session->args.operands[0]) {
         return err_set(reterr, PYR_ERR_INVALID, "--http and --metrics cannot examine a topic");

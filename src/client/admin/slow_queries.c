@@ -55,7 +55,7 @@ enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
     size_t missing = 0;
 
     TRY(pyr_cluster_read(client, NULL, &cluster, reterr));
-    struct query_log *log = io_alloc(client->io, sizeof *log, _Alignof(struct query_log));
+    struct query_log *log = io_alloc(client->io, sizeof *log, alignof(struct query_log));
     if (!log) {
         pyr_cluster_free(cluster);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow queries");

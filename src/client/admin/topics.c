@@ -20,14 +20,14 @@
 
 enum { INDEX_POLL_MS = 20 };
 
-ASSERT_STATIC(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
+static_assert(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
 
 /* -- Reading -- */
 
 /* Return the size of the node IDs of @row, padded so that the next array is aligned. */
 static size_t replicas_bytes(const struct wire_partition *row)
 {
-    return align_up(row->replica_count * sizeof(int32_t), _Alignof(struct pyr_partition));
+    return align_up(row->replica_count * sizeof(int32_t), alignof(struct pyr_partition));
 }
 
 /* Return the size of the pyr_cluster for @response, including its arrays and strings. */

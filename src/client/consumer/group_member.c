@@ -368,7 +368,7 @@ enum pyr_err client_group_open(struct client *client,
 {
     struct io *io = client_io(client);
     TRY(check_group_options(options, reterr));
-    struct client_group *group = io_alloc(io, sizeof *group, _Alignof(struct client_group));
+    struct client_group *group = io_alloc(io, sizeof *group, alignof(struct client_group));
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }

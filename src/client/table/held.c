@@ -50,7 +50,7 @@ static struct held_change *change_create(struct io *io,
         bytes += sizeof *header + header->key_bytes + header->value_bytes;
     }
     struct held_change *change =
-        bytes <= bytes_max ? io_alloc(io, bytes, _Alignof(struct held_change)) : NULL;
+        bytes <= bytes_max ? io_alloc(io, bytes, alignof(struct held_change)) : NULL;
     if (!change) {
         return NULL;
     }
@@ -76,7 +76,7 @@ size_t held_add(struct held_changes *held,
                 size_t bytes_max)
 {
     if (!held->buckets) {
-        held->buckets = io_alloc(io, BUCKET_COUNT * sizeof *held->buckets, _Alignof(struct list));
+        held->buckets = io_alloc(io, BUCKET_COUNT * sizeof *held->buckets, alignof(struct list));
     }
     struct held_change *change = held->buckets ? change_create(io, record, bytes_max) : NULL;
     if (!change) {

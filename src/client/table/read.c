@@ -98,10 +98,10 @@ enum pyr_err served_reader_open(struct served_table *table,
     struct io *io = table->client->io;
     size_t count = table->partition_count;
     struct served_reader *reader = io_alloc(io, sizeof *reader + (count * sizeof(struct cursor)),
-                                            _Alignof(struct served_reader));
+                                            alignof(struct served_reader));
     count = MIN(count, CONCURRENT_MAX);
     struct client_request *requests =
-        io_alloc_raw(io, count * sizeof *requests, _Alignof(struct client_request));
+        io_alloc_raw(io, count * sizeof *requests, alignof(struct client_request));
     if (!reader || !requests) {
         io_free(io, reader);
         io_free(io, requests);
@@ -286,7 +286,7 @@ static struct page *page_copy(struct io *io,
         const struct bytes key = keys ? keys[index].key : row->key;
         bytes += sizeof *row + key.count + row->value.count + row->position.count;
     }
-    struct page *page = io_alloc_raw(io, sizeof *page + bytes, _Alignof(struct page));
+    struct page *page = io_alloc_raw(io, sizeof *page + bytes, alignof(struct page));
     if (!page) {
         return NULL;
     }
@@ -409,7 +409,7 @@ enum pyr_err served_get_many(struct served_reader *reader,
     }
     struct lookup lookup = {.entries = ret_entries, .pending = count};
     lookup.keys = io_alloc_raw(reader->io, count * (sizeof *lookup.keys + sizeof *lookup.slots),
-                               _Alignof(struct wire_table_key));
+                               alignof(struct wire_table_key));
     if (!lookup.keys) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a lookup");
     }

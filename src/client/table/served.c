@@ -26,7 +26,7 @@ static enum pyr_err served_create(struct pyr_client *client,
     }
     struct served_table *table =
         io_alloc(client->io, sizeof *table + (count * sizeof table->partitions[0]),
-                 _Alignof(struct served_table));
+                 alignof(struct served_table));
     if (!table) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory connecting to table '%s'", name);
     }

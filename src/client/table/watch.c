@@ -173,7 +173,7 @@ enum pyr_err served_watch_open(struct served_table *table,
 {
     struct served_watch *watch = io_alloc(
         table->client->io, sizeof *watch + (table->partition_count * sizeof *watch->partitions),
-        _Alignof(struct served_watch));
+        alignof(struct served_watch));
     if (!watch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a watch");
     }

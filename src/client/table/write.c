@@ -215,7 +215,7 @@ enum pyr_err served_write(struct served_table *table,
     }
     struct io *io = table->client->io;
     struct wire_table_change *rows =
-        io_alloc_raw(io, (call->count * sizeof *rows) + 1, _Alignof(struct wire_table_change));
+        io_alloc_raw(io, (call->count * sizeof *rows) + 1, alignof(struct wire_table_change));
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while encoding a write");
     }

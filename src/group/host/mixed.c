@@ -369,7 +369,7 @@ enum group_result members_upgrade(const struct groups *groups,
         return GROUP_WRONG_KIND;
     }
     struct group_member_view *members = io_alloc_raw(
-        group->all->io, view.member_count * sizeof *members, _Alignof(struct group_member_view));
+        group->all->io, view.member_count * sizeof *members, alignof(struct group_member_view));
     if (!members) {
         return GROUP_PENDING;
     }

@@ -103,10 +103,10 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
     struct wire_group_offset row = {.partition = -1};
-    struct wire_group_offset *rows = view_is_ready(view) && view->is_current
-                                         ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row,
-                                                    _Alignof(struct wire_group_offset))
-                                         : NULL;
+    struct wire_group_offset *rows =
+        view_is_ready(view) && view->is_current
+            ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row, alignof(struct wire_group_offset))
+            : NULL;
     struct group_commit stale = {.group = name,
                                  .rows = rows,
                                  .now_ms = partition_now_ms(groups->hosted->partition)};
@@ -393,7 +393,7 @@ bool groups_commit_existing(struct groups *groups,
     const struct member_record *outdated = find_outdated_member(groups, op, view);
     const struct view_topic *allowed = NULL;
     struct wire_group_offset *rows = io_alloc_raw(
-        broker->io, (args->offset_count + 1) * sizeof *rows, _Alignof(struct wire_group_offset));
+        broker->io, (args->offset_count + 1) * sizeof *rows, alignof(struct wire_group_offset));
     uint32_t count = 0;
     bool is_handled = true;
 

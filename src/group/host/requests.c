@@ -60,7 +60,7 @@ struct group_presence groups_presence(const struct groups *groups, struct bytes 
 
 static enum status status_of_result(enum group_result result)
 {
-    ASSERT_STATIC(STATUS_GROUP_NO_SPACE - STATUS_GROUP_PENDING == GROUP_NO_SPACE - GROUP_PENDING,
+    static_assert(STATUS_GROUP_NO_SPACE - STATUS_GROUP_PENDING == GROUP_NO_SPACE - GROUP_PENDING,
                   "each result has a status");
     return result == GROUP_OK ? STATUS_OK
                               : (enum status)(STATUS_GROUP_PENDING + (result - GROUP_PENDING));

@@ -64,7 +64,7 @@ static bool is_joining(const struct hosted_partition *hosted)
 
 struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted)
 {
-    ASSERT_STATIC((int)CONSENSUS_LEADER == REPORTED_LEADER &&
+    static_assert((int)CONSENSUS_LEADER == REPORTED_LEADER &&
                       (int)CONSENSUS_STOPPED == REPORTED_STOPPED,
                   "both enums list the same roles");
     const struct replica_status status = replica_status(hosted->replica);

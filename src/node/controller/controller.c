@@ -105,13 +105,13 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                                  args->replaces_configs};
     const struct cluster_assignment assignment = {width > 0 ? args->assigned_count / width : 0,
                                                   width, (const void *)args->assigneds};
-    ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
+    static_assert(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
     /* The internal topics of the group and transaction coordinators are created when a client first
      * needs them. Their settings are fixed. */
     if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(bytes_of_text(name))) {
-        ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
+        static_assert(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
         /* The segment size is the default, except in tests that want the log compacted early. */
         const struct topic_config_value segment_bytes = topic_config_format(
             TOPIC_CONFIG_SEGMENT_BYTES, (int64_t)manager->broker->node->metadata_segment_bytes);

@@ -18,7 +18,7 @@ static const enum op_kind forwarded_kinds[] = {
     OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPIC_DELETE,      OP_REASSIGN,
     OP_ACCESS_ALTER, OP_CONFIG_ALTER, OP_GROUP_CONFIG_ALTER};
 
-ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
+static_assert(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
 
 /* -- The controller's node -- */
 

@@ -313,7 +313,7 @@ static bool reserve_msg(struct metadata_manager *manager)
         return true;
     }
     manager->spare_msg =
-        io_alloc(broker->io, sizeof(struct start_replica_msg), _Alignof(struct start_replica_msg));
+        io_alloc(broker->io, sizeof(struct start_replica_msg), alignof(struct start_replica_msg));
     if (!manager->spare_msg) {
         broker_log_failure(broker, "replica_failed",
                            "out of memory for starting or stopping replicas; will retry");
@@ -715,7 +715,7 @@ static void wake_holders_of_views(struct broker_shard *broker)
         if (held == 0 || held % VIEWS_HELD_MAX != 0) {
             continue;
         }
-        struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+        struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, alignof(struct shard_msg));
         if (!msg) {
             return;
         }
@@ -803,7 +803,7 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     ASSERT(broker->index == 0);
 
     struct metadata_manager *manager =
-        io_alloc(io, sizeof *manager, _Alignof(struct metadata_manager));
+        io_alloc(io, sizeof *manager, alignof(struct metadata_manager));
     if (!manager) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }

@@ -40,7 +40,7 @@ static struct survey_part *survey_part_of(const struct broker_shard *broker, uin
 static struct trimmable_log *allocate_logs(struct io *io, size_t count)
 {
     return io_alloc_raw(io, (count + 1) * sizeof(struct trimmable_log),
-                        _Alignof(struct trimmable_log));
+                        alignof(struct trimmable_log));
 }
 
 static struct trimmable_log describe_trimmable(const struct hosted_partition *hosted,

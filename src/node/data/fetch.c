@@ -143,7 +143,7 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
     struct io *io = hosted->broker->io;
     struct replica_read *read = check->read;
     if (!read) {
-        read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
+        read = io_alloc(io, sizeof *read, alignof(struct replica_read));
         if (!read) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
         }
@@ -369,7 +369,7 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
         return err_set(&read->error, PYR_ERR_TIMEOUT,
                        "log '%s' is still loading its open transactions; retry", hosted->name);
     }
-    struct outcome_lookup *lookup = io_alloc(io, sizeof *lookup, _Alignof(struct outcome_lookup));
+    struct outcome_lookup *lookup = io_alloc(io, sizeof *lookup, alignof(struct outcome_lookup));
     if (!lookup) {
         return err_set(&read->error, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
                        hosted->name);

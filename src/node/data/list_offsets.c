@@ -144,7 +144,7 @@ static void search_want_end(struct time_search *search, struct hosted_partition 
 {
     if (!hosted->lookups.time_minimums) {
         hosted->lookups.time_minimums = io_alloc(hosted->broker->io, sizeof(struct time_minimums),
-                                                 _Alignof(struct time_minimums));
+                                                 alignof(struct time_minimums));
     }
     if (hosted->lookups.time_minimums) {
         time_search_want_end(search, hosted->lookups.time_minimums,

@@ -36,7 +36,7 @@ void *feature_create_state(struct hosted_partition *hosted,
     ASSERT(feature->partition_bytes > 0);
 
     if (!*state) {
-        *state = io_alloc(hosted->broker->io, feature->partition_bytes, _Alignof(max_align_t));
+        *state = io_alloc(hosted->broker->io, feature->partition_bytes, alignof(max_align_t));
     }
     if (!*state) {
         (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory serving log '%s'; retry",
@@ -74,7 +74,7 @@ bool features_open_shard(struct broker_shard *broker)
         /* Allocate at least one byte, because a non-NULL state also records that the feature was
          * opened. */
         broker->features[index] =
-            io_alloc(broker->io, MAX(feature->shard_bytes, 1), _Alignof(max_align_t));
+            io_alloc(broker->io, MAX(feature->shard_bytes, 1), alignof(max_align_t));
         if (!broker->features[index]) {
             return false;
         }

@@ -274,7 +274,7 @@ static void on_task_response(struct op *op)
 static bool adopt_operation(struct task *task, struct op *op, bool is_call)
 {
     struct task_request *request =
-        io_alloc(task->broker->io, sizeof *request, _Alignof(struct task_request));
+        io_alloc(task->broker->io, sizeof *request, alignof(struct task_request));
     if (!request) {
         return false;
     }
@@ -480,7 +480,7 @@ static struct task *create_task(const struct task_kind *kind,
     ASSERT(kind->bytes >= sizeof(struct task));
     ASSERT(kind->activity && kind->steps[0]);
 
-    struct task *task = io_alloc(broker->io, kind->bytes, _Alignof(max_align_t));
+    struct task *task = io_alloc(broker->io, kind->bytes, alignof(max_align_t));
     if (!task) {
         return NULL;
     }

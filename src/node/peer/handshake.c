@@ -9,7 +9,7 @@
 /* Add a zeroed entry for @node to the peers. Return NULL if memory is short. */
 static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
 {
-    ASSERT_STATIC(CONFIG_NODES_MAX - 1 <= UINT8_MAX, "peer_numbers can count all other nodes");
+    static_assert(CONFIG_NODES_MAX - 1 <= UINT8_MAX, "peer_numbers can count all other nodes");
 
     uint32_t count = broker->peer_count;
     bool has_space = !broker->leaders || leaders_add_peer(broker);

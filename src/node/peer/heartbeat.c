@@ -347,7 +347,7 @@ void heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
     peer->shard_stride = greatest_common_divisor(node->dir->shards, peer->shard_count);
     uint32_t pair_count = peer->shard_count / peer->shard_stride;
     peer->pairs = io_alloc(broker->io, pair_count * sizeof(struct heartbeat_pair),
-                           _Alignof(struct heartbeat_pair));
+                           alignof(struct heartbeat_pair));
     if (!peer->pairs) {
         broker_log_failure(broker, "heartbeat_error",
                            "out of memory tracking heartbeats of node %d", peer->member.node.value);

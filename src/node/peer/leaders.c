@@ -525,7 +525,7 @@ void leaders_request_lists(struct broker_shard *broker)
 
 bool leaders_open(struct broker_shard *broker)
 {
-    broker->leaders = io_alloc(broker->io, sizeof *broker->leaders, _Alignof(struct leader_table));
+    broker->leaders = io_alloc(broker->io, sizeof *broker->leaders, alignof(struct leader_table));
     if (broker->leaders) {
         kv_map_init(&broker->leaders->entries, broker->io, prng_next(&broker->prng),
                     LEADER_TABLE_BYTES_MAX);

@@ -9,13 +9,13 @@ enum { SLOTS_FIRST = 4 };
 /* The header of a slot in the hash table, which is followed by the value. An unused slot is all
  * zeros. */
 struct log_slot {
-    _Alignas(uint64_t) struct log_id log;
+    alignas(uint64_t) struct log_id log;
     bool is_used;
 };
 
 static size_t slot_bytes(const struct log_map *map)
 {
-    return sizeof(struct log_slot) + align_up(map->value_bytes, _Alignof(struct log_slot));
+    return sizeof(struct log_slot) + align_up(map->value_bytes, alignof(struct log_slot));
 }
 
 static struct log_slot *slot_at(const struct log_map *map, uint32_t index)
@@ -57,7 +57,7 @@ static bool double_slots(struct log_map *map)
     struct log_map grown = *map;
 
     grown.slot_count = MAX(2 * map->slot_count, SLOTS_FIRST);
-    grown.slots = io_alloc(map->io, grown.slot_count * slot_bytes(map), _Alignof(struct log_slot));
+    grown.slots = io_alloc(map->io, grown.slot_count * slot_bytes(map), alignof(struct log_slot));
     if (!grown.slots) {
         return false;
     }

@@ -16,7 +16,7 @@ struct heartbeat_part {
     uint8_t frame[];
 };
 
-ASSERT_STATIC(STORE_SHARDS_MAX <= UINT8_MAX, "a renewal has one byte for a shard number");
+static_assert(STORE_SHARDS_MAX <= UINT8_MAX, "a renewal has one byte for a shard number");
 
 /* Encode @message as a new entry for the node's outbox of heartbeats. Return NULL if it is too
  * large or memory is short. */
@@ -28,7 +28,7 @@ static struct heartbeat_part *make_part(struct io *io, const struct wire_message
         return NULL;
     }
     struct heartbeat_part *part =
-        io_alloc(io, sizeof *part + bytes, _Alignof(struct heartbeat_part));
+        io_alloc(io, sizeof *part + bytes, alignof(struct heartbeat_part));
     if (part && is_renewal) {
         part->renewal = (struct wire_renewal_part){.from_shard = (uint8_t)message->correlation,
                                                    .to_shard = (uint8_t)message->shard,
@@ -180,7 +180,7 @@ enum pyr_err node_heartbeat_split(struct bytes frame,
                                   void *ctx,
                                   struct pyr_error *reterr)
 {
-    _Alignas(max_align_t)
+    alignas(max_align_t)
         uint8_t memory[WIRE_HEARTBEAT_PARTS_MAX *
                        (sizeof(struct wire_heartbeat_part) + sizeof(struct wire_renewal_part))];
     struct wire_arena arena = {.data = memory, .bytes = sizeof memory};

@@ -362,7 +362,7 @@ bool leadership_init(struct broker_shard *broker)
     ASSERT(!broker->leadership.balance);
 
     broker->leadership.balance =
-        io_alloc(broker->io, sizeof(struct balance), _Alignof(struct balance));
+        io_alloc(broker->io, sizeof(struct balance), alignof(struct balance));
     if (broker->leadership.balance) {
         balance_init(broker->leadership.balance, &pace);
     }

@@ -159,7 +159,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
         .other_node = other_node,
     };
     struct hosted_partition *hosted =
-        io_alloc(broker->io, sizeof *hosted, _Alignof(struct hosted_partition));
+        io_alloc(broker->io, sizeof *hosted, alignof(struct hosted_partition));
     if (!hosted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening replica of '%s'", name);
     }

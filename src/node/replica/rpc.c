@@ -206,10 +206,10 @@ static void defer_msg(struct hosted_partition *hosted, struct arrival *arrival)
     struct deferred_msg *msg = NULL;
 
     if (hosted->deferred.count < MSGS_HELD_MAX) {
-        msg = io_alloc(io, sizeof *msg, _Alignof(struct deferred_msg));
+        msg = io_alloc(io, sizeof *msg, alignof(struct deferred_msg));
     }
     if (msg && !arrival->held) {
-        arrival->held = io_alloc(io, sizeof *arrival->held, _Alignof(struct held_frame));
+        arrival->held = io_alloc(io, sizeof *arrival->held, alignof(struct held_frame));
     }
     if (!msg || !arrival->held) {
         io_free(io, msg);

@@ -634,7 +634,7 @@ static void audit_access_changes(const struct topic_op *op, const char *note)
     char line_data[2 * PYR_ERROR_MESSAGE_MAX];
     char entry_data[sizeof line_data];
     struct strbuf line = strbuf_of(line_data, sizeof line_data);
-    ASSERT_STATIC(LINE_BYTES <= sizeof line_data, "the joined entries fit");
+    static_assert(LINE_BYTES <= sizeof line_data, "the joined entries fit");
 
     for (uint32_t index = 0; index < op->args.change_count; index++) {
         const struct wire_access *entry = &op->args.changes[index];

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/fetch_result.h"
 
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/endian.h"

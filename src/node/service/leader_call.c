@@ -36,9 +36,9 @@ struct call {
     bool is_kept;
 };
 
-ASSERT_STATIC(sizeof(struct call) <= OP_BLOCK_BYTES, "a call fits into an operation's block");
-ASSERT_STATIC(LEADER_CALL_BUCKETS == UINT8_MAX + 1, "an id's first byte selects the bucket");
-ASSERT_STATIC(WIRE_CALL_BYTES_MAX <= BROKER_ROWS_BYTES, "nested frames are built in broker->rows");
+static_assert(sizeof(struct call) <= OP_BLOCK_BYTES, "a call fits into an operation's block");
+static_assert(LEADER_CALL_BUCKETS == UINT8_MAX + 1, "an id's first byte selects the bucket");
+static_assert(WIRE_CALL_BYTES_MAX <= BROKER_ROWS_BYTES, "nested frames are built in broker->rows");
 
 /* The names of the statuses. A response carries the name, because the numbers differ between
  * versions. */
@@ -232,7 +232,7 @@ static void serve_call(struct broker_shard *broker,
         return;
     }
     struct request_entry *entry =
-        io_alloc(broker->io, sizeof *entry, _Alignof(struct request_entry));
+        io_alloc(broker->io, sizeof *entry, alignof(struct request_entry));
     if (!entry || !copy_request(op, *request)) {
         io_free(broker->io, entry);
         service_op_destroy(op);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/login.h"
 
-#include <stdalign.h>
 #include <stdio.h>
 
 #include "base/checksum.h"
@@ -40,7 +39,7 @@ const char *const *session_mechanisms(const struct session *session)
     return &mechanisms[has_oauth ? OAUTHBEARER : TOKEN];
 }
 
-ASSERT_STATIC(sizeof(struct account_label) <= WIRE_OWNER_BYTES_MAX,
+static_assert(sizeof(struct account_label) <= WIRE_OWNER_BYTES_MAX,
               "any label fits into a listing");
 
 static bool uses(const struct login_op *login, enum mechanism mechanism)

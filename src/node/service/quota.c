@@ -260,7 +260,7 @@ bool session_take_turn(struct session *session,
     }
     if (!session->turns) {
         session->turns = io_alloc(session->broker->io, QUOTA_REQUESTS * sizeof *session->turns,
-                                  _Alignof(struct quota_turn));
+                                  alignof(struct quota_turn));
     }
     if (!session->turns) {
         session_charge(session, type, bytes);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/routing.h"
 
-#include <stdalign.h>
 #include <string.h>
 
 #include "node/service/backlog.h"

@@ -13,7 +13,7 @@ static void add_report(struct broker_shard *broker, struct wire_query_profile ro
     query_from_wire(&row, &profile);
     if (!broker->query_log) {
         broker->query_log =
-            io_alloc(broker->io, sizeof(struct query_log), _Alignof(struct query_log));
+            io_alloc(broker->io, sizeof(struct query_log), alignof(struct query_log));
     }
     if (broker->query_log) {
         query_log_add(broker->query_log, &profile);

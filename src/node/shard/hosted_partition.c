@@ -375,7 +375,7 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
                          struct pyr_error *reterr)
 {
     struct broker_shard *broker = hosted->broker;
-    struct hosted_read *read = io_alloc(broker->io, sizeof *read, _Alignof(struct hosted_read));
+    struct hosted_read *read = io_alloc(broker->io, sizeof *read, alignof(struct hosted_read));
     if (!read) {
         struct segment_view view = wanted->view;
         segment_log_view_release(hosted->partition->segments, &view);

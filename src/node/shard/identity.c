@@ -31,7 +31,7 @@ enum {
     FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_FOUNDERS_MAX * VOTER_BYTES) + CRC_BYTES,
 };
 
-ASSERT_STATIC(IDENTITY_VERSION + FEATURE_LEVEL_MIN == DIR_NODE_VERSION_MIN &&
+static_assert(IDENTITY_VERSION + FEATURE_LEVEL_MIN == DIR_NODE_VERSION_MIN &&
                   FILE_BYTES_MAX <= DIR_NODE_BYTES_MAX,
               "dir_open() refuses the directories below the lowest feature level");
 

@@ -5,7 +5,7 @@
 
 bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents)
 {
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, alignof(struct shard_msg));
     if (!msg) {
         return false;
     }

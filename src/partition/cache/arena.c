@@ -8,9 +8,9 @@
 #include "base/assert.h"
 #include "io/memory.h"
 
-ASSERT_STATIC(ARENA_UNITS_MAX *ARENA_UNIT_BYTES == CACHE_ARENA_BYTES_MAX, "units make an arena");
-ASSERT_STATIC(1 << (ARENA_LISTS - 2) == ARENA_UNITS_MAX, "a list for each number of units");
-ASSERT_STATIC(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made of units");
+static_assert(ARENA_UNITS_MAX * ARENA_UNIT_BYTES == CACHE_ARENA_BYTES_MAX, "units make an arena");
+static_assert(1 << (ARENA_LISTS - 2) == ARENA_UNITS_MAX, "a list for each number of units");
+static_assert(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made of units");
 
 #define LIST_UNSPLITTABLE (ARENA_LISTS - 1)
 
@@ -271,7 +271,7 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
 {
     ASSERT(bytes > 0);
 
-    struct arena *arena = io_alloc(arenas->io, sizeof *arena, _Alignof(struct arena));
+    struct arena *arena = io_alloc(arenas->io, sizeof *arena, alignof(struct arena));
     if (!arena) {
         return false;
     }

@@ -156,7 +156,7 @@ static enum pyr_err chunk_create_large(struct cache *cache,
     if (chunk) {
         cache->spare_first = chunk->next;
     } else {
-        chunk = io_alloc(cache->io, sizeof *chunk, _Alignof(struct cache_chunk));
+        chunk = io_alloc(cache->io, sizeof *chunk, alignof(struct cache_chunk));
     }
     if (!chunk) {
         return PYR_ERR_NO_MEMORY;
@@ -195,7 +195,7 @@ static enum pyr_err chunk_create_small(struct cache *cache,
     if (!may_grow && !cache_may_grow_once(cache)) {
         return PYR_ERR_BUSY;
     }
-    struct cache_chunk *chunk = io_alloc(cache->io, sizeof *chunk, _Alignof(struct cache_chunk));
+    struct cache_chunk *chunk = io_alloc(cache->io, sizeof *chunk, alignof(struct cache_chunk));
     if (!chunk) {
         return PYR_ERR_NO_MEMORY;
     }

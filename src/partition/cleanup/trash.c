@@ -43,7 +43,7 @@ enum {
 
 void deleted_name_format(const char *name, const struct log_id *id, char *ret_name)
 {
-    ASSERT_STATIC(SHORT_NAME_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX,
+    static_assert(SHORT_NAME_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX,
                   "a shortened directory name fits");
     ASSERT(name[0] != '\0');
 
@@ -67,7 +67,7 @@ static uint32_t key_of(const char *name)
 
 bool deleted_id_parse(const char *text, struct log_id *ret_id)
 {
-    ASSERT_STATIC(LOG_ID_BYTES == DIR_STORAGE_ID_BYTES, "both ids have the same digits");
+    static_assert(LOG_ID_BYTES == DIR_STORAGE_ID_BYTES, "both ids have the same digits");
     return dir_id_parse(text, ret_id->value);
 }
 
@@ -156,7 +156,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
 {
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
 
-    struct deleted *deleted = io_alloc(shard->io, sizeof *deleted, _Alignof(struct deleted));
+    struct deleted *deleted = io_alloc(shard->io, sizeof *deleted, alignof(struct deleted));
     if (!deleted) {
         return NULL;
     }

@@ -101,7 +101,7 @@ static enum pyr_err open_listed_segments(struct live_log *live, struct pyr_error
 
     TRY(io_dir_list(io, live->dir, &entries, reterr));
     live->segments =
-        io_alloc(io, (entries.count + 1) * sizeof *live->segments, _Alignof(struct live_segment));
+        io_alloc(io, (entries.count + 1) * sizeof *live->segments, alignof(struct live_segment));
     if (!live->segments) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing '%s'", live->dir);
     }

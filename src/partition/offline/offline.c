@@ -65,7 +65,7 @@ static enum pyr_err log_count_segments(struct offline *offline,
 {
     struct io_entries entries;
     TRY(io_dir_list(offline->io, path, &entries, reterr));
-    log->bases = io_alloc(offline->io, (entries.count + 1) * sizeof *log->bases, _Alignof(int64_t));
+    log->bases = io_alloc(offline->io, (entries.count + 1) * sizeof *log->bases, alignof(int64_t));
     if (!log->bases) {
         io_entries_free(offline->io, &entries);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the segments");
@@ -346,7 +346,7 @@ static bool find_missing_batches(struct offline *offline)
 static enum pyr_err offline_read(struct offline *offline, struct pyr_error *reterr)
 {
     offline->wals = io_alloc(offline->io, offline->dir.shards * sizeof *offline->wals,
-                             _Alignof(struct offline_wal));
+                             alignof(struct offline_wal));
     if (!offline->wals) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the WALs");
     }

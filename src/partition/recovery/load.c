@@ -137,7 +137,7 @@ static bool add_boundaries(struct io *io,
                                   .epoch = state->epoch_last};
     }
     struct segment_epoch *epochs = io_alloc(io, ((size_t)state->epoch_count + 1) * sizeof *epochs,
-                                            _Alignof(struct segment_epoch));
+                                            alignof(struct segment_epoch));
     if (!epochs) {
         return false;
     }
@@ -266,8 +266,7 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
 {
     ASSERT(state->offset_start <= state->offset_end);
 
-    struct partition *partition =
-        io_alloc(shard->io, sizeof *partition, _Alignof(struct partition));
+    struct partition *partition = io_alloc(shard->io, sizeof *partition, alignof(struct partition));
     if (!partition) {
         return NULL;
     }
@@ -790,7 +789,7 @@ enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr
     ASSERT(!loader->slots);
 
     loader->slots = io_alloc(loader->shard->io, SHARD_LOADS_MAX * sizeof *loader->slots,
-                             _Alignof(struct log_load));
+                             alignof(struct log_load));
     if (!loader->slots) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the logs");
     }

@@ -207,7 +207,7 @@ static enum pyr_err orphans_inspect(struct shard *shard,
                                     struct pyr_error *reterr)
 {
     size_t bytes = (entries->count + 1) * sizeof *shard->orphans.rows;
-    shard->orphans.rows = io_alloc(shard->io, bytes, _Alignof(struct shard_orphan));
+    shard->orphans.rows = io_alloc(shard->io, bytes, alignof(struct shard_orphan));
     if (!shard->orphans.rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing '%s'", shard->dir->path);
     }

@@ -257,7 +257,7 @@ static struct replica_install *install_create(struct replica *replica, enum inst
     ASSERT(!replica->install);
 
     struct replica_install *install =
-        io_alloc(io, sizeof *install, _Alignof(struct replica_install));
+        io_alloc(io, sizeof *install, alignof(struct replica_install));
     if (install) {
         install->replica = replica;
         install->io = io;

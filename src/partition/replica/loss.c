@@ -163,7 +163,7 @@ void loss_on_damage(struct replica *replica, int64_t offset)
     }
     loss_free(replica);
     struct replica_loss *loss =
-        io_alloc(partition->shard->io, sizeof *loss, _Alignof(struct replica_loss));
+        io_alloc(partition->shard->io, sizeof *loss, alignof(struct replica_loss));
     if (!loss) {
         return; /* Out of memory. The next repair attempt calls this function again. */
     }

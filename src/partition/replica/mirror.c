@@ -70,7 +70,7 @@ void mirror_step(struct replica *replica)
         return;
     }
     struct mirror_check *check =
-        io_alloc(partition->shard->io, sizeof *check, _Alignof(struct mirror_check));
+        io_alloc(partition->shard->io, sizeof *check, alignof(struct mirror_check));
     if (!check || !segment_mirror_plan(partition->segments, &check->files)) {
         io_free(partition->shard->io, check);
         return;

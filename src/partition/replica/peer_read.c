@@ -33,7 +33,7 @@ struct peer_read *peer_read_create(struct replica *replica,
 {
     struct partition *partition = replica->partition;
     struct peer_read *read =
-        io_alloc(partition->shard->io, sizeof *read, _Alignof(struct peer_read));
+        io_alloc(partition->shard->io, sizeof *read, alignof(struct peer_read));
     if (!read ||
         segment_log_view_retained(partition->segments, offset, &read->log.view, NULL) != PYR_OK) {
         io_free(partition->shard->io, read);

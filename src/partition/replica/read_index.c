@@ -17,7 +17,7 @@ enum { ASK_ALL_PERIOD = 32 };
 
 #define ASK_ALL_AFTER_NS UINT64_C(5000000)
 
-ASSERT_STATIC(QUORUM_MEMBERS_MAX <= 32, "a set of voters fits in 32 bits");
+static_assert(QUORUM_MEMBERS_MAX <= 32, "a set of voters fits in 32 bits");
 
 /* Return whether every commit that the consensus state machine knows of has been applied to the
  * local log's commit offset. */

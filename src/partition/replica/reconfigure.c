@@ -44,9 +44,9 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
         return PYR_OK;
     }
     struct consensus_progress *progress =
-        io_alloc(io, (size_t)count * sizeof *progress, _Alignof(struct consensus_progress));
+        io_alloc(io, (size_t)count * sizeof *progress, alignof(struct consensus_progress));
     struct follower_stream *streams =
-        io_alloc(io, (size_t)count * sizeof *streams, _Alignof(struct follower_stream));
+        io_alloc(io, (size_t)count * sizeof *streams, alignof(struct follower_stream));
     if (!progress || !streams) {
         io_free(io, progress);
         io_free(io, streams);

@@ -402,7 +402,7 @@ static void repair_start(struct replica *replica)
         replica->repair_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
         return;
     }
-    struct replica_repair *repair = io_alloc(io, sizeof *repair, _Alignof(struct replica_repair));
+    struct replica_repair *repair = io_alloc(io, sizeof *repair, alignof(struct replica_repair));
 
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     if (!repair || segment_scrub_init(&repair->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {

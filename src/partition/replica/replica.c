@@ -210,14 +210,14 @@ static bool replica_allocate(struct replica *replica,
     replica->partition = partition;
     replica->config = *config;
     replica->peers_max = config->rules.voter_count + config->learner_count;
-    replica->rows = io_alloc(io, rows * sizeof *replica->rows, _Alignof(struct epoch_row));
+    replica->rows = io_alloc(io, rows * sizeof *replica->rows, alignof(struct epoch_row));
     replica->progress = io_alloc(io, (size_t)replica->peers_max * sizeof *replica->progress,
-                                 _Alignof(struct consensus_progress));
+                                 alignof(struct consensus_progress));
     replica->streams = io_alloc(io, (size_t)replica->peers_max * sizeof *replica->streams,
-                                _Alignof(struct follower_stream));
+                                alignof(struct follower_stream));
     if (!shard->effects) {
         shard->effects = io_alloc(io, CONSENSUS_EFFECTS_MAX * sizeof *shard->effects,
-                                  _Alignof(struct replica_effect));
+                                  alignof(struct replica_effect));
     }
     return replica->rows && replica->progress && replica->streams && shard->effects;
 }
@@ -238,7 +238,7 @@ enum pyr_err replica_open_start(struct partition *partition,
 
     struct io *io = partition->shard->io;
     TRY_WRAP(quorum_config_check(options->config, reterr), reterr, "log '%s'", partition->name);
-    struct replica *replica = io_alloc(io, sizeof *replica, _Alignof(struct replica));
+    struct replica *replica = io_alloc(io, sizeof *replica, alignof(struct replica));
     uint32_t rows = replica_epochs_count(partition);
     bool has_memory = replica && replica_allocate(replica, partition, options->config, rows);
     if (!has_memory) {

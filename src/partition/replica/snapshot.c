@@ -433,7 +433,7 @@ static enum pyr_err build_start(struct replica *replica)
     replica->has_closed_gap = false;
     replica->partition->has_recreated_files = false;
     file_write_free(&replica->write);
-    build = io_alloc(replica->state.io, sizeof *build, _Alignof(struct state_build));
+    build = io_alloc(replica->state.io, sizeof *build, alignof(struct state_build));
     if (!build) {
         return PYR_ERR_NO_MEMORY;
     }
@@ -442,8 +442,9 @@ static enum pyr_err build_start(struct replica *replica)
     build->replay_start = replica_replay_start(replica);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
     build->reader.has_fixed_buffer = replica->partition->replica != NULL;
-    build->queued = (struct queued_read){
-        .shard = replica->partition->shard, .reader = &build->reader, .start = start_queued_read};
+    build->queued = (struct queued_read){.shard = replica->partition->shard,
+                                         .reader = &build->reader,
+                                         .start = start_queued_read};
     replica->build = build;
     if (!replica->partition->is_inline) {
         read_start(replica, snapshot_read);
@@ -649,7 +650,7 @@ static void start_snapshot_check(struct replica *replica)
     }
     partition->wants_snapshot_check = false;
     struct snapshot_write *save =
-        io_alloc(partition->shard->io, sizeof *save, _Alignof(struct snapshot_write));
+        io_alloc(partition->shard->io, sizeof *save, alignof(struct snapshot_write));
     if (save) {
         save_submit(replica, save);
     }
@@ -663,7 +664,7 @@ static void save_start(struct replica *replica)
     ASSERT(!replica->saving);
     ASSERT(replica->state.is_known);
 
-    struct snapshot_write *save = io_alloc(io, sizeof *save, _Alignof(struct snapshot_write));
+    struct snapshot_write *save = io_alloc(io, sizeof *save, alignof(struct snapshot_write));
     uint8_t *data = NULL;
     if (save) {
         data = replica_snapshot_encode(replica, false, &save->count);

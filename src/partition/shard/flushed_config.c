@@ -61,7 +61,7 @@ bool flushed_config_add(struct partition *partition, struct bytes batches)
             continue;
         }
         struct flushed_config *config =
-            io_alloc(io, sizeof *config + iter.header.bytes, _Alignof(struct flushed_config));
+            io_alloc(io, sizeof *config + iter.header.bytes, alignof(struct flushed_config));
         if (!config) {
             return false;
         }

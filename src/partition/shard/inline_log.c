@@ -9,7 +9,7 @@
 /* Logs that have no directory yet may together take a third of the write cache. */
 enum { CACHE_SHARE = 3 };
 
-ASSERT_STATIC(sizeof(uint32_t) + LOG_NAME_BYTES_MAX - 1 == WAL_STATE_PAYLOAD_BYTES_MAX,
+static_assert(sizeof(uint32_t) + LOG_NAME_BYTES_MAX - 1 == WAL_STATE_PAYLOAD_BYTES_MAX,
               "a replica's first WAL entry holds any name, and any name in it fits a log");
 
 bool inline_is_allowed(const struct shard *shard,

@@ -15,7 +15,7 @@ enum {
     MEMBER_BYTES = 2 + STORAGE_ID_BYTES,
 };
 
-ASSERT_STATIC(1 + QUORUM_CONFIGURATIONS_MAX *
+static_assert(1 + QUORUM_CONFIGURATIONS_MAX *
                           (CONFIG_HEAD_BYTES +
                            (QUORUM_VOTERS_MAX + QUORUM_LEARNERS_MAX) * MEMBER_BYTES) <=
                   CONTROL_CONFIG_BYTES_MAX,
@@ -223,7 +223,7 @@ static void replica_ids_get(const uint8_t *from, struct replica_id *members, int
 static bool config_get(struct bytes *from, struct quorum_config *ret_config)
 {
     ASSERT(from->data || from->count == 0);
-    ASSERT_STATIC(QUORUM_LEARNERS_MAX == QUORUM_VOTERS_MAX, "one bound for both lists");
+    static_assert(QUORUM_LEARNERS_MAX == QUORUM_VOTERS_MAX, "one bound for both lists");
 
     if (from->count < CONFIG_HEAD_BYTES || from->data[0] > QUORUM_VOTERS_MAX ||
         from->data[4] > QUORUM_LEARNERS_MAX || from->data[3] > FLAG_UNCLEAN) {

@@ -76,7 +76,7 @@ struct producer_cell {
     uint32_t bucket;
 };
 
-ASSERT_STATIC(sizeof(struct producer_cell) == 48, "a million producers fit into a node of 128 MiB");
+static_assert(sizeof(struct producer_cell) == 48, "a million producers fit into a node of 128 MiB");
 
 static struct producer_cell *cell_at(const struct producer_table *table, uint32_t index)
 {
@@ -296,7 +296,7 @@ static bool add_page(struct producer_table *table)
         return false;
     }
     table->pages[count] = io_alloc(table->io, PAGE_CELLS * sizeof(struct producer_cell),
-                                   _Alignof(struct producer_cell));
+                                   alignof(struct producer_cell));
     return table->pages[count] != NULL;
 }
 
@@ -595,7 +595,7 @@ static struct producer_detail *ensure_detail(struct io *io,
         slot_count = (uint8_t)MAX(2 * slot_count, 1);
     }
     struct producer_detail *detail =
-        io_alloc(io, detail_bytes(slot_count), _Alignof(struct producer_detail));
+        io_alloc(io, detail_bytes(slot_count), alignof(struct producer_detail));
     if (!detail) {
         return NULL;
     }

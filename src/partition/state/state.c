@@ -4,8 +4,8 @@
 #include "base/limits.h"
 #include "record/control.h"
 
-ASSERT_STATIC((int)CONTROL_REASON_TOKEN == (int)CONDITION_TOKEN, "both reasons have one encoding");
-ASSERT_STATIC((int)CONTROL_REASON_END == (int)CONDITION_END, "both reasons have one encoding");
+static_assert((int)CONTROL_REASON_TOKEN == (int)CONDITION_TOKEN, "both reasons have one encoding");
+static_assert((int)CONTROL_REASON_END == (int)CONDITION_END, "both reasons have one encoding");
 
 /* -- Memory -- */
 
@@ -65,7 +65,7 @@ static bool producers_undo_reserve(struct partition_state *state)
     }
     count = grown(count, STATE_UNDOS_FIRST, STATE_UNDOS_MAX);
     struct producer_undo *undos =
-        io_alloc(state->io, count * sizeof *undos, _Alignof(struct producer_undo));
+        io_alloc(state->io, count * sizeof *undos, alignof(struct producer_undo));
     if (!undos) {
         return false;
     }
@@ -86,7 +86,7 @@ static bool conditions_undo_reserve(struct partition_state *state)
     }
     count = grown(count, STATE_UNDOS_FIRST, STATE_UNDOS_MAX);
     struct condition_undo *undos =
-        io_alloc(state->io, count * sizeof *undos, _Alignof(struct condition_undo));
+        io_alloc(state->io, count * sizeof *undos, alignof(struct condition_undo));
     if (!undos) {
         return false;
     }

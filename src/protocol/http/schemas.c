@@ -78,7 +78,7 @@ static enum pyr_err create_decoder(struct http_request *request, struct pyr_erro
     struct schema_source source = schema_source_of(request->client);
 
     if (!request->schemas) {
-        request->schemas = io_alloc(io, sizeof *request->schemas, _Alignof(struct http_schemas));
+        request->schemas = io_alloc(io, sizeof *request->schemas, alignof(struct http_schemas));
     }
     struct http_schemas *schemas = request->schemas;
     if (schemas && !schemas->decoder) {

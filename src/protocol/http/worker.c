@@ -453,7 +453,7 @@ enum pyr_err worker_call_run(struct http_api *api,
                              struct worker_call *call,
                              struct pyr_error *reterr)
 {
-    struct worker *worker = io_alloc(api->io, sizeof *worker, _Alignof(struct worker));
+    struct worker *worker = io_alloc(api->io, sizeof *worker, alignof(struct worker));
 
     if (!worker) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a worker");

@@ -346,7 +346,7 @@ enum pyr_err kafka_decode_response(struct bytes frame,
  * below the second, so that each pass over the request makes space for much more of it. */
 enum { SHORTENED_PARTS = 24, SHORTENED_KEPT_PARTS = 17, SHORTENED_PARTS_MAX = 18 };
 
-ASSERT_STATIC(BATCH_BYTES_MAX < (int64_t)FRAME_BYTES_MAX / SHORTENED_PARTS * SHORTENED_KEPT_PARTS,
+static_assert(BATCH_BYTES_MAX < (int64_t)FRAME_BYTES_MAX / SHORTENED_PARTS * SHORTENED_KEPT_PARTS,
               "the first valid batch is always kept");
 
 /* Rewrites a request in place, behind the decoder. */

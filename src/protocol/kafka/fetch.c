@@ -39,7 +39,7 @@ enum { EXACT_READS_MAX = 1024 };
  * has responded in the meantime, and beyond this size an ordinary read costs little more. */
 enum { WATCH_BYTES_MAX = 256 << 10 };
 
-ASSERT_STATIC(CLUSTER_PARTITIONS_MAX < LONG_POLLS_MAX, "one fetch cannot take all long polls");
+static_assert(CLUSTER_PARTITIONS_MAX < LONG_POLLS_MAX, "one fetch cannot take all long polls");
 
 struct fetch {
     struct fetch_budget budget;

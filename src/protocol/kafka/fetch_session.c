@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/kafka/fetch_session.h"
 
-#include <stdalign.h>
-
 #include "base/endian.h"
 #include "config/config_limits.h"
 #include "node/service/client_memory.h"

@@ -25,7 +25,7 @@ static bool double_slots(struct hash_set *set, struct io *io, size_t bytes_max)
     if (hash_set_bytes(&larger) > bytes_max) {
         return false;
     }
-    larger.slots = io_alloc(io, hash_set_bytes(&larger), _Alignof(uint64_t));
+    larger.slots = io_alloc(io, hash_set_bytes(&larger), alignof(uint64_t));
     if (!larger.slots) {
         return false;
     }

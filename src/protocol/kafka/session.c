@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/kafka/session.h"
 
-#include <stdalign.h>
-
 #include "base/endian.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"

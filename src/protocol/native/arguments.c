@@ -8,12 +8,12 @@
 #include "protocol/native/request.h"
 #include "wire/schema.h"
 
-ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
+static_assert((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
               "read levels have their numbers on the wire");
-ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_TIME_END == 3 && OFFSET_LOCAL_START == 6,
+static_assert(ACKS_ALL == 2 && OFFSET_TIME_END == 3 && OFFSET_LOCAL_START == 6,
               "so do acks and offset queries");
 
-ASSERT_STATIC(offsetof(struct group_op, result) == offsetof(struct message_op, result) &&
+static_assert(offsetof(struct group_op, result) == offsetof(struct message_op, result) &&
                   offsetof(struct login_op, result) == offsetof(struct message_op, result) &&
                   offsetof(struct table_read_op, result) == offsetof(struct message_op, result),
               "group operations, logins and table reads start like a struct message_op");

@@ -9,7 +9,7 @@
 #include "protocol/native/request.h"
 
 /* The response points to the cached metadata's arrays of node ids instead of copying them. */
-ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
+static_assert(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
 /* Fill the quorums and the `configs` of @row. */
 static void settings_out(struct region *rows,

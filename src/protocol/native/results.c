@@ -8,8 +8,8 @@
 #include "protocol/native/request.h"
 #include "wire/schema.h"
 
-ASSERT_STATIC(PYR_ERROR_MESSAGE_MAX <= WIRE_MESSAGE_BYTES_MAX, "every error fits in a response");
-ASSERT_STATIC(GROUP_MEMBERS_MAX * sizeof(struct wire_group_member) <= BROKER_ROWS_BYTES,
+static_assert(PYR_ERROR_MESSAGE_MAX <= WIRE_MESSAGE_BYTES_MAX, "every error fits in a response");
+static_assert(GROUP_MEMBERS_MAX * sizeof(struct wire_group_member) <= BROKER_ROWS_BYTES,
               "the members of a group fit the shard's buffer");
 
 /* -- Partitions -- */
@@ -85,7 +85,7 @@ static struct wire_table_write_response table_write_out(const struct table_write
 
 static uint8_t verdict_of(enum status status)
 {
-    ASSERT_STATIC(STATUS_GROUP_NOT_FOUND - STATUS_GROUP_PENDING ==
+    static_assert(STATUS_GROUP_NOT_FOUND - STATUS_GROUP_PENDING ==
                       WIRE_VERDICT_NO_GROUP - WIRE_VERDICT_WAIT,
                   "each verdict has a status");
     if (status < STATUS_GROUP_PENDING || status > STATUS_GROUP_NOT_FOUND) {

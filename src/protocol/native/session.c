@@ -2,14 +2,13 @@
 /*
  * A native client's connection: framing, the handshake, and the life cycle of its requests.
  */
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/endian.h"
 #include "protocol/native/request.h"
 #include "transport/transport_limits.h"
 
-ASSERT_STATIC(sizeof(struct native_request) <= OP_BLOCK_BYTES, "a request fits the service's pool");
+static_assert(sizeof(struct native_request) <= OP_BLOCK_BYTES, "a request fits the service's pool");
 
 enum {
     LENGTH_BYTES = 4,

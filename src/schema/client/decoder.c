@@ -86,7 +86,7 @@ static bool admit_bytes(void *ctx, size_t more)
 
 struct decoder *decoder_create(struct io *io, struct schema_source source, size_t bytes_max)
 {
-    struct decoder *decoder = io_alloc(io, sizeof *decoder, _Alignof(struct decoder));
+    struct decoder *decoder = io_alloc(io, sizeof *decoder, alignof(struct decoder));
     const struct outbuf empty = {.io = io,
                                  .bytes_max = bytes_max,
                                  .admit = admit_bytes,

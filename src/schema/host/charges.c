@@ -48,7 +48,7 @@ static bool read_totals(struct table_host *table, struct registry_totals *totals
     struct kv_scan scan = {0};
     size_t capacity = 0;
     ASSERT(totals->count == 0);
-    ASSERT_STATIC(OWNER_CHARGE_BYTES <= KV_VALUE_BYTES_RESIDENT, "a total is never evicted");
+    static_assert(OWNER_CHARGE_BYTES <= KV_VALUE_BYTES_RESIDENT, "a total is never evicted");
 
     table->slot->skips_left = UINT32_MAX;
     bool is_whole = kv_scan_begin(&scan, &table->engine, table->slot, &range, NULL) == PYR_OK;

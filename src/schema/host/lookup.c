@@ -312,7 +312,7 @@ void schema_access_start(struct broker_shard *broker, struct op *op)
             .is_unrestricted = session->is_trusted,
             .rows = rows}};
     uint32_t *count = &response.as.schema_access_response.row_count;
-    ASSERT_STATIC(WIRE_ACCESS_ENTRIES_MAX * sizeof *rows <= BROKER_ROWS_BYTES, "all ACLs fit");
+    static_assert(WIRE_ACCESS_ENTRIES_MAX * sizeof *rows <= BROKER_ROWS_BYTES, "all ACLs fit");
 
     if (!admit_writer(broker, op, message->args.schema_access.topic)) {
         return;

@@ -30,7 +30,7 @@ static void run_compiler_job(struct registry *registry)
     struct io *io = registry->api->io;
     const struct reader_budget budget = {charge_node, io};
     struct pyr_error error;
-    struct http_request *request = io_alloc(io, sizeof *request, _Alignof(struct http_request));
+    struct http_request *request = io_alloc(io, sizeof *request, alignof(struct http_request));
     if (!request) {
         return;
     }

@@ -256,7 +256,7 @@ enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *re
 {
     struct registry *registry = request->ctx;
     struct io *io = registry->api->io;
-    struct registry_call *call = io_alloc(io, sizeof *call, _Alignof(struct registry_call));
+    struct registry_call *call = io_alloc(io, sizeof *call, alignof(struct registry_call));
 
     if (!call) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,

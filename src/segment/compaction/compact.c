@@ -359,7 +359,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     TRY(segment_log_check(log, reterr));
     TRY(segment_job_check(log, SEGMENT_JOB_COMPACT, reterr));
     struct segment_compact *compact =
-        io_alloc(log->io, sizeof *compact, _Alignof(struct segment_compact));
+        io_alloc(log->io, sizeof *compact, alignof(struct segment_compact));
     if (!compact) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory compacting '%s'", log->dir);
     }

@@ -214,7 +214,7 @@ bool segment_install_init(struct segment_install *install,
         .encoded = io_alloc(log->io, manifest->data.count + TRAILER_BYTES, 1),
         .manifest = *manifest,
         .segments = io_alloc(log->io, manifest->segment_count * sizeof(struct segment *),
-                             _Alignof(struct segment *))};
+                             alignof(struct segment *))};
     if (!install->encoded || !install->segments) {
         return false;
     }
@@ -249,7 +249,7 @@ static enum pyr_err history_write(struct segment_install *install,
     const struct digest_entry *start = &install->writer.info->start;
     uint32_t count = install->writer.info->history_count;
     struct digest_entry *rows =
-        io_alloc(install->io, count * sizeof *rows, _Alignof(struct digest_entry));
+        io_alloc(install->io, count * sizeof *rows, alignof(struct digest_entry));
     if (!rows) {
         return PYR_ERR_NO_MEMORY;
     }
@@ -428,7 +428,7 @@ static bool boundary_insert(struct segment_install *install,
 
     uint8_t *encoded = io_alloc(install->io, bytes + TRAILER_BYTES, 1);
     struct segment **segments =
-        io_alloc(install->io, count * sizeof(struct segment *), _Alignof(struct segment *));
+        io_alloc(install->io, count * sizeof(struct segment *), alignof(struct segment *));
     if (!encoded || !segments) {
         io_free(install->io, encoded);
         io_free(install->io, segments);

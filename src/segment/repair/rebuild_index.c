@@ -203,7 +203,7 @@ static enum pyr_err check_indexes(struct io *io,
                                   uint32_t *ret_rebuilt,
                                   struct pyr_error *reterr)
 {
-    struct index_check *check = io_alloc(io, sizeof *check, _Alignof(struct index_check));
+    struct index_check *check = io_alloc(io, sizeof *check, alignof(struct index_check));
     if (!check) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory checking a segment index");
     }

@@ -27,7 +27,7 @@ struct selection {
     size_t bytes;
 };
 
-ASSERT_STATIC(sizeof(struct selection) <= BROKER_ROWS_BYTES, "a selection fits into broker->rows");
+static_assert(sizeof(struct selection) <= BROKER_ROWS_BYTES, "a selection fits into broker->rows");
 
 /* -- Acquiring -- */
 

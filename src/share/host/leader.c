@@ -21,7 +21,7 @@
     (sizeof(struct hosted_share) + (SHARE_RUNS_FREE * sizeof(struct share_run)) + \
      KV_MAP_ENTRY_BYTES + GROUP_NAME_BYTES_MAX)
 
-ASSERT_STATIC(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
+static_assert(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
 
 /* -- Waking -- */
 

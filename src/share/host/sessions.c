@@ -179,7 +179,7 @@ static struct bytes keep_name(struct op *op, struct bytes group)
 {
     enum { AT = OP_BLOCK_BYTES - GROUP_NAME_BYTES_MAX };
 
-    ASSERT_STATIC(sizeof(struct share_session_op) <= AT && sizeof(struct share_ack_op) <= AT,
+    static_assert(sizeof(struct share_session_op) <= AT && sizeof(struct share_ack_op) <= AT,
                   "the name fits behind the operation");
 
     group.data = memcpy((uint8_t *)op + AT, group.data, group.count);

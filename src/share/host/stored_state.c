@@ -16,7 +16,7 @@
 #include "node/shard/metadata_view.h"
 #include "share/host/leader.h"
 
-ASSERT_STATIC(sizeof(struct group_op) <= OP_BLOCK_BYTES, "a peer's call can be a group operation");
+static_assert(sizeof(struct group_op) <= OP_BLOCK_BYTES, "a peer's call can be a group operation");
 
 enum { SHARE_ROW_BUCKETS = 256 };
 

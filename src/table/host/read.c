@@ -23,7 +23,7 @@ enum {
     PAGE_SKIPS_MAX = 4096, /* A page ends after this many expired, deleted or uncommitted keys. */
 };
 
-ASSERT_STATIC(WIRE_TABLE_ROWS_MAX * sizeof(struct wire_table_entry) <= BROKER_ROWS_BYTES,
+static_assert(WIRE_TABLE_ROWS_MAX * sizeof(struct wire_table_entry) <= BROKER_ROWS_BYTES,
               "the entries of a page fit the shard's buffer");
 
 /* -- Results -- */

@@ -33,7 +33,7 @@ enum {
 /* The mark is recognized by its size, because every snapshot is longer. */
 #define UNADMITTED_MARK "unadmitted\n"
 
-ASSERT_STATIC(sizeof UNADMITTED_MARK < KV_SNAPSHOT_HEADER_BYTES, "the mark is not a snapshot");
+static_assert(sizeof UNADMITTED_MARK < KV_SNAPSHOT_HEADER_BYTES, "the mark is not a snapshot");
 
 /* What the tasks that use the snapshot file have in common. */
 struct table_snapshot {

@@ -407,7 +407,7 @@ static enum pyr_err run_begin(struct table_host *table,
         bytes += header.bytes;
     }
     struct table_run *run =
-        io_alloc_raw(table->engine.io, sizeof *run + bytes, _Alignof(struct table_run));
+        io_alloc_raw(table->engine.io, sizeof *run + bytes, alignof(struct table_run));
     if (!run) {
         (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory copying %zu bytes of batches",
                       bytes);

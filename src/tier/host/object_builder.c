@@ -250,7 +250,7 @@ static enum task_result seal_object(struct task *task)
                                      .tail = {tail, builder->aborts.count * TIER_ABORTED_BYTES}};
     int64_t clock_ms = builder->order->previous.clock_ms;
 
-    ASSERT_STATIC(sizeof(struct aborted_txn) == TIER_ABORTED_BYTES, "rows are encoded in place");
+    static_assert(sizeof(struct aborted_txn) == TIER_ABORTED_BYTES, "rows are encoded in place");
     for (size_t at = 0; at < index.tail.count; at += sizeof(uint64_t)) {
         uint64_t field;
         memcpy(&field, tail + at, sizeof field);

@@ -558,7 +558,7 @@ static enum task_result put_objects(struct task *task)
 
 struct bytes tier_settings_text(const struct hosted_partition *hosted)
 {
-    ASSERT_STATIC(BROKER_ROWS_BYTES >= TIER_MANIFEST_BYTES_MAX / 4, "the settings fit");
+    static_assert(BROKER_ROWS_BYTES >= TIER_MANIFEST_BYTES_MAX / 4, "the settings fit");
     const struct bytes_mut out = {hosted->broker->rows, TIER_MANIFEST_BYTES_MAX / 4};
 
     return (struct bytes){out.data, tier_describe_topic(hosted, out)};

@@ -388,7 +388,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
     struct broker_shard *broker = txns->host.hosted->broker;
     size_t bytes = txn->partition_count * sizeof(struct marker_target);
     struct marker_target *targets =
-        io_alloc(broker->io, bytes + txn->id.count, _Alignof(struct marker_target));
+        io_alloc(broker->io, bytes + txn->id.count, alignof(struct marker_target));
     struct completion *completion =
         targets ? task_start(&completion_task, txns->host.hosted) : NULL;
     ASSERT(txn_state_is_prepared(txn->state));

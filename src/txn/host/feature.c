@@ -90,7 +90,7 @@ static enum pyr_err open_txns(struct hosted_partition *hosted, struct pyr_error 
     if (!hosted_is_of_topic(hosted, TXN_TOPIC)) {
         return PYR_OK;
     }
-    txns->coordinator = io_alloc(broker->io, sizeof *txns->coordinator, _Alignof(struct txn_host));
+    txns->coordinator = io_alloc(broker->io, sizeof *txns->coordinator, alignof(struct txn_host));
     if (!txns->coordinator) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the coordinator of '%s'",
                        hosted->name);

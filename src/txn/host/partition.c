@@ -128,7 +128,7 @@ static void resize_leases(const struct hosted_partition *hosted)
     }
     uint32_t count = MAX(4 * needed, LEASE_WAYS);
     struct txn_lease *leases =
-        io_alloc(hosted->broker->io, count * sizeof *leases, _Alignof(struct txn_lease));
+        io_alloc(hosted->broker->io, count * sizeof *leases, alignof(struct txn_lease));
     if (!leases) {
         return;
     }

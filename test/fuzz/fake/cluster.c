@@ -106,7 +106,7 @@ static void respond_metadata(const struct wire_metadata *request, struct client_
     *response = (struct wire_metadata_response){.controller = {2}, .nodes = &node, .node_count = 1};
     if (request->topic_count > 0 && request->topics[0].name.count > 0) {
         struct metadata_rows *rows =
-            io_alloc(cluster.client->io, sizeof *rows, _Alignof(struct metadata_rows));
+            io_alloc(cluster.client->io, sizeof *rows, alignof(struct metadata_rows));
         ASSERT(rows);
         describe_topic(request->topics[0].name, rows);
         call->response_rows = rows;

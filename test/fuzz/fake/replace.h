@@ -6,4 +6,4 @@
 #pragma once
 
 /* Declare fake_NAME as the replacement of @name, with the same type. */
-#define REPLACE(name) __typeof__(name) fake_##name __asm__("__wrap_" #name)
+#define REPLACE(name) typeof(name) fake_##name __asm__("__wrap_" #name)

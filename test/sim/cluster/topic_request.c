@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 
-static _Thread_local struct {
+static thread_local struct {
     struct wire_config_change rows[TOPIC_CONFIG_COUNT];
     struct topic_config_value values[TOPIC_CONFIG_COUNT];
     uint32_t count;

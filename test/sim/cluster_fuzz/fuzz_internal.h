@@ -17,7 +17,7 @@
 #define KAFKA_TOPIC "topic0"
 #define TABLE_TOPIC "table"
 
-ASSERT_STATIC((int)FUZZ_NODES_MAX <= CLUSTER_SIM_NODES_MAX, "the simulator has enough nodes");
+static_assert((int)FUZZ_NODES_MAX <= CLUSTER_SIM_NODES_MAX, "the simulator has enough nodes");
 
 enum {
     ADMINS_MAX = 3,

@@ -16,7 +16,7 @@
 
 enum { WRITES_MAX = 4, TIMEOUT_MS = 5000, RETRY_MS = 100, RESTART_MS = 2000 };
 
-ASSERT_STATIC(MODEL_TXN_RECORDS_MAX / MODEL_TXNS_MAX >= WRITES_MAX * SIM_TXN_PRODUCED_MAX,
+static_assert(MODEL_TXN_RECORDS_MAX / MODEL_TXNS_MAX >= WRITES_MAX * SIM_TXN_PRODUCED_MAX,
               "the model has space for the records of every transaction");
 
 static uint32_t below(struct fuzz_txns *txns, uint32_t end)

@@ -58,7 +58,7 @@ static int open_file(struct sim *sim, const char *path, uint32_t flags, struct i
     }
     size_t path_bytes = strlen(path) + 1;
     struct sim_file *file =
-        io_alloc(&sim->base, sizeof *file + path_bytes, _Alignof(struct sim_file));
+        io_alloc(&sim->base, sizeof *file + path_bytes, alignof(struct sim_file));
     if (!file) {
         return ENOMEM;
     }
@@ -502,7 +502,7 @@ int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entrie
     struct io_entries entries = {.count = count};
     char *names = NULL; /* They follow the rows. */
     if (count > 0) {
-        entries.rows = io_alloc(io, bytes, _Alignof(struct io_entry));
+        entries.rows = io_alloc(io, bytes, alignof(struct io_entry));
         if (!entries.rows) {
             return ENOMEM;
         }

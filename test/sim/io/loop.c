@@ -271,7 +271,7 @@ void sim_kick(struct io_loop *loop)
 
 int sim_loop_create(struct io *io, const struct io_loop_options *options, struct io_loop **ret_loop)
 {
-    struct sim_loop *loop = io_alloc(io, sizeof *loop, _Alignof(struct sim_loop));
+    struct sim_loop *loop = io_alloc(io, sizeof *loop, alignof(struct sim_loop));
     if (!loop) {
         return ENOMEM;
     }

@@ -343,7 +343,7 @@ void world_run(const struct world_options *options, struct world_result *ret_res
 {
     ASSERT(options->nodes >= 1 && options->nodes <= WORLD_NODES_MAX);
     ASSERT(options->logs >= 1 && options->logs <= WORLD_LOGS_MAX);
-    ASSERT_STATIC((int)WORLD_IN_FLIGHT_MAX < (int)PROPOSALS_MAX,
+    static_assert((int)WORLD_IN_FLIGHT_MAX < (int)PROPOSALS_MAX,
                   "every proposal must fit in a replica's ring");
     ASSERT(options->in_flight_max <= WORLD_IN_FLIGHT_MAX);
     *ret_result = (struct world_result){.hash = UINT64_C(0xcbf29ce484222325)};

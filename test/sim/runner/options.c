@@ -60,7 +60,7 @@ enum {
     OPTION_COUNT = (int)OWN_COUNT + (int)SIM_NUMBER_END + (int)WORLD_FAULT_END,
 };
 
-ASSERT_STATIC((int)OPTION_COUNT <= ARGS_OPTIONS_MAX,
+static_assert((int)OPTION_COUNT <= ARGS_OPTIONS_MAX,
               "cli/common/args.c must be able to list all options");
 
 /* -- Options generated from the simulator's tables -- */
@@ -234,7 +234,7 @@ void sim_command_destroy(struct args_command *command)
     free(command); /* Frees the whole table; command is its first field. */
 }
 
-ASSERT_STATIC(offsetof(struct table, command) == 0, "a command is freed as its table");
+static_assert(offsetof(struct table, command) == 0, "a command is freed as its table");
 
 const struct args_option *sim_number_option(const struct args_command *command,
                                             enum sim_number number)

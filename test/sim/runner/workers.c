@@ -22,7 +22,7 @@
 #include "sim/runner/seed_options.h"
 
 /* Pipe writes of up to PIPE_BUF bytes are atomic. */
-ASSERT_STATIC(sizeof(struct sim_outcome) <= PIPE_BUF, "an outcome is never read in part");
+static_assert(sizeof(struct sim_outcome) <= PIPE_BUF, "an outcome is never read in part");
 
 static uint64_t clock_ns(clockid_t clock)
 {

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "unit/client/fake_node.h"
 
-#include <stdalign.h>
 #include <stdio.h>
 
 #include "base/assert.h"

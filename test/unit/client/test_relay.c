@@ -51,7 +51,7 @@ static struct relay_fixture open_tunnel(const char *address)
 {
     struct relay_fixture fixture = {.node = open_host()};
     const struct client_login login = {.user = "ann", .password = "secret"};
-    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
+    alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
     /* QEMU's emulation of recvmsg does nothing if it gets no buffer. */
     struct iovec part = {.iov_base = &(uint8_t){0}, .iov_len = 1};
     struct msghdr answer = {.msg_iov = &part,

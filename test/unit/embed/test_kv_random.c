@@ -129,7 +129,7 @@ static void fill_value(const struct content *content, uint8_t *value)
 /* Return whether @content allows @entry, which is NULL if a lookup since @from_ms found nothing. */
 static bool allows(const struct content *content, const struct pyr_kv_entry *entry, int64_t from_ms)
 {
-    static _Thread_local uint8_t value[VALUE_BYTES_MAX];
+    static thread_local uint8_t value[VALUE_BYTES_MAX];
 
     if (content->stamp == 0) {
         return !entry;
@@ -265,7 +265,7 @@ static enum pyr_err write_in_transaction(struct owner *owner,
  * of it, or if it names a snapshot, which the other threads' transactions have. */
 static void write_randomly(struct owner *owner)
 {
-    static _Thread_local uint8_t values[CHANGES_MAX][VALUE_BYTES_MAX];
+    static thread_local uint8_t values[CHANGES_MAX][VALUE_BYTES_MAX];
     struct pending *pending = &owner->pending;
     struct pyr_kv_write writes[CHANGES_MAX];
     char names[CHANGES_MAX][KEY_BYTES_MAX];

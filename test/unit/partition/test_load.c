@@ -341,7 +341,7 @@ TEST(loader, runs_jobs_in_parallel)
     atomic_int here = 0;
     CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
     CHECK_INT(io_loop_create(io, &loop_options, &loop), 0);
-    struct shard *shard = io_alloc(io, sizeof *shard, _Alignof(struct shard));
+    struct shard *shard = io_alloc(io, sizeof *shard, alignof(struct shard));
     CHECK(shard);
     shard->io = io;
     shard->loop = loop;

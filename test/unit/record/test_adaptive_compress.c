@@ -92,7 +92,7 @@ TEST(adaptive, distinguishes_random_data_from_text)
 static enum batch_codec codec_after(struct adaptive *adaptive, unsigned alphabet, size_t period)
 {
     static uint8_t input[8192], packed[sizeof input], output[sizeof input];
-    static _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t memory[2 << 20];
+    static alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t memory[2 << 20];
     const struct bytes_mut workspace = {memory, adaptive_workspace_bytes(adaptive)};
     CHECK(workspace.count <= sizeof memory);
     uint32_t seed = 1;

@@ -378,7 +378,7 @@ enum { UNCACHED_BYTES = 4 * BLOCK_BYTES };
 /* Set up a log that is not in the page cache, for uncached reads. */
 static void setup_uncached(struct fixture *fixture)
 {
-    static _Alignas(BLOCK_BYTES) uint8_t direct_buffer[UNCACHED_BYTES + DIRECT_READER_SLACK_BYTES];
+    static alignas(BLOCK_BYTES) uint8_t direct_buffer[UNCACHED_BYTES + DIRECT_READER_SLACK_BYTES];
     setup_filled(fixture, 60, 1500);
     memset(direct_buffer, 0, sizeof direct_buffer);
     fixture->direct_buffer = (struct bytes_mut){direct_buffer, sizeof direct_buffer};

@@ -7,7 +7,7 @@
 struct transport *bare_create(uint64_t bytes_max)
 {
     struct transport *transport =
-        aligned_alloc(_Alignof(struct transport), sizeof *transport + sizeof(struct lane));
+        aligned_alloc(alignof(struct transport), sizeof *transport + sizeof(struct lane));
     struct io *io = NULL;
 
     CHECK(transport);

@@ -195,7 +195,7 @@ struct walk {
 
 static void walk_begin(struct walk *walk)
 {
-    static _Alignas(BLOCK_BYTES) uint8_t content[FILE_BYTES];
+    static alignas(BLOCK_BYTES) uint8_t content[FILE_BYTES];
     for (size_t at = 0; at < sizeof content; at++) {
         content[at] = (uint8_t)(1 + at / BLOCK_BYTES);
     }

@@ -33,7 +33,7 @@ struct native {
     bool has_response;
     bool is_closed;
     uint8_t frame[ANSWER_BYTES];
-    _Alignas(max_align_t) uint8_t rows[ANSWER_BYTES];
+    alignas(max_align_t) uint8_t rows[ANSWER_BYTES];
 };
 
 /** Run the simulation until one of the flags is set, for at most 40 seconds. */

@@ -108,7 +108,7 @@ void *counting_memcpy(void *to, const void *from, size_t bytes)
 static void on_frame(void *ctx, struct bytes frame)
 {
     struct run *run = ctx;
-    _Alignas(16) uint8_t memory[1024];
+    alignas(16) uint8_t memory[1024];
     struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
     struct wire_message response;
     CHECK_INT(wire_decode(frame, &arena, &response, NULL), PYR_OK);

@@ -115,7 +115,7 @@ static struct wire_message request_of(const struct served *table, struct shape s
 {
     static uint8_t plain[4 * MIB];
     static uint8_t compressed[sizeof plain];
-    static _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[2 * MIB];
+    static alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[2 * MIB];
     char key[KEY_BYTES_MAX + 1];
     char value[KEY_BYTES_MAX + 1];
     struct builder builder;
