@@ -83,6 +83,7 @@ class Site(unittest.TestCase):
             "quarantin": "#quarantined-files",
             "stuck": "recipes/skip-a-bad-record.html",
             "poison": "recipes/skip-a-bad-record.html",
+            "require login": "guides/security.html",
             "--accept-loss": "#pyralog-topic-accept-loss",
             "limits.memory": "resources.html",
             "pyr_log_open": "#pyr_log_open",
