@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Keep the published results in results.jsonl, and generate the figures of docs/benchmarks.md and README.md from that file.
+"""Keep the published results in results.jsonl, and generate the figures of docs/benchmarks.md and other pages from that file.
 
 A page marks each generated section with two equal comments, such as <!-- losses -->.
 """
@@ -10,7 +10,7 @@ import re
 import plot
 from common.programs import ROOT, Failure, shorten
 from peers.kafka import KAFKA_RELEASE, POSIX, SYNCED, UNSYNCED
-from rows import AREAS, ROWS, TITLES
+from rows import AREAS, ROWS, STORES, TITLES
 
 RESULTS, PAGE, PLOT = "bench/results.jsonl", "docs/benchmarks.md", "docs/figures/benchmarks.svg"
 PUBLISHED = [entry for entry in ROWS if entry["part"]]
@@ -25,6 +25,29 @@ README_ROWS = [
     ("Bulk writes of 1 KB", "K2", "1 KB, 16 partitions"),
     ("20,000 writes/s of 1 KB: p99 latency", "K3", "p99"),
 ]
+# The tables of the guide that compares embedded stores, in the same form.
+STORES_PAGE = "docs/guides/choosing-a-store.md"
+STORE_TABLES = {
+    "in-memory": [
+        ("Gets", "E1", "get"),
+        ("Puts, unordered table", "E2", "one thread"),
+        ("Puts, ordered table", "E2", "one thread, ordered table"),
+        ("Puts that each survive `kill -9`", "E3", "one thread"),
+        ("Scanned keys", "E1", "scan"),
+        ("Disk after the load", "E4", "disk after the load"),
+        ("Disk after overwriting it three times", "E4", "disk after overwrites"),
+        ("Disk after deleting every key", "E4", "disk after deleting every key"),
+        ("Resident memory after the load", "E4", "memory after the load"),
+        ("Open after `kill -9`", "E5", "after kill -9"),
+        ("Open after `kill -9` amid overwrites at full speed", "E5", "after kill -9 amid overwrites"),
+    ],
+    "on-disk": [
+        ("Gets", "E6", "loaded in batches, get, warm"),
+        ("Cold gets", "E6", "loaded in batches, get, cold"),
+        ("80% gets, 20% puts", "E6", "loaded in batches, 80% get, 20% put"),
+        ("Scanned keys", "E6", "loaded in batches, scan"),
+    ],
+}
 # The unit in which a result is shown if it is at least 1 in that unit.
 LARGER_UNITS = {"us": ("ms", 1e3), "bytes/s": ("MB/s", 1e6), "bytes": ("MB", 1e6), "ns/record": ("us/record", 1e3)}
 NOT_MEASURED = "Not measured"
@@ -176,6 +199,21 @@ def readme(results):
     return f"{markdown(head, rows)}\n\n{origin(shown)}"
 
 
+def stores(results, titles):
+    """Return a table with a column for each embedded store. The best result of a line is bold."""
+    by_name, rows = {(line["row"], line["case"]): line for line in results.values()}, []
+    for title, row, case in titles:
+        lines = [by_name.get((row, f"{case}, against {store}")) for store in STORES]
+        if not (ours := next(filter(None, lines), None)):
+            rows.append([title, NOT_MEASURED, *[""] * len(STORES)])
+            continue
+        values = [ours["value"], *(line and line["against_value"] for line in lines)]
+        best = (max if ours["unit"].endswith("/s") else min)(value for value in values if value is not None)
+        cells = [NOT_MEASURED if value is None else amount(value, ours) for value in values]
+        rows.append([title, *(f"**{cell}**" if value == best else cell for cell, value in zip(cells, values))])
+    return markdown(["", "Pyralog", *STORES], rows)
+
+
 def fill(name, sections):
     """Return the page @name with each of @sections between its two marks."""
     text = (ROOT / name).read_text(encoding="utf-8")
@@ -201,6 +239,7 @@ def generate(lines):
         RESULTS: "".join(json.dumps(line) + "\n" for line in results.values()),
         PAGE: fill(PAGE, {"summary": summary(results), "losses": losses(results), **tables}),
         PLOT: plot.draw(AREAS, points),
+        STORES_PAGE: fill(STORES_PAGE, {section: stores(results, titles) for section, titles in STORE_TABLES.items()}),
         "README.md": fill("README.md", {"performance": readme(results)}),
     }
 
