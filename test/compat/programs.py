@@ -10,12 +10,14 @@ import harness
 
 TARGET = "src/cli/pyralog"
 RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
+ZERO_UNIONS = "-fzero-init-padding-bits=unions"  # Releases before 0.5.0 expect this of the compiler, but do not ask for it.
 SOURCES = (".python-version", "bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
 
 
 def build(tree, build_type="plain"):
     """Build the source @tree, and return its program. By default it is not optimized, which is quicker."""
-    options = [f"-Dbuildtype={build_type}", "-Dc_args=-w", "-Dtests=disabled"]
+    has_flag = subprocess.run(["cc", ZERO_UNIONS, "-E", "-"], input=b"", capture_output=True, check=False).returncode == 0
+    options = [f"-Dbuildtype={build_type}", f"-Dc_args=-w {ZERO_UNIONS if has_flag else ''}", "-Dtests=disabled"]
     subprocess.run(["meson", "setup", *options, "build"], cwd=tree, stdout=2, check=True)
     subprocess.run(["ninja", "--quiet", "-C", "build", TARGET], cwd=tree, stdout=2, check=True)
     return tree / "build" / TARGET
