@@ -3,12 +3,14 @@
 to consumers."""
 
 import json
+import re
 import shutil
 import signal
 import subprocess
 import unittest
 
 import harness
+import rdkafka
 
 SECONDS_MAX = 120
 
@@ -83,6 +85,62 @@ class Loss(unittest.TestCase):
             return all(text in said for text in texts)
 
         harness.wait_for(f"why says {texts}", is_said, SECONDS_MAX)
+
+    def next_kafka_value(self, group):
+        """Return the first value that a Kafka consumer of @group gets from orders."""
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": group}) as consumer:
+            consumer.assign({("orders", 0): rdkafka.OFFSET_NONE})
+            return consumer.take(1)[0].value.decode()
+
+    def orders_replicas(self):
+        """Return the ids of the nodes that have orders-0, the leader first."""
+        rows = {
+            number: row for number, node in self.cluster.nodes.items() for row in node.status()["partitions"] if row["topic"] == "orders"
+        }
+        leaders = [number for number, row in rows.items() if row["leader"] == number]
+        return leaders and leaders + [number for number in rows if number not in leaders]
+
+    def test_groups_after_lost_partition(self):
+        """loss: after a partition goes on empty, its groups are moved back, or the command for that is printed"""
+        self.succeed("topic", "create", "--replicas=1", "orders")
+        self.succeed("produce", "orders", lines="a\nb\n")
+        self.succeed("consume", "--group=idle", "orders")
+        self.succeed("group", "reset", "--share", "--to=end", "queue", "orders")
+        self.succeed("group", "reset", "--to=end", "busy", "orders")
+        (lost,) = harness.wait_for("the leader", self.orders_replicas)
+        self.cluster.stop(lost)
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "busy"}) as member:
+            member.subscribe("orders")
+            harness.wait_for("the member has its partition", lambda: member.poll() or member.assignment(), SECONDS_MAX)
+            done = self.cluster.type("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+        self.succeed("produce", "orders", lines="c\nd\ne\n")
+
+        self.assertEqual(self.next_kafka_value("idle"), "c")
+        self.assertIn("orders-0: reset group 'queue' to offset 0", done.stdout)
+        self.assertEqual(done.returncode, 1)
+        (command,) = re.findall("Stop its consumers, and run pyralog (.*)", done.stdout)
+        self.succeed(*command.split())
+        self.assertEqual(self.next_kafka_value("busy"), "c")
+
+    def test_groups_after_truncation(self):
+        """loss: a forced election moves a group back to the end of the surviving records, and leaves one that is before it"""
+        self.succeed("topic", "create", "--replicas=2", "--write-quorum=1", "orders")
+        self.succeed("produce", "orders", lines="a\nb\n")
+        self.succeed("group", "reset", "--to=1", "behind", "orders")
+        harness.wait_for("all replicas are in sync", lambda: self.cluster.health.problems() == [], SECONDS_MAX)
+        lost, survivor = harness.wait_for("the leader", self.orders_replicas)
+        self.cluster.stop(survivor)
+        self.succeed("produce", "orders", lines="lost\n")
+        self.succeed("consume", "--group=ahead", "orders")
+        self.cluster.kill(lost)
+        self.cluster.launch(survivor)
+
+        elect = ("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+        harness.wait_for("the election is forced", lambda: "continues without" in self.cluster.type(*elect).stdout, SECONDS_MAX)
+        self.succeed("produce", "orders", lines="c\nd\n")
+
+        self.assertEqual(self.next_kafka_value("ahead"), "c")
+        self.assertEqual(self.next_kafka_value("behind"), "b")
 
     def test_new_disk(self):
         """loss: `why` reports replicas that wait for a replaced disk, although its node is up"""

@@ -12,11 +12,17 @@
  *
  * If no replica has survived, the controller recreates the partition instead
  * (metadata/lost_partition.h). That gives up all its records, so the operator must name the topic.
+ *
+ * Either way, new records get the offsets of the lost ones, and a group that had read those would
+ * skip the new records. So the command then rewinds the groups (admin/group_rewind.h).
  */
 #include <inttypes.h>
+#include <stdlib.h>
 
+#include "admin/group_rewind.h"
 #include "admin/health/diagnosis.h"
 #include "base/json.h"
+#include "base/own_topics.h"
 #include "base/parse.h"
 #include "cli/commands.h"
 #include "partition/datadir/datadir.h"
@@ -32,6 +38,8 @@ static const char warning[] =
     "This forces partitions to elect a leader without the nodes named by --without.\n"
     "Use it only if their disks are permanently lost:\n"
     "  - records stored only on them are lost, even if acknowledged; offsets are reused\n"
+    "  - groups that had read lost records are moved back, so that they skip no new ones.\n"
+    "    Stop their consumers first\n"
     "  - if one of those disks returns, two leaders may accept appends (split brain).\n"
     "    Empty its data directory before restarting that node\n"
     "If at all possible, bring back one of the nodes instead: then nothing is lost.\n"
@@ -276,6 +284,58 @@ static bool lacks_consent(const struct elect_options *options,
     return partition_may_lose_records(view, partition);
 }
 
+static void print_rewind(void *ctx,
+                         const struct snapshot_partition *partition,
+                         bool is_done,
+                         const char *text)
+{
+    print_outcome(ctx, partition, (struct node_id){0}, is_done, text);
+}
+
+/* Elect leaders for the leaderless ones among the @count partitions from @first on, and rewind
+ * their groups. */
+static enum pyr_err elect_leaderless(struct cli_session *session,
+                                     const char *name,
+                                     uint32_t first,
+                                     uint32_t count,
+                                     struct pyr_error *reterr)
+{
+    const struct elect_options *options = session->options;
+    const struct view *view = session->view;
+    struct group_rewind rewind = {.client = session->api,
+                                  .logs = calloc(count, sizeof *rewind.logs),
+                                  .report = print_rewind,
+                                  .ctx = session};
+    uint32_t asked = 0;
+    bool is_done = true;
+
+    if (!rewind.logs) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the list of partitions");
+    }
+    for (uint32_t index = first; index < first + count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        if (partition->leader.value != 0) {
+            continue;
+        }
+        asked++;
+        if (!partition_elect(session, partition, name)) {
+            is_done = false;
+        } else if (options->accepts_loss && partition != view->meta &&
+                   !topic_is_own(partition->topic->name)) {
+            /* The view cannot rule out a loss: a node that has just failed still seems to serve. */
+            rewind.logs[rewind.log_count++].partition = partition;
+        }
+    }
+    if (asked == 0 && !session->is_json) {
+        (void)printf("nothing to do: every partition has a leader\n");
+    }
+    (void)fflush(stdout); /* The next step waits for the new leaders. */
+    is_done &= group_rewind_run(&rewind);
+    free(rewind.logs);
+    session->status = is_done ? 0 : 1;
+    return PYR_OK;
+}
+
 static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
     TRY(cli_open_view(session, NULL, reterr));
@@ -299,21 +359,10 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         session->status = 1;
         return PYR_OK;
     }
-    uint32_t asked = 0;
-    bool is_done = true;
-    for (uint32_t index = first; index < first + count; index++) {
-        if (view->partitions[index].leader.value == 0) {
-            is_done &= partition_elect(session, &view->partitions[index], name);
-            asked++;
-        }
-    }
-    if (asked == 0 && !session->is_json) {
-        (void)printf("nothing to do: every partition has a leader\n");
-    }
+    TRY(elect_leaderless(session, name, first, count, reterr));
     if (view->meta->leader.value == 0 && !session->is_json) {
         (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }
-    session->status = is_done ? 0 : 1;
     return PYR_OK;
 }
 
