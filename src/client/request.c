@@ -257,6 +257,10 @@ static void call_expire(struct client *client, struct client_call *call)
                       "no controller is available: are enough nodes up?");
     } else if (call->error.code == PYR_OK && links_last_error(client, call)->code != PYR_OK) {
         call->error = *links_last_error(client, call);
+        if (call->target == CLIENT_LEADER && call->error.code == PYR_ERR_IO) {
+            err_wrap(&call->error, "%s-%" PRIu32 " has no leader that the client can reach",
+                     call->partition->topic->name, call->partition->number);
+        }
     } else if (call->error.code == PYR_OK) {
         (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
     }

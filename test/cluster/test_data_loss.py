@@ -106,12 +106,14 @@ class Loss(unittest.TestCase):
         self.succeed("produce", "orders", lines="a\nb\n")
         self.succeed("consume", "--group=idle", "orders")
         self.succeed("group", "reset", "--share", "--to=end", "queue", "orders")
+        self.assertIn("Group 'busy' does not exist", self.succeed("group", "reset", "--dry-run", "--to=end", "busy", "orders"))
         self.succeed("group", "reset", "--to=end", "busy", "orders")
         (lost,) = harness.wait_for("the leader", self.orders_replicas)
         self.cluster.stop(lost)
         with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "busy"}) as member:
             member.subscribe("orders")
             harness.wait_for("the member has its partition", lambda: member.poll() or member.assignment(), SECONDS_MAX)
+            self.assertIn("orders-0 has no leader", self.cluster.type("topic", "trim", "--timeout=1s", "--before=1s", "orders").stderr)
             done = self.cluster.type("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
         self.succeed("produce", "orders", lines="c\nd\ne\n")
 

@@ -483,33 +483,46 @@ struct phrase partition_group_name(const struct partition_group *group)
     return phrase;
 }
 
-/* Return whether @node hosts a replica of @partition that is available (if @serves) or unavailable
- * (if not). */
+typedef bool replica_filter_fn(const struct view *view, const struct view_replica *replica);
+
+static bool is_unavailable(const struct view *view, const struct view_replica *replica)
+{
+    return !is_available(view, replica);
+}
+
+/* Return whether @replica is unavailable, and its node may have a disk with the records. A node
+ * that a reassignment is adding never had one. */
+static bool may_return_with_copy(const struct view *view, const struct view_replica *replica)
+{
+    bool is_being_added = replica->partition->row->is_moving && replica_is_blank(replica);
+    return is_unavailable(view, replica) && !is_being_added;
+}
+
+/* Return whether @node hosts a replica of @partition that passes @filter. */
 static bool hosts_replica(const struct view *view,
                           const struct snapshot_partition *partition,
                           const struct view_node *node,
-                          bool serves)
+                          replica_filter_fn *filter)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = view_voter(partition, index);
         if (node_id_equal(replica->node, node->row->node)) {
-            return is_available(view, replica) == serves;
+            return filter(view, replica);
         }
     }
     return false;
 }
 
-/* Append the nodes whose replica of @partition is available (if @serves) or unavailable (if not):
- * "node 2", "nodes 2 and 3". */
+/* Append the nodes whose replica of @partition passes @filter: "node 2", "nodes 2 and 3". */
 static void put_nodes(const struct view *view,
                       const struct snapshot_partition *partition,
-                      bool serves,
+                      replica_filter_fn *filter,
                       struct phrase *phrase)
 {
     uint32_t count = 0;
     uint32_t put = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        if (hosts_replica(view, partition, &view->nodes[index], serves)) {
+        if (hosts_replica(view, partition, &view->nodes[index], filter)) {
             count++;
         }
     }
@@ -519,7 +532,7 @@ static void put_nodes(const struct view *view,
         phrase_add(phrase, "%s", count == 1 ? "node " : "nodes ");
     }
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        if (hosts_replica(view, partition, &view->nodes[index], serves)) {
+        if (hosts_replica(view, partition, &view->nodes[index], filter)) {
             const char *separator = put + 1 == count ? " and " : ", ";
             const char *comma = put == 0 ? "" : separator;
             phrase_add(phrase, "%s%" PRId32, comma, view->nodes[index].row->node.value);
@@ -536,7 +549,7 @@ static struct phrase name_available(const struct view *view,
     uint32_t count = available_count(view, partition);
 
     phrase_add(&phrase, "%s", count > 0 ? "only " : "");
-    put_nodes(view, partition, true, &phrase);
+    put_nodes(view, partition, is_available, &phrase);
     phrase_add(&phrase, "%s", count > 1 ? " are available" : " is available");
     return phrase;
 }
@@ -553,7 +566,7 @@ static struct phrase name_needed(const struct view *view,
     if (needed < partition->row->replica_count) {
         phrase_add(&phrase, "%s of ", missing == 1 ? "one" : format_count(missing).text);
     }
-    put_nodes(view, partition, false, &phrase);
+    put_nodes(view, partition, is_unavailable, &phrase);
     return phrase;
 }
 
@@ -581,7 +594,7 @@ static struct phrase list_unavailable(const struct view *view,
     struct phrase phrase = {""};
 
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        if (hosts_replica(view, partition, &view->nodes[index], false)) {
+        if (hosts_replica(view, partition, &view->nodes[index], is_unavailable)) {
             phrase_add(&phrase, "%s%" PRId32, phrase.text[0] ? "," : "",
                        view->nodes[index].row->node.value);
         }
@@ -678,10 +691,12 @@ static void report_leaderless(const struct diagnosis *diagnosis,
     } else if (unopened.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_REPLICA, unopened, what.text);
     } else if (serving < needed) {
+        struct phrase holders = {""};
+        put_nodes(view, partition, may_return_with_copy, &holders);
         REPORT(diagnosis, rule_of_election(view, partition), no_node, what.text,
                format_count(needed).text, plural(partition->row->replica_count, "replica").text,
                name_available(view, partition).text, name_needed(view, partition, needed).text,
-               lost.text, list_unavailable(view, partition).text);
+               lost.text, list_unavailable(view, partition).text, holders.text);
     } else if (awaited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_NODE, awaited, what.text, lost.text);
     } else if (partition->all_replica_count == 1) {

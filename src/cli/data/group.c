@@ -227,6 +227,10 @@ static enum pyr_err make_reset(struct cli_session *session,
 
     if (out || !session->is_json) {
         group_reset_list(out ? out : stdout, NULL, reset);
+        if (!reset->before) {
+            (void)fprintf(out ? out : stdout, "Group '%s' does not exist, so this creates it.\n",
+                          PRINTABLE(reset->name));
+        }
         (void)fflush(stdout);
     }
     if (session->is_json && session->args.common.is_dry_run) {

@@ -649,6 +649,40 @@ static void check_new_disk(uint32_t write_quorum,
     free(diagnosis.findings);
 }
 
+TEST(diagnose, does_not_advise_starting_a_node_that_is_being_added)
+{
+    static const struct wire_node rows[] = {{.node = {1}}, {.node = {2}}};
+    static struct view_node nodes[] = {{.row = &rows[0]}, {.row = &rows[1], .is_up = true}};
+    const struct wire_partition row = {.replica_count = 2, .is_moving = true};
+    const struct wire_topic topic = {.name = bytes_of_text("orders"),
+                                     .replication_factor = 2,
+                                     .write_quorum = 2,
+                                     .read_quorum = 2};
+    struct view_replica replicas[] = {
+        {.node = {1}},
+        {.node = {2}, .is_up = true, .has_response = true, .status.is_joining = true}};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .name = "orders-0",
+                                           .replicas = replicas,
+                                           .all_replica_count = 2};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = 2};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = &partition,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replicas[0].partition = replicas[1].partition = &partition;
+
+    diagnosis.findings = findings_create(0);
+    CHECK(diagnosis.findings != NULL);
+    diagnose_partitions(&diagnosis);
+    CHECK(diagnosis.findings->count > 0 &&
+          strstr(diagnosis.findings->rows[0].next, "Start node 1 with") != NULL);
+    free(diagnosis.findings);
+}
+
 TEST(diagnose, says_whether_a_lost_disk_heals_by_itself)
 {
     const struct reported_replica intact = {.is_written = true};
