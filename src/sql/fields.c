@@ -4,6 +4,7 @@
 #include "base/strbuf.h"
 #include "kv/field.h"
 #include "schema/codec/keys.h"
+#include "sql/text.h"
 
 enum {
     /* Discovery leaves space for top-level fields, and for the fields that queries name. */
@@ -24,6 +25,20 @@ bool sql_is_shown(const struct sql_vtab *vtab, int index)
         return !vtab->hides_fields && !vtab->columns[index].is_hidden;
     }
     return index < value_column || (index == value_column && vtab->shows_value);
+}
+
+void sql_note_omitted_fields(const struct sql_vtab *vtab)
+{
+    struct sql_catalog *catalog = vtab->catalog;
+    bool omits_fields = vtab->hides_fields && vtab->columns[vtab->column_count - 1].is_field;
+
+    if (!omits_fields || catalog->mixed_table[0] || !sql_is_running_star(catalog->db)) {
+        return;
+    }
+    sqlite3_snprintf(sizeof catalog->mixed_table, catalog->mixed_table, "%s", vtab->name);
+    if (!catalog->options) {
+        sqlite3_log(SQLITE_WARNING, "pyralog: " SQL_NOTE_MIXED, vtab->name);
+    }
 }
 
 /* Return the column that shows the top-level @field in `SELECT *`, or -1. Rows tend to have their

@@ -26,6 +26,9 @@ MUST_CHECK enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct py
 /** Return whether `SELECT *` includes the column @index. */
 bool sql_is_shown(const struct sql_vtab *vtab, int index);
 
+/** Add a note if a running `SELECT *` leaves out the fields of @vtab. */
+void sql_note_omitted_fields(const struct sql_vtab *vtab);
+
 /** Return whether @used, which is SQLite's colUsed, has all the columns of `SELECT *`, and those
  * may lack a field. */
 bool sql_uses_all_fields(const struct sql_vtab *vtab, uint64_t used);

@@ -511,6 +511,9 @@ static void write_notes(const struct sql_catalog *catalog, const char *text, str
             break;
         }
     }
+    if (catalog->mixed_table[0]) {
+        strbuf_format(next_note(&notes), SQL_NOTE_MIXED, catalog->mixed_table);
+    }
     if (catalog->rounded_field[0]) {
         strbuf_format(next_note(&notes), SQL_NOTE_ROUNDED, catalog->rounded_field);
     }

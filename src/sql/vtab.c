@@ -129,6 +129,7 @@ void sql_clear_notes(struct sql_catalog *catalog)
     catalog->rounded_field[0] = '\0';
     catalog->cut_field[0] = '\0';
     catalog->trimmed_topic[0] = '\0';
+    catalog->mixed_table[0] = '\0';
 }
 
 /* -- Cursors -- */
@@ -296,6 +297,7 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
     cursor->reads_headers = description && sql_join_plan_of(description).reads_headers;
     cursor->checks_fields = description && sql_join_plan_of(description).uses_all_fields &&
                             sql_is_running_star(cursor->vtab->catalog->db);
+    sql_note_omitted_fields(cursor->vtab);
     for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
         if (plan_id >> slot & 1) {
             plan->values[slot] = values[used++];
@@ -365,6 +367,11 @@ static const char *column_type(const struct sql_vtab *vtab, int index)
 static const char *column_collation(const struct sql_vtab *vtab, int index)
 {
     if (!vtab->catalog->is_binary_replaced && !vtab->columns[index].is_field) {
+        return "";
+    }
+    /* When SQLite removes the word HIDDEN from a column's type, it loses the declared collation
+     * and compares bytes. A column that declares none gets the session's BINARY. */
+    if (vtab->catalog->is_binary_replaced && !sql_is_shown(vtab, index)) {
         return "";
     }
     return index == vtab->source->key_column ? " COLLATE " SQL_BYTES_COLLATION

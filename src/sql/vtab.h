@@ -48,6 +48,9 @@ enum {
 #define SQL_NOTE_CUT                                                                               \
     "the field %s has a text with a NUL, at which SQLite's JSON functions may end it; the column " \
     "value has all of it"
+#define SQL_NOTE_MIXED                                                                             \
+    "some values of '%.64s' are not JSON, so SELECT * shows value instead of the fields; to read " \
+    "the fields, name them and add WHERE json_valid(value)"
 #define SQL_NOTE_HIDDEN_FIELD                                                                \
     "the column %s is the record's own, and hides the JSON field of that name; to read the " \
     "field, write value ->> '%s'"
@@ -195,6 +198,7 @@ struct sql_catalog {
     char rounded_field[64];   /* The first field whose number the statement has rounded, or "". */
     char cut_field[64];       /* The same for a text that a JSON function has cut at a NUL. */
     char trimmed_topic[64];   /* The first topic that needs SQL_NOTE_DELETED, or "". */
+    char mixed_table[64];     /* The first table or topic that needs SQL_NOTE_MIXED, or "". */
     bool defers_new_fields;   /* The session can still drop its rows and start over (fields.h). */
     bool has_new_fields;      /* `SELECT *` has met a field that its columns lack. */
     bool has_schemaless_rows; /* `SELECT *` has met a row that has none of the known schemas. */

@@ -592,6 +592,37 @@ TEST(sql, compares_times_as_times)
     fixture_close(&fixture);
 }
 
+TEST(sql, compares_times_in_fields_that_select_star_leaves_out)
+{
+    struct fixture fixture;
+    open_events(&fixture, false);
+    put(&fixture, "nested", "{\"sent\":{\"at\":\"2027-01-02T00:30:00+01:00\"}}");
+    put(&fixture, "plain", "not JSON");
+
+    CHECK_TEXT(run(&fixture, "SELECT ms FROM users WHERE json_valid(value) AND at > "
+                             "datetime('2027-01-02 12:30', '-1 hour')"),
+               "4|");
+    CHECK_TEXT(run(&fixture, "SELECT ms FROM users WHERE json_valid(value) ORDER BY at DESC"),
+               "4|3|2|1|0|");
+    CHECK_TEXT(run(&fixture,
+                   "SELECT key FROM users WHERE json_valid(value) AND \"sent.at\" < '2027-01-02'"),
+               "nested|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, notes_that_select_star_leaves_out_the_fields)
+{
+    struct fixture fixture;
+    open_events(&fixture, false);
+    put(&fixture, "plain", "not JSON");
+
+    CHECK_TEXT(run(&fixture, "SELECT * FROM users WHERE key = 'plain'"), "plain|not JSON|");
+    CHECK(fixture.result.note && strstr(fixture.result.note, "values of 'users' are not JSON"));
+    CHECK_TEXT(run(&fixture, "SELECT count(*) FROM users WHERE json_valid(value)"), "5|");
+    CHECK(!fixture.result.note);
+    fixture_close(&fixture);
+}
+
 TEST(sql, an_index_finds_times_in_any_zone)
 {
     static const char *const cases[][2] = {
