@@ -321,6 +321,7 @@ class Users(unittest.TestCase):
         ):
             with self.subTest(words):
                 self.fails(words, "permission denied", lines="x\n")
+        self.fails(f"produce app.log {reader}", "needs an ACL that allows 'write' on some topic", lines="x\n")
         if harness.has_sqlite():
             self.assertIn("v", self.ok(f"sql {reader}", lines='SELECT value FROM "app.kv";').split())
 

@@ -429,6 +429,20 @@ static enum status check_create(const struct op *op,
     return is_allowed ? STATUS_OK : op_check_acl(op, action, reterr);
 }
 
+/* As in Kafka, a user needs @action on the cluster or permission to write to any topic. A refusal
+ * names the latter, because a producer needs it anyway. Its status is Kafka's, for the cluster. */
+static enum status check_producer_id(const struct op *op,
+                                     struct acl_action action,
+                                     struct pyr_error *reterr)
+{
+    if (session_may(op->session, op->origin, action)) {
+        return STATUS_OK;
+    }
+    const struct acl_action write = {ACL_WRITE, ACL_TOPIC, {0}};
+    enum status status = session_check(op->session, write, reterr);
+    return status == STATUS_TOPIC_DENIED ? STATUS_CLUSTER_DENIED : status;
+}
+
 /* Check the permissions of @op. @action is what its row in wire/ops.def requires, but the arguments
  * of some operations call for a different or an additional permission. */
 static enum status check_arguments(const struct op *op,
@@ -447,10 +461,7 @@ static enum status check_arguments(const struct op *op,
     case OP_TOPIC_CREATE:
         return check_create(op, action, reterr);
     case OP_PRODUCER_ID:
-        if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
-            return STATUS_OK;
-        }
-        break;
+        return check_producer_id(op, action, reterr);
     case OP_ACCESS_LIST:
         if (list->with_secrets) {
             return deny(session, ACL_CLUSTER, "to be a superuser to read credentials", reterr);
