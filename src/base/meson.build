@@ -9,6 +9,7 @@ base_sources = files(
   'parse.c',
   'prng.c',
   'mpsc_queue.c',
+  'roll_bytes.c',
   'sha256.c',
   'strbuf.c',
   'timer_heap.c',

@@ -102,8 +102,9 @@ export async function editSettings(topic, done) {
     return changed.length > 0 && [
       facts(changed.map((setting) => [setting.name, `From ${current(setting) || "the default"} ` +
         `to ${values[setting.name].trim() || "the default"}`])),
-      h("p", "If the new settings keep fewer records, the others are deleted at once. " +
-        "Changing the settings back does not restore them.")];
+      h("p", "If the new settings keep fewer records, the others are deleted, a whole segment at a time. " +
+        "A partition can exceed a size limit by one segment, and existing segments keep their size. " +
+        "Changing the settings back does not restore any records.")];
   }
 
   async function submit(values) {

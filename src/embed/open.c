@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/reserved.h"
+#include "base/roll_bytes.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "embed/log.h"
@@ -319,7 +320,8 @@ static struct partition_options partition_options_of(const struct pyr_store *sto
         .use_mmap = options->use_mmap,
         .is_compacted = options->is_compacted,
         .compaction = options->compaction,
-        .segment_bytes = options->segment_bytes,
+        .segment_bytes =
+            roll_bytes_in_effect(options->segment_bytes, false, options->retention_bytes),
         .segment_age_ms = options->segment_ms,
         .retention_ms = options->retention_ms,
         .retention_bytes = options->retention_bytes,

@@ -25,7 +25,6 @@ enum {
     TABLE_KEYS = 1000000,
     TUNE_TABLE_KEYS = 10000, /* Every run fills a new table. */
     SOAK_RETENTION_BYTES = 256 << 20,
-    RETENTION_SEGMENTS = 8,
 };
 
 /* 31 years. */
@@ -133,7 +132,8 @@ static const struct args_option load_option_table[] = {
      ARGS_TEXT, FIELD(preset)},
     {"backend", "NAME", "auto", "I/O backend: auto, posix or uring", ARGS_CHOICE, FIELD(backend),
      NAMES(backend_names), .heading = "With --embedded or --demo:"},
-    {"segment-bytes", "BYTES", NULL, "size of a segment file (default: 1 GiB)", ARGS_BYTES,
+    {"segment-bytes", "BYTES", NULL,
+     "size of a segment file (default: a quarter of --retention-size, or 1 GiB)", ARGS_BYTES,
      FIELD(segment_bytes), .range = {1, INT64_MAX}},
     {"wal-file-bytes", "BYTES", NULL, "size of a WAL file (default: 64 MiB)", ARGS_BYTES,
      FIELD(wal_file_bytes), .range = {WAL_FILE_BYTES_MIN, WAL_FILE_BYTES_MAX}},
@@ -502,9 +502,6 @@ static void apply_retention_defaults(struct load_options *options)
                        options->duration_ns >= options->soak_after_ns;
     if (options->is_soak && options->retention_bytes == 0) {
         options->retention_bytes = SOAK_RETENTION_BYTES;
-    }
-    if (options->segment_bytes == 0) { /* Retention deletes whole segments. */
-        options->segment_bytes = options->retention_bytes / RETENTION_SEGMENTS;
     }
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/roll_bytes.h"
 #include "io/budget.h"
 #include "record/compress.h"
 #include "record/tier_mark.h"
@@ -229,11 +230,11 @@ struct topic_source topic_source(const struct cluster_topic *topic)
 
 uint64_t topic_tiered_segment_bytes(uint64_t local_bytes, uint64_t disk_bytes)
 {
-    enum { BYTES_MIN = 1 << 20, BYTES_MAX = 128 << 20, PER_DISK = 64, PER_LIMIT = 4 };
+    enum { BYTES_MAX = 128 << 20, PER_DISK = 64 };
 
     uint64_t bytes = disk_bytes > 0 ? MIN(disk_bytes / PER_DISK, BYTES_MAX) : BYTES_MAX;
-    bytes = local_bytes > 0 ? MIN(local_bytes / PER_LIMIT, bytes) : bytes;
-    return MAX(bytes, BYTES_MIN);
+    bytes = MAX(bytes, DERIVED_SEGMENT_BYTES_MIN);
+    return MIN(roll_bytes_for_limit(local_bytes), bytes);
 }
 
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)

@@ -65,6 +65,26 @@ class TopicSettings(unittest.TestCase):
         self.assertLessEqual({name: value for name, (value, _) in kafka.items()}.items(), values.items())
         return values
 
+    def test_size_limit_sets_the_segment_size(self):
+        """retention.bytes takes effect without segment.bytes, also on an active segment that is already larger"""
+        lines = ("x" * 9999 + "\n") * 100
+
+        def produce_mb(topic, count):
+            for _ in range(count):
+                self.assertEqual(self.cluster.type("produce", topic, lines=lines).returncode, 0)
+
+        def count_records(topic):
+            return len(self.cli("consume", "--from=start", topic).stdout.splitlines())
+
+        self.assertRegex(self.cli("topic", "create", "--retention-bytes=1", "tiny").stdout, "segment size +1.0 MiB")
+        chosen = self.cli("topic", "create", "--retention-bytes=5MiB", "--segment-bytes=1GiB", "chosen")
+        self.assertRegex(chosen.stdout, "segment size +1.0 GiB")
+        self.cli("topic", "create", "--partitions=1", "limited")
+        produce_mb("limited", 7)
+        self.assertRegex(self.cli("topic", "alter", "--retention-bytes=4MiB", "limited").stdout, "segment size +1.0 MiB")
+        produce_mb("limited", 7)
+        harness.wait_for("a partition within its limit and a segment", lambda: count_records("limited") * 10000 <= 5 << 20)
+
     def test_sync_interval_summary(self):
         """the summary of a topic says where a long sync interval is shortened"""
         long = "--sync=batch", "--sync-interval-ms=10s"

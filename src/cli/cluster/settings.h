@@ -7,9 +7,10 @@
 #include "cli/common/session.h"
 #include "wire/topic_config.h"
 
-#define SETTINGS_DELETION_WARNING                                                       \
-    "If the new settings keep fewer records, the others are deleted at once. Changing " \
-    "the settings back does not restore them."
+#define SETTINGS_DELETION_WARNING                                                                 \
+    "If the new settings keep fewer records, the others are deleted, a whole segment at a time. " \
+    "A partition can exceed a size limit by one segment, and existing segments keep their size. " \
+    "Changing the settings back does not restore any records."
 #define SETTINGS_UNDO_SUBJECT "the change of settings, but not any deletion of records"
 
 /** Return whether a change to the topic setting @key can delete records. */

@@ -7,6 +7,7 @@
 
 #include "admin/format.h"
 #include "admin/topic_json.h"
+#include "base/roll_bytes.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "metadata/topic_settings.h"
@@ -131,10 +132,11 @@ static void put_segment_bytes(const struct wire_topic *topic)
 {
     const struct topic_setting local = topic_setting_of(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES);
     int64_t limit = strtoll(local.value.text, NULL, 10);
-    uint64_t cap = topic_tiered_segment_bytes(
-        limit < 0 ? topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES) : (uint64_t)MAX(limit, 1),
-        0);
-    uint64_t bytes = topic_number_of(topic, TOPIC_CONFIG_SEGMENT_BYTES);
+    uint64_t total = topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES);
+    uint64_t cap = topic_tiered_segment_bytes(limit < 0 ? total : (uint64_t)MAX(limit, 1), 0);
+    uint64_t bytes =
+        roll_bytes_in_effect(topic_number_of(topic, TOPIC_CONFIG_SEGMENT_BYTES),
+                             topic_setting_of(topic, TOPIC_CONFIG_SEGMENT_BYTES).is_set, total);
     bool is_tiered = topic_is_tiered(topic);
 
     (void)printf("\n  segment size  %s%s\n", format_bytes(is_tiered ? MIN(cap, bytes) : bytes).text,

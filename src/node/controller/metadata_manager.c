@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/roll_bytes.h"
 #include "io/memory.h"
 #include "metadata/topics.h"
 #include "metadata/view_publisher.h"
@@ -109,16 +110,13 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
     return broker->env.post_shard_msg(broker->env.ctx, index, msg);
 }
 
-/* Retention deletes only whole, closed segments. With time-based retention, segments therefore roll
- * after a quarter of the retention period, which bounds how long expired records stay. */
-enum { RETENTION_SEGMENTS = 4 };
-
 /* Compaction never touches the active segment, which takes years to fill if the log is lightly
  * used. So a compacted log rolls after Kafka's default segment.ms. */
 #define COMPACTED_SEGMENT_MS UINT64_C(604800000)
 
-/* Return the age at which a segment rolls, or 0 for never. An explicitly set age is capped at the
- * retention period. */
+/* Return the age at which a segment rolls, or 0 for never. Retention deletes only whole, closed
+ * segments, so the default is a quarter of the retention period, which bounds how long expired
+ * records stay. An explicitly set age is capped at the retention period. */
 static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t retention_ms)
 {
     uint64_t age_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_MS);
@@ -131,6 +129,15 @@ static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t reten
         return (retention_ms + RETENTION_SEGMENTS - 1) / RETENTION_SEGMENTS;
     }
     return retention_ms > 0 ? MIN(retention_ms, age_ms) : age_ms;
+}
+
+/* Return the size at which a segment rolls. */
+static uint64_t segment_roll_bytes(const struct cluster_topic *topic, uint64_t retention_bytes)
+{
+    uint64_t bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES);
+    bool is_set = topic_config_override(topic, TOPIC_CONFIG_SEGMENT_BYTES) != NULL;
+
+    return roll_bytes_in_effect(bytes, is_set, retention_bytes);
 }
 
 /* Return the membership configuration that the replica @self assumes until it reads one from its
@@ -273,7 +280,6 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .compaction = topic_config_compaction(topic),
         .id = partition->log,
         .account = topic_account(topic),
-        .segment_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES),
         .retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS),
         .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};
     msg->limits = (struct produce_limits){
@@ -288,6 +294,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .table = {partition->number, is_table ? topic->partition_count : 0,
                   (enum pyr_table_partitioner)topic_config_number(topic,
                                                                   TOPIC_CONFIG_TABLE_PARTITIONER)}};
+    msg->options.segment_bytes = segment_roll_bytes(topic, msg->options.retention_bytes);
     msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
     apply_sync_policy(topic, manager->broker->node, &msg->options);
     apply_tiering(topic, manager->broker->node->disk->total_bytes, &msg->options);

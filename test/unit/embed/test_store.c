@@ -244,6 +244,30 @@ static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
 
 /* Retention, rolling by age and compaction all run without any API call. This takes a second or
  * two, because logs are checked once a second. */
+TEST(store, applies_a_size_limit_with_the_default_segment_size)
+{
+    static const uint8_t value[64 << 10];
+    const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
+    struct pyr_log_options options;
+    struct pyr_error error;
+    pyr_log_options_init(&options);
+    options.sync = PYR_SYNC_OS;
+    options.retention_bytes = 1 << 20;
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
+
+    for (int count = 0; count < 64; count++) {
+        CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
+    }
+    CHECK_OK(pyr_log_sync(log, &error), error);
+    struct pyr_log_stat stat = {0};
+    for (int64_t waited_ms = 0; stat.offset_first == 0; waited_ms += 10) {
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
+        (void)usleep(10000);
+        pyr_log_stat(log, &stat);
+    }
+    pyr_log_close(log);
+}
+
 TEST(store, runs_retention_and_compaction_while_idle)
 {
     char dir[256];
