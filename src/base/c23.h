@@ -12,7 +12,9 @@
 #include <stdalign.h>
 #include <stdbool.h>
 
+/* NOLINTBEGIN(readability-identifier-naming): these are keywords. */
 #define static_assert _Static_assert
 #define thread_local _Thread_local
 #define typeof __typeof__
+/* NOLINTEND(readability-identifier-naming) */
 #endif
