@@ -628,19 +628,9 @@ bool sql_plan_add_column(const struct sql_vtab *vtab,
     return has_any;
 }
 
-static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
+/* Choose how to scan @vtab, and describe that in @info. */
+static int plan_scan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
-    struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
-    if (vtab->catalog->is_starting && !vtab->kv) {
-        return sql_topic_fix_starts(vtab, info) ? SQLITE_OK : SQLITE_NOMEM;
-    }
-    if (vtab->catalog->is_listing) {
-        return SQLITE_OK;
-    }
-    if (vtab->catalog->probe) { /* Only record that the subquery reads a table or topic. */
-        vtab->catalog->plan_count = 1;
-        return SQLITE_OK;
-    }
     struct sql_plan plan = vtab->source->plan(vtab, info);
 
     if ((plan.is_sorted || info->nOrderBy == 0) && !plan.has_list &&
@@ -679,6 +669,22 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
     info->needToFreeIdxStr = true;
     sql_advisor_plan(vtab, info);
     return info->idxStr ? SQLITE_OK : SQLITE_NOMEM;
+}
+
+static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
+{
+    struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    if (vtab->catalog->is_starting && !vtab->kv) {
+        return sql_topic_fix_starts(vtab, info) ? SQLITE_OK : SQLITE_NOMEM;
+    }
+    if (vtab->catalog->is_listing) {
+        return SQLITE_OK;
+    }
+    if (vtab->catalog->probe) { /* Only record that the subquery reads a table or topic. */
+        vtab->catalog->plan_count = 1;
+        return SQLITE_OK;
+    }
+    return plan_scan(vtab, info);
 }
 
 /* -- The catalog -- */
