@@ -13,7 +13,7 @@
 #include <stdbool.h>
 
 /* NOLINTBEGIN(readability-identifier-naming): these are keywords. */
-#define static_assert _Static_assert
+#define static_assert(...) _Static_assert(__VA_ARGS__)
 #define thread_local _Thread_local
 #define typeof __typeof__
 /* NOLINTEND(readability-identifier-naming) */
