@@ -79,7 +79,9 @@ def suites_of(test):
 def configure(kind, with_tests=True):
     """Set up the build @kind, or bring it up to date. Raises CalledProcessError."""
     directory = directory_of(kind)
-    options = {"tests": "enabled"} if with_tests else {}
+    options = {"c_std": "c2x"}  # A directory of an earlier version would keep that version's default.
+    if with_tests:
+        options["tests"] = "enabled"
     if os.environ.get("CI") == "true":
         options["werror"] = "true"
     command = ["meson", "setup", *(f"-D{name}={value}" for name, value in options.items()), directory, ROOT]
