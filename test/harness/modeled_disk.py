@@ -12,6 +12,7 @@ The loop device's image is a FUSE file, which modeled_disk.c serves from memory.
 
 import collections
 import contextlib
+import ctypes
 import os
 import struct
 import subprocess
@@ -20,6 +21,7 @@ from pathlib import Path
 import failing_disk
 import harness
 
+MFD_CLOEXEC = 1
 PROGRAM = "test/harness/modeled_disk"
 
 
@@ -47,6 +49,14 @@ def run(*words, **options):
     return subprocess.run(words, check=True, capture_output=True, text=True, **options).stdout.strip()
 
 
+def open_memory_file(name):
+    """Return a new file in memory. A Python that was built for an old C library lacks os.memfd_create."""
+    descriptor = ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), f"cannot create the memory file '{name}'")
+    return open(descriptor, "rb")
+
+
 class ModeledDisk:
     """An empty file system on a device of @model, mounted on the new @directory. Raises OSError or CalledProcessError if this
     machine cannot mount it."""
@@ -59,8 +69,8 @@ class ModeledDisk:
         directory.mkdir()
         file.touch()
         with contextlib.ExitStack() as stack, contextlib.ExitStack() as temporary:
-            self.shared = stack.enter_context(open(os.memfd_create("counts"), "rb"))
-            image = temporary.enter_context(open(os.memfd_create("image"), "rb")).fileno()
+            self.shared = stack.enter_context(open_memory_file("counts"))
+            image = temporary.enter_context(open_memory_file("image")).fileno()
             os.ftruncate(self.shared.fileno(), Counts.LAYOUT.size)
             os.ftruncate(image, model.size_bytes)
             # With lazy initialization, the kernel would write the inode tables during a measurement.
