@@ -12,9 +12,8 @@
 #include <stdalign.h>
 #include <stdbool.h>
 
-/* NOLINTBEGIN(readability-identifier-naming): these are keywords. */
+#undef static_assert /* <assert.h> may have defined it. */
 #define static_assert(...) _Static_assert(__VA_ARGS__)
 #define thread_local _Thread_local
 #define typeof __typeof__
-/* NOLINTEND(readability-identifier-naming) */
 #endif

@@ -28,6 +28,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/c23.h"
 #include "base/time_units.h"
 
 enum {
