@@ -202,25 +202,33 @@ struct flow sql_flow_of_members(struct program *program,
     return flow;
 }
 
+/* Return whether the table-valued @function appears as @name in the bytecode of @db. */
+static bool is_listed_as(sqlite3 *db, const char *function, const char *name)
+{
+    sqlite3_stmt *listing = NULL;
+    char text[64];
+    bool is_listed = false;
+
+    sqlite3_snprintf(sizeof text, text, "EXPLAIN SELECT 1 FROM %s(1)", function);
+    (void)sqlite3_prepare_v2(db, text, -1, &listing, NULL);
+    while (listing && !is_listed && sqlite3_step(listing) == SQLITE_ROW) {
+        const char *p4 = (const char *)sqlite3_column_text(listing, 5);
+        is_listed = p4 && strcmp(p4, name) == 0;
+    }
+    (void)sqlite3_finalize(listing);
+    return is_listed;
+}
+
 const char *sql_find_json_function(const struct program *program, const char *name)
 {
     static const char *const functions[] = {"json_each", "json_tree"};
-    const char *found = NULL;
 
-    for (size_t index = 0; index < COUNT_OF(functions) && !found; index++) {
-        sqlite3_stmt *listing = NULL;
-        char text[64];
-        sqlite3_snprintf(sizeof text, text, "EXPLAIN SELECT 1 FROM %s(1)", functions[index]);
-        (void)sqlite3_prepare_v2(program->catalog->db, text, -1, &listing, NULL);
-        while (listing && sqlite3_step(listing) == SQLITE_ROW) {
-            const char *p4 = (const char *)sqlite3_column_text(listing, 5);
-            if (p4 && strcmp(p4, name) == 0) {
-                found = functions[index];
-            }
+    for (size_t index = 0; index < COUNT_OF(functions); index++) {
+        if (is_listed_as(program->catalog->db, functions[index], name)) {
+            return functions[index];
         }
-        (void)sqlite3_finalize(listing);
     }
-    return found;
+    return NULL;
 }
 
 void sql_watch_conversion(struct program *program, struct flow json, enum sql_conversion conversion)

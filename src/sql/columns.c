@@ -142,12 +142,11 @@ void sql_note_conversion(const struct sql_vtab *vtab, const char *field, struct 
         const struct bytes rest = {json.data + index, json.count - index};
         if (rest.data[0] == '"') {
             is_in_string = !is_in_string;
+        } else if (rest.count >= strlen(escaped_nul) &&
+                   memcmp(rest.data, escaped_nul, strlen(escaped_nul)) == 0) {
+            note_cut(vtab, field);
         } else if (rest.data[0] == '\\') {
-            if (rest.count >= strlen(escaped_nul) &&
-                memcmp(rest.data, escaped_nul, strlen(escaped_nul)) == 0) {
-                note_cut(vtab, field);
-            }
-            index++;
+            index++; /* The next character is escaped. */
         } else if (!is_in_string && (index == 0 || strchr("[:, \t\r\n", json.data[index - 1]))) {
             note_rounding(vtab, field, rest);
         }

@@ -177,6 +177,20 @@ static enum pyr_err flush_followers(struct cli_session *session,
     return err;
 }
 
+/* Add @topic to @followers, once for each of the @count @defaults that it follows. */
+static void add_follower(struct followers *followers,
+                         const struct wire_topic *topic,
+                         const struct topic_default *defaults,
+                         uint32_t count)
+{
+    for (const struct topic_default *at = defaults; at < defaults + count; at++) {
+        if (follows_default(topic, at->key)) {
+            followers->topics[followers->count] = topic;
+            followers->defaults[followers->count++] = at;
+        }
+    }
+}
+
 /* List the topics that follow any of the @count @defaults, or only the topic @name. */
 static enum pyr_err print_followers(struct cli_session *session,
                                     const char *name,
@@ -195,12 +209,7 @@ static enum pyr_err print_followers(struct cli_session *session,
         if (followers.count + count > WIRE_DEFAULT_QUERIES_MAX) {
             TRY(flush_followers(session, &followers, reterr));
         }
-        for (const struct topic_default *at = defaults; at < defaults + count; at++) {
-            if (follows_default(topic, at->key)) {
-                followers.topics[followers.count] = topic;
-                followers.defaults[followers.count++] = at;
-            }
-        }
+        add_follower(&followers, topic, defaults, count);
     }
     TRY(flush_followers(session, &followers, reterr));
     listing_end(&followers.listing);

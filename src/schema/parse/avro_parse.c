@@ -488,26 +488,34 @@ static bool is_ignored_attribute(enum layout_kind kind, struct bytes name)
            (kind != KIND_MAP && bytes_equal(name, bytes_of_text("values")));
 }
 
+/* Drop the ignored attributes of the unnamed @type, and return whether it had any. */
+static bool drop_attributes_of(const struct layout_type *type)
+{
+    struct json_node *node = type->source;
+    bool has_dropped = false;
+
+    for (struct json_node *attribute = node->child, *next; attribute; attribute = next) {
+        next = attribute->next;
+        if (is_ignored_attribute(type->kind, attribute->name)) {
+            json_remove(attribute);
+            has_dropped = true;
+        }
+    }
+    if (node->count == 1) {
+        replace_with_name(node, json_text(json_get(node, "type")));
+    }
+    return has_dropped;
+}
+
 bool avro_drop_ignored_attributes(struct definition *definition)
 {
     bool has_dropped = false;
 
     for (struct layout_type *type = definition->layout.first; type; type = type->next) {
-        struct json_node *node = type->source;
         bool is_named =
             type->kind == KIND_RECORD || type->kind == KIND_ENUM || type->kind == KIND_FIXED;
-        if (is_named || node->kind != JSON_OBJECT) {
-            continue;
-        }
-        for (struct json_node *attribute = node->child, *next; attribute; attribute = next) {
-            next = attribute->next;
-            if (is_ignored_attribute(type->kind, attribute->name)) {
-                json_remove(attribute);
-                has_dropped = true;
-            }
-        }
-        if (node->count == 1) {
-            replace_with_name(node, json_text(json_get(node, "type")));
+        if (!is_named && type->source->kind == JSON_OBJECT) {
+            has_dropped |= drop_attributes_of(type);
         }
     }
     return has_dropped;

@@ -276,8 +276,9 @@ TEST(kafka_rules, lookup_by_time_finds_the_exact_record)
     restart_all(&fixture);
     check_lookups(&fixture, offsets, 0);
 
-    const struct wire_message trim = {.kind = WIRE_LOG_TRIM,
-                                      .as.log_trim = {fixture.log, offsets[TRIMMED], 5000, false}};
+    const struct wire_message trim = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = fixture.log, .offset = offsets[TRIMMED], .timeout_ms = 5000}};
     CHECK_INT(ask(&fixture, fixture.leader, trim).as.log_response.error, PYR_OK);
     int64_t start = find(&fixture, fixture.leader, 0, 0).offset;
     int32_t first = 0;

@@ -87,7 +87,10 @@ enum pyr_err administer(struct wire_message request)
 void alter(struct wire_access entry, uint8_t request)
 {
     CHECK_INT(administer((struct wire_message){.kind = WIRE_ACCESS_ALTER,
-                                               .as.access_alter = {{{request}}, 5000, &entry, 1}}),
+                                               .as.access_alter = {.request = {{request}},
+                                                                   .timeout_ms = 5000,
+                                                                   .changes = &entry,
+                                                                   .change_count = 1}}),
               PYR_OK);
 }
 

@@ -125,10 +125,10 @@ static const char *replace_acl(struct damage_fixture *fixture)
                                     acl_of(fixture, true, names[1])};
     struct wire_message response;
     struct wire_message request = {.kind = WIRE_ACCESS_ALTER,
-                                   .as.access_alter = {{{7, (uint8_t)fixture->round}},
-                                                       5000,
-                                                       entries,
-                                                       fixture->round > 1 ? 2 : 1}};
+                                   .as.access_alter = {.request = {{7, (uint8_t)fixture->round}},
+                                                       .timeout_ms = 5000,
+                                                       .changes = entries,
+                                                       .change_count = fixture->round > 1 ? 2 : 1}};
 
     return ask_any(fixture, &request, &response) == PYR_OK ? NULL : "cannot change an ACL";
 }

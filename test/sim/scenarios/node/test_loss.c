@@ -701,7 +701,10 @@ static uint32_t change_acl(struct fixture *fixture, bool is_deletion)
                               .permission = ACL_ALLOW,
                               .host = ask_text(ACCESS_ANY)};
     const struct wire_message alter = {.kind = WIRE_ACCESS_ALTER,
-                                       .as.access_alter = {{{7, is_deletion}}, 5000, &acl, 1}};
+                                       .as.access_alter = {.request = {{7, is_deletion}},
+                                                           .timeout_ms = 5000,
+                                                           .changes = &acl,
+                                                           .change_count = 1}};
     const struct wire_message list = {.kind = WIRE_ACCESS_LIST};
 
     uint32_t count = fixture_ask(fixture, list).as.access_response.row_count;

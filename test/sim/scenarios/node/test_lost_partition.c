@@ -273,10 +273,10 @@ static size_t separate_own_topics(struct log_id *ret_logs)
         for (int32_t number = 0; number < record.partition_count; number++) {
             const struct log_id log = cluster_log_id(&record.id, number);
             move(fixture.cluster, fixture.nodes, log, is_own ? REPLICAS : 0, REPLICAS);
-            if (is_own) {
-                CHECK(count < LOGS_MAX);
-                ret_logs[count++] = log;
-            }
+        }
+        for (int32_t number = 0; is_own && number < record.partition_count; number++) {
+            CHECK(count < LOGS_MAX);
+            ret_logs[count++] = cluster_log_id(&record.id, number);
         }
     }
     wait_s(fixture.cluster, 30);
@@ -333,6 +333,20 @@ static bool accept_loss_of(const struct hosted_partition *hosted)
     }
 }
 
+/* Accept the losses of the only node's partitions, and return how many had one. */
+static int accept_all_losses(void)
+{
+    int count = 0;
+
+    for (uint32_t shard = 0; shard < cluster_sim_shard_count(fixture.cluster, 0); shard++) {
+        const struct hosted_partition *one = cluster_sim_broker(fixture.cluster, 0, shard)->all;
+        for (; one; one = one->all_next) {
+            count += accept_loss_of(one);
+        }
+    }
+    return count;
+}
+
 /* A single node knows from its checkpoint where each log ended, so the loss is a gap. */
 TEST(lost_partition, a_single_node_gives_up_its_offsets_transactions_or_schemas)
 {
@@ -345,15 +359,7 @@ TEST(lost_partition, a_single_node_gives_up_its_offsets_transactions_or_schemas)
         cluster_sim_start(fixture.cluster, 0);
         wait_s(fixture.cluster, 10);
 
-        int count = 0;
-        for (uint32_t shard = 0; shard < cluster_sim_shard_count(fixture.cluster, 0); shard++) {
-            const struct hosted_partition *one = cluster_sim_broker(fixture.cluster, 0, shard)->all;
-            for (; one; one = one->all_next) {
-                count += accept_loss_of(one);
-            }
-        }
-
-        CHECK(count > 0);
+        CHECK(accept_all_losses() > 0);
         if (strcmp(topics[index], OFFSETS_TOPIC) == 0) {
             /* The checkpoint has the group's last offset, but not the record of its kind. */
             member_client_send(&fixture.workers,
