@@ -89,7 +89,9 @@ sleep_wrappers = []
 foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', 'sem_wait', 'poll', 'clock_nanosleep', 'getaddrinfo']
   sleep_wrappers += '-Wl,--wrap=' + name
 endforeach
-has_nightly_cases = ['disk_replace', 'group_tools', 'schema_copies', 'slow_disks'] # These use harness.nightly.
+# These use harness.nightly.
+has_nightly_cases = ['compaction', 'connect', 'data_loss', 'diagnostics', 'disk_replace', 'fill_compacted', 'forward', 'group_tools',
+  'health', 'http_api', 'membership', 'migrate', 'schema_copies', 'schemas', 'slow_disks', 'txn_tools']
 helpers = {
   'event_loop': [example_programs.get('service', []),
     executable('event_loop', 'event_loop.c', dependencies: [embed_dep, fixture_dep, slow_resolver_dep], link_args: sleep_wrappers)],

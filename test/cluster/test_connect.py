@@ -131,6 +131,7 @@ class Connect(unittest.TestCase):
         check("cluster add 5 127.0.0.1:5", "node 5 was added, but has not joined yet")
         check("cluster remove 1", "node 1 is still being decommissioned")  # Its replicas must move to node 4.
 
+    @harness.nightly
     def test_slow_login(self):
         """connect: a command outlasts logins that time out at a busy or frozen node"""
         cluster = self.enterContext(harness.Cluster(1, with_proxy=False, is_secure=True))

@@ -152,6 +152,7 @@ class Loss(unittest.TestCase):
         self.cluster.health.expect("no_leader", "produce", "--timeout=1s", "orders", lines="b\n")
         self.cluster.health.follow_advice()
 
+    @harness.nightly
     def test_two_disks(self):
         """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
         self.succeed("topic", "create", "orders")
@@ -234,6 +235,7 @@ class Loss(unittest.TestCase):
         self.succeed("backup", "restore", "--topic=orders", "--as=old-orders", backup)
         self.assertEqual(self.succeed("consume", f"-p{lost}", "old-orders"), f"{lost}\n")
 
+    @harness.nightly
     def test_advice_after_forced_election(self):
         """loss: after a forced election, `why` reports the reduced quorum, and warns against the old disks"""
 

@@ -135,6 +135,7 @@ class Diagnostics(unittest.TestCase):
             ).stdout.splitlines()
         )
 
+    @harness.nightly
     def test_node_failures(self):
         """diagnostics: failed nodes and their impact are reported until they recover"""
         self.wait_well()
@@ -189,6 +190,7 @@ class Diagnostics(unittest.TestCase):
         )
         self.assertEqual(self.records(), 1)
 
+    @harness.nightly
     def test_broken_link(self):
         """diagnostics: a broken link is reported once, with both nodes"""
         self.wait_well()
@@ -198,6 +200,7 @@ class Diagnostics(unittest.TestCase):
         self.cluster.network.heal()
         self.wait_well()
 
+    @harness.nightly
     def test_copies(self):
         """diagnostics: missing replicas and reassignments in progress are reported"""
         self.wait_well()

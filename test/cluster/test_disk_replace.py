@@ -174,6 +174,7 @@ class Disk(unittest.TestCase):
         harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
         self.check_rounds(2)
 
+    @harness.nightly
     def test_rolled_back_majority(self):
         """disk: after two of three disks are rolled back, the advice of `why` keeps all records of the third"""
         self.roll_back(2, 3)
@@ -206,6 +207,7 @@ class Disk(unittest.TestCase):
         self.assertEqual(self.run_one("produce", "orders", lines="-2\n").returncode, 0)
         self.assertIn(str(2 * RECORDS - 1), self.cluster.health.follow_advice())
 
+    @harness.nightly
     def test_intact_replica_returns(self):
         """disk: `why` names the records of an intact replica that returns to two rolled-back ones, and has them saved"""
         self.check_intact_replica_returns(leader=1)
@@ -276,6 +278,7 @@ class Disk(unittest.TestCase):
 
         self.put_back_alone(move)
 
+    @harness.nightly
     def test_sole_replica_starts_isolated(self):
         """disk: a sole replica on a node that starts isolated rejects writes until its metadata is confirmed"""
         self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)

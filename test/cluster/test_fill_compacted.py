@@ -163,6 +163,7 @@ class FillCompacted(unittest.TestCase):
         self.assertEqual(refused.returncode, 2, refused.stderr)
         self.assertIn("config set storage.accept_loss=false", refused.stderr)
 
+    @harness.nightly
     def test_three_replicas(self):
         """fill: three replicas with the same damage in a compacted segment get it back"""
         self.start(3, "--compact")

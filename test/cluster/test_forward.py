@@ -291,6 +291,7 @@ class Forward(ForwardCase):
         self.assertEqual(len(first_copies(read(self.to, "wiped", 70))), 70)
         self.assertIsNone(second.process.poll())
 
+    @harness.nightly
     def test_refused_record(self):
         """forward: a refused record stops only its partition, at that record, until it is accepted or skipped"""
         for mode, options in MODES.items():
@@ -474,6 +475,7 @@ class Outages(ForwardCase):
             self.assertEqual(self.values("doubt"), numbered(0, first + 100))
             self.stop(forwarder)
 
+    @harness.nightly
     def test_hanging_transaction(self):
         """forward: if an open transaction hides the outcome of a commit, the forwarder names that cause, and waits"""
         self.create("hanging", numbered(0, 100))
@@ -500,6 +502,7 @@ class Outages(ForwardCase):
         self.await_no_lag(forwarder, 100)
         self.assertEqual([record.value for record in read(self.to, "hanging", 100)], numbered(0, 100))
 
+    @harness.nightly
     def test_waiting_is_cheap(self):
         """forward: waiting for a slow link takes little CPU time"""
 
@@ -520,6 +523,7 @@ class Outages(ForwardCase):
             self.assertLess(cpu_seconds(), 1.5)
             forwarder.process.kill()
 
+    @harness.nightly
     def test_record_too_slow(self):
         """forward: a record that never crosses the link in time stops its partition, and the records before it arrive"""
         self.link.request_bytes_max = 50000
@@ -619,6 +623,7 @@ class Schemas(ForwardCase):
 
 
 class Permissions(unittest.TestCase):
+    @harness.nightly
     def test_ordinary_user(self):
         """forward: over TLS and SASL, the ACLs of the guide suffice, and a missing one stops only its topic"""
         site = self.enterContext(harness.Cluster(1, ONE_SHARD, with_proxy=False))

@@ -55,6 +55,7 @@ class Health(unittest.TestCase):
         for _ in range(12):
             self.assertIn("\nhealth: healthy", self.succeed("cluster", "status"))
 
+    @harness.nightly
     def test_wrong_advertised_address(self):
         """health: a Kafka client that cannot reach the advertised address is a problem, and the advice lets it write"""
         self.start(1, {"network.kafka_advertised_address": "127.0.0.1:1"})
@@ -147,6 +148,7 @@ class Health(unittest.TestCase):
         harness.wait_for("a replica is missing", lambda: "pyralog why" in check())
         self.assertNotIn("in sync", check())
 
+    @harness.nightly
     def test_voters(self):
         """health: only five of 19 nodes vote in the metadata log, and a node survives diagnosing their loss"""
         self.start(19)

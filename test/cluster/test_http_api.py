@@ -589,6 +589,7 @@ class HttpApi(unittest.TestCase):
         self.cluster = self.enterContext(harness.Cluster(1, {"limits.memory": memory}, with_proxy=False))
         self.cluster.start()
 
+    @harness.nightly
     def test_slow_uploads(self):
         """http: unfinished uploads give their memory up to other requests"""
         self.use_small_node("64MiB")

@@ -62,6 +62,7 @@ class Membership(unittest.TestCase):
         self.pyralog("topic", "create", "orders")
         self.assertNotIn("node_down", cluster.type("why", "--json").stdout)
 
+    @harness.nightly
     def test_blocked_removal(self):
         """membership: why names a restored partition that blocks a removal, and its advice works"""
         cluster = self.start(2)
@@ -114,6 +115,7 @@ class Membership(unittest.TestCase):
             self.pyralog("produce", f"--partition={partition}", "orders", lines=("x" * 1000 + "\n") * 10)
         self.assertRegex(self.pyralog("cluster", "rebalance", "--dry-run"), r"nodes 1 -> 2 \(10(\.\d)? KiB\)")
 
+    @harness.nightly
     def test_stuck_move(self):
         """membership: moves to a dead node are diagnosed, and reverted by --cancel and by cluster remove"""
         cluster = self.start(4)

@@ -105,6 +105,7 @@ class Migrate(unittest.TestCase):
         self.assertEqual(rdkafka.kcat(self.target.kafka_bootstrap, "-CJe", "-tmixed", "-p1").count('"logappend"'), 2)
         self.assertLessEqual({"retention.ms=172800000", "compression.type=lz4"}, set(self.settings("mixed")))
 
+    @harness.nightly
     def test_empty_batches(self):
         """migrate: a partition is copied although many fetches in a row return only batches without records"""
         self.create("hollow")

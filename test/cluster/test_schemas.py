@@ -808,6 +808,7 @@ class Following(WithRegistry):
 class Owners(WithRegistry):
     IS_SECURE, SETTINGS = True, {"limits.memory": "64MiB"}
 
+    @harness.nightly
     def test_full_owner(self):
         """registry: a user that fills its share is refused alone, also after a restart, until an administrator purges its schemas"""
         self.cluster.security.add_users(self.cluster)

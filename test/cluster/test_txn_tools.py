@@ -253,6 +253,7 @@ class Transactions(unittest.TestCase):
             finally:
                 follower.terminate()
 
+    @harness.nightly
     def test_readers(self):
         """transactions: the CLI, HTTP and backups read committed data, and get past an aborted tail"""
         producer = self.producer("billing")
