@@ -334,7 +334,8 @@ def check_cppcheck(tap):
 
 def check_headers(tap):
     flags = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE", "-Iinclude", "-Isrc", "-Itest", "-Ibench"]
-    jobs = [(path, ["cc", "-x", "c", "-std=c2x", "-Wno-unused-function"]) for path in files(".h")]
+    # Debian 12's clang also notices a header that needs base/c23.h.
+    jobs = [(path, ["clang", "-x", "c", "-std=c2x", "-Wno-unused-function"]) for path in files(".h")]
     public = ROOT / "include" / "pyralog.h"
     jobs.append((public, ["cc", "-x", "c", "-std=c99", "-pedantic"]))
     jobs.append((public, ["g++", "-x", "c++", "-std=c++11", "-pedantic"]))

@@ -19,6 +19,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/c23.h"
+
 /* Cache line size, to avoid false sharing. */
 #define MPSC_CACHE_LINE_BYTES 64
 
