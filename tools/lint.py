@@ -281,6 +281,7 @@ def tidy_commands():
         # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
         flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
         flags = [flag for flag in flags if not flag.startswith(FLAGS_IGNORED)]
+        flags = [flag.replace("c++2b", "c++20") for flag in flags]  # clang-tidy 14 crashes in the library of C++23.
         for path in paths:
             commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
     return commands
