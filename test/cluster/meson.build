@@ -90,7 +90,7 @@ foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', '
   sleep_wrappers += '-Wl,--wrap=' + name
 endforeach
 # These use harness.nightly.
-has_nightly_cases = ['compaction', 'connect', 'data_loss', 'diagnostics', 'disk_replace', 'fill_compacted', 'forward', 'group_tools',
+has_nightly_cases = ['connect', 'data_loss', 'diagnostics', 'disk_replace', 'fill_compacted', 'forward', 'group_tools',
   'health', 'http_api', 'membership', 'migrate', 'schema_copies', 'schemas', 'slow_disks', 'txn_tools']
 helpers = {
   'event_loop': [example_programs.get('service', []),

@@ -87,7 +87,6 @@ class Compaction(unittest.TestCase):
         self.assertEqual(offsets, sorted(set(offsets)))
         self.assertEqual({record["key"]: (record["offset"], record["value"]) for record in records}, self.state)
 
-    @harness.nightly
     def test_purged_markers(self):
         """compaction: purged markers stop no lagging consumer or backup, also after a copy and a restart"""
 
