@@ -63,8 +63,8 @@ static const char unnamed_hint[] =
 static const char metadata_lost_hint[] =
     "no replica has survived. Restore a backup into a new cluster";
 static const char no_survivor_hint[] =
-    "cannot elect a leader, because each replica is on a node that is down or named by --without. "
-    "Start one of them; if their disks are lost, name them all";
+    "cannot elect a leader, because no replica is running on a node that --without does not name. "
+    "Start one, and repeat this command; if their disks are lost, name all their nodes";
 
 /* Parse a list of node IDs such as "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
@@ -182,13 +182,16 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
     return PYR_OK;
 }
 
+/* A replica that is still starting does not count, because its epoch is not known yet. Groups would
+ * then be moved back too far. */
 static bool is_survivor(const struct elect_options *options,
                         const struct view *view,
                         const struct view_replica *replica)
 {
     const struct view_node *node = view_find_node(view, replica->node);
+    bool is_running = replica->has_response && replica->status.role != REPORTED_STOPPED;
 
-    return node && node->is_up && !is_named(options, replica->node);
+    return node && node->is_up && is_running && !is_named(options, replica->node);
 }
 
 /* Return whether each replica of @partition is blank, or on a lost node that is down. */
