@@ -54,7 +54,8 @@ static enum pyr_err find_surviving_records(struct pyr_client *client,
         log->end = MAX(response->divergence.end, log->start);
         err = PYR_OK;
     } else if (err == PYR_OK) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "the leader did not say where its old records end");
+        err = err_set(reterr, PYR_ERR_CORRUPT,
+                      "the new leader did not report the end offset of the surviving records");
     }
     client_call_release(client->client, &call);
     return err;
