@@ -74,7 +74,8 @@ class TopicSettings(unittest.TestCase):
                 self.assertEqual(self.cluster.type("produce", topic, lines=lines).returncode, 0)
 
         def count_records(topic):
-            return len(self.cli("consume", "--from=start", topic).stdout.splitlines())
+            (row,) = (row for row in self.cluster.nodes[1].status()["partitions"] if row["topic"] == topic)
+            return row["end"] - row["start"]
 
         self.assertRegex(self.cli("topic", "create", "--retention-bytes=1", "tiny").stdout, "segment size +1.0 MiB")
         chosen = self.cli("topic", "create", "--retention-bytes=5MiB", "--segment-bytes=1GiB", "chosen")
