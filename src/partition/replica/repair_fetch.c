@@ -169,9 +169,7 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
         return false;
     }
     enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
-    if (file_write_is_running(replica->write)) {
-        replica->state_retry_ns = UINT64_MAX;
-    } else if (err != PYR_OK) {
+    if (err != PYR_OK && !file_write_is_running(replica->write)) {
         return false;
     }
     replica->counts.configs_recovered++;

@@ -94,7 +94,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     }
     if (replica->is_config_unknown) {
         uint64_t due_ns = repair_due_ns(replica);
-        return replica->damage >= 0 ? due_ns : MIN(due_ns, replica->state_retry_ns);
+        return replica->damage >= 0 ? due_ns : MIN(due_ns, replica_build_due_ns(replica));
     }
     uint64_t core_ns = replica->turn.state == TURN_WAITING
                            ? UINT64_MAX
@@ -641,7 +641,7 @@ static void step_without_config(struct replica *replica)
 
     repair_step(replica);
     uint64_t now_ns = replica_now_ns(replica);
-    if ((replica->damage < 0 || replica->build) && now_ns >= replica->state_retry_ns) {
+    if ((replica->damage < 0 || replica->build) && now_ns >= replica_build_due_ns(replica)) {
         partition_state_clear(&replica->state);
         if (replica_state_build(replica) && config_open(replica, &error) != PYR_OK) {
             replica_fail(replica, &error);

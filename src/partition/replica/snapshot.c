@@ -462,11 +462,17 @@ uint64_t replica_open_read_bytes(const struct replica *replica)
     return MAX(batch_bytes, STATE_READ_BYTES);
 }
 
+uint64_t replica_build_due_ns(const struct replica *replica)
+{
+    return file_write_is_running(replica->write) ? UINT64_MAX : replica->state_retry_ns;
+}
+
 bool replica_state_build(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     ASSERT(!replica->state.is_known);
     ASSERT(!replica_has_deferred(replica));
+    ASSERT(!file_write_is_running(replica->write));
 
     enum pyr_err err = build_start(replica);
     while (err == PYR_OK && !replica->state.is_known) {
@@ -711,7 +717,7 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
 
     if (!replica->state.is_known) {
-        return awaits_snapshot(replica) ? UINT64_MAX : replica->state_retry_ns;
+        return awaits_snapshot(replica) ? UINT64_MAX : replica_build_due_ns(replica);
     }
     bool is_due = save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica);
     return is_due ? 0 : UINT64_MAX;
@@ -749,7 +755,7 @@ void replica_state_step(struct replica *replica)
         replica->state_retry_ns = 0;
     }
     bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
-                  !awaits_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
+                  !awaits_snapshot(replica) && io_now_mono_ns(io) >= replica_build_due_ns(replica);
     if (is_due) {
         forgo_missed_snapshot(replica);
         (void)replica_state_build(replica);
