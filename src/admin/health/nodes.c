@@ -682,6 +682,27 @@ static void report_problem(const struct diagnosis *diagnosis,
            partitions.text, format_span(problem->status.duration_ms).text, problem->status.error);
 }
 
+/* Return the node whose report of lost records in @partition counts. The leader reports them, but a
+ * former leader does too for a while, and the new one may not have found the damage yet. */
+static const struct view_node *find_loss_reporter(const struct view *view,
+                                                  const struct snapshot_partition *partition)
+{
+    const struct view_node *reporter = NULL;
+
+    for (uint32_t number = 0; number < view->response->node_count; number++) {
+        const struct view_node *node = &view->nodes[number];
+        bool is_leader = node_id_equal(node->row->node, partition->leader);
+        for (uint32_t index = 0; index < node->problem_count; index++) {
+            const struct view_problem *problem = &node->problems[index];
+            bool is_loss = problem->partition == partition && problem->status.cause == CAUSE_LOSS;
+            if (is_loss && (is_leader || !reporter)) {
+                reporter = node;
+            }
+        }
+    }
+    return reporter;
+}
+
 /* Report @problem as one finding together with all other problems of @node that have the same
  * activity (the operation that fails). Do nothing if an earlier problem has that activity, because
  * it has been reported already. */
@@ -691,8 +712,10 @@ static void report_activity(const struct diagnosis *diagnosis,
 {
     bool is_first = problem_matters(diagnosis, node, problem);
     if (is_first && problem->status.cause == CAUSE_LOSS && problem->partition) {
-        REPORT(diagnosis, RULE_RECORDS_DAMAGED, node->row->node, problem->partition->name,
-               problem->status.error);
+        if (node == find_loss_reporter(diagnosis->now, problem->partition)) {
+            REPORT(diagnosis, RULE_RECORDS_DAMAGED, node->row->node, problem->partition->name,
+                   problem->status.error);
+        }
         return;
     }
     uint32_t other_count = 0;
