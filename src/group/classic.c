@@ -521,6 +521,22 @@ bool coordinator_leave(struct coordinator *coordinator,
     return true;
 }
 
+void coordinator_evict_all(struct coordinator *coordinator, struct bytes name, uint64_t now_ns)
+{
+    struct group *group = group_find(coordinator, name);
+
+    if (!group || group->is_saving) {
+        return;
+    }
+    LIST_FOREACH (node, &group->members) {
+        group_member_remove(container_of(node, struct group_member, node), GROUP_UNKNOWN_MEMBER);
+    }
+    if (group->state != GROUP_STATE_PREPARING_REBALANCE) {
+        group_rebalance_start(group, now_ns);
+    }
+    group_rebalance_try_complete(group, now_ns);
+}
+
 bool coordinator_validate_commit(struct coordinator *coordinator,
                                  const struct group_caller *caller,
                                  struct group_wait *wait)

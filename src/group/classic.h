@@ -201,6 +201,10 @@ bool coordinator_leave(struct coordinator *coordinator,
                        const struct group_caller *caller,
                        struct group_wait *wait);
 
+/** Remove all members of the group @name, as if they had left. Does nothing while the group is
+ * being saved. */
+void coordinator_evict_all(struct coordinator *coordinator, struct bytes name, uint64_t now_ns);
+
 /** Check whether @caller may commit offsets. It must be a member of the current generation or, if
  * the group has no members, claim no membership: it has a negative generation, or neither a
  * generation nor a member id. A transaction that claims no membership may commit in any group. */

@@ -225,6 +225,10 @@ bool group_refuse(struct groups *groups,
                   enum group_result result,
                   const char *message);
 
+/** If the reset @op asks for it, remove the members of its group. Return true if there were any:
+ * the reset must then be retried, so that it follows the record of the empty group in the log. */
+bool groups_evict_for_reset(struct groups *groups, const struct group_op *op);
+
 /** Return the identity of the member that sent @op. */
 struct group_caller group_caller_of(const struct groups *groups, const struct group_op *op);
 

@@ -460,6 +460,9 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
     if (group.kind == GROUP_KIND_SHARE) {
         return group_refuse(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
     }
+    if (groups_evict_for_reset(groups, op)) {
+        return false;
+    }
     if (membership && group.member_count > 0) {
         op->wait.result = check_commit(membership, &caller, op);
     } else if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {

@@ -291,6 +291,25 @@ void group_load(struct groups *groups, struct bytes name, uint64_t owner)
     }
 }
 
+bool groups_evict_for_reset(struct groups *groups, const struct group_op *op)
+{
+    struct membership *membership = groups_find_membership(groups, op->group);
+
+    if (!op->args.offsets.evicts_members || op->op.is_dry_run ||
+        groups_presence(groups, op->group).member_count == 0) {
+        return false;
+    }
+    if (membership) {
+        LIST_FOREACH (node, &membership->members) {
+            membership_remove(membership, container_of(node, struct membership_member, node));
+        }
+        membership_after_removal(membership);
+    } else {
+        coordinator_evict_all(groups->coordinator, op->group, groups->hosted->broker->now_ns);
+    }
+    return true;
+}
+
 bool groups_is_owner(const struct groups *groups, const struct group_op *op)
 {
     return offsets_owner(groups->offsets, op->group) == op->op.account;

@@ -332,6 +332,9 @@ static bool groups_share_alter(struct groups *groups, struct group_op *op)
     if (group.exists ? group.kind != GROUP_KIND_SHARE : !is_reset) {
         return answer(groups, op, group.exists ? STATUS_GROUP_WRONG_KIND : STATUS_GROUP_NOT_FOUND);
     }
+    if (is_reset && groups_evict_for_reset(groups, op)) {
+        return false;
+    }
     if (group.member_count > 0) {
         return answer(groups, op, STATUS_GROUP_NOT_EMPTY);
     }

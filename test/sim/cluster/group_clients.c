@@ -346,6 +346,28 @@ void reader_leave(struct readers *readers, uint32_t number)
     }
 }
 
+enum pyr_err readers_reset(struct readers *readers,
+                           enum wire_kind kind,
+                           int64_t offset,
+                           bool evicts_members)
+{
+    const struct wire_group_offset row = {.topic = readers->topic, .offset = offset};
+    struct wire_message response;
+    struct wire_message request = {.kind = kind,
+                                   .as.offsets = {.log = readers->log,
+                                                  .group = bytes_of_text(readers->group),
+                                                  .generation = WIRE_GENERATION_RESET,
+                                                  .offsets = &row,
+                                                  .offset_count = offset < 0 ? 0 : 1,
+                                                  .evicts_members = evicts_members}};
+
+    CHECK(readers_ask(readers, &request, &response));
+    if (response.as.outcome.error == PYR_OK && offset >= 0) {
+        readers->committed[0] = offset;
+    }
+    return response.as.outcome.error;
+}
+
 void readers_store(struct readers *readers,
                    int32_t number,
                    const struct wire_group_offset *rows,

@@ -80,6 +80,13 @@ bool readers_ask(struct readers *readers,
                  struct wire_message *request,
                  struct wire_message *ret_response);
 
+/** Reset the group's offset for partition 0 to @offset, with a request of @kind. With an @offset of
+ * -1, the request names no partition. */
+enum pyr_err readers_reset(struct readers *readers,
+                           enum wire_kind kind,
+                           int64_t offset,
+                           bool evicts_members);
+
 /** Append the @count offsets in @rows to the group's log on its coordinator, node @number, even if
  * their partitions do not exist. */
 void readers_store(struct readers *readers,

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "lib/case.h"
+#include "sim/cluster/group_clients.h"
 #include "sim/cluster/member_fixture.h"
 #include "sim/cluster_fuzz/fuzz.h"
 
@@ -120,6 +121,37 @@ TEST(members, cannot_commit_for_a_partition_that_they_gave_back)
     CHECK_INT(commit(&before, ALL_PARTITIONS & ~kept), KAFKA_STALE_MEMBER_EPOCH);
     CHECK_INT(commit(&before, kept), KAFKA_NONE);
     fixture_stop();
+}
+
+/* Let @member join @group. Evict it with a reset of @kind, and cut the power. */
+static void check_eviction(struct sim_member_request member, const char *group, enum wire_kind kind)
+{
+    static struct readers readers;
+
+    fixture_start();
+    readers_begin(&readers, fixture.cluster, NODES, group);
+    (void)heartbeat(&member);
+    CHECK_INT(readers_reset(&readers, kind, -1, false), PYR_ERR_CONDITION);
+    fixture_slow_down_disks();
+
+    CHECK_INT(readers_reset(&readers, kind, -1, true), PYR_OK);
+
+    fixture_restart_all();
+    CHECK_INT(fixture_ask(&member)->error, KAFKA_UNKNOWN_MEMBER_ID);
+    member.epoch = 0;
+    member.owned = 0;
+    CHECK(heartbeat(&member) != 0);
+    fixture_stop();
+}
+
+TEST(members, stay_evicted_after_a_reset)
+{
+    struct sim_member_request member = {.member = 1, .topics = 1 << QUEUE};
+
+    member.api = KAFKA_API_ConsumerGroupHeartbeat;
+    check_eviction(member, SIM_CONSUMER_GROUP, WIRE_OFFSETS_COMMIT);
+    member.api = KAFKA_API_ShareGroupHeartbeat;
+    check_eviction(member, SIM_SHARE_GROUP, WIRE_SHARE_RESET);
 }
 
 TEST(members, are_told_an_assignment_until_they_report_it)

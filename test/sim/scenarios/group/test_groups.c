@@ -104,6 +104,23 @@ TEST(groups, are_described_and_deleted_when_empty)
     cluster_sim_destroy(cluster);
 }
 
+TEST(groups, lose_their_members_to_a_reset_only_if_it_evicts_them)
+{
+    static struct readers readers;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(3, 2);
+    readers_begin(&readers, cluster, 3, "orders-app");
+    settle(&readers, 2);
+    CHECK_INT(readers_reset(&readers, WIRE_OFFSETS_COMMIT, 7, false), PYR_ERR_CONDITION);
+
+    CHECK_INT(readers_reset(&readers, WIRE_OFFSETS_COMMIT, 7, true), PYR_OK);
+
+    CHECK_INT(readers_offset(&readers, 0), 7);
+    CHECK_INT(reader_step(&readers, 0), WIRE_VERDICT_NO_MEMBER);
+    CHECK_INT(reader_step(&readers, 1), WIRE_VERDICT_NO_MEMBER);
+    settle(&readers, 2);
+    cluster_sim_destroy(cluster);
+}
+
 /* The last heartbeat moves the end of the session to just after a periodic timeout check. */
 TEST(groups, can_be_deleted_as_soon_as_the_last_session_ends)
 {
