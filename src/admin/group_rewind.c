@@ -9,119 +9,108 @@
 #include "client/admin/groups.h"
 #include "client/consumer/fetcher.h"
 
-enum { REWIND_TEXT_BYTES = 4096 };
+enum { REWIND_TEXT_BYTES = 2048 };
 
-/* Return an epoch that is at least that of any surviving record of @partition, and below that of
- * its next leader. It is never 0, which in a fetch means none. */
-static int32_t epoch_before_election(const struct snapshot_partition *partition)
-{
-    int32_t epoch = 1;
-
-    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        const struct reported_replica *status = &partition->replicas[index].status;
-        if (status->is_written) {
-            epoch = MAX(epoch, status->epoch);
-        }
-    }
-    return epoch;
-}
-
-/* Open the topic of @log, and ask the new leader where the surviving records start and end. */
-static enum pyr_err find_surviving_records(struct pyr_client *client,
-                                           struct rewind_log *log,
+/* Ask the leader of @partition where the records from before its first epoch end. Unlike the log
+ * end, that offset does not depend on how soon producers resume. */
+static enum pyr_err find_first_epoch_start(struct client *client,
+                                           struct client_partition *partition,
+                                           int64_t *ret_offset,
                                            struct pyr_error *reterr)
 {
-    const uint32_t number = (uint32_t)(log->partition->row - log->partition->topic->partitions);
-    const struct bytes name = log->partition->topic->name;
-    char topic[LOG_NAME_BYTES_MAX];
-    struct client_route route = {0};
+    const struct client_route route = {.partition = partition};
     struct client_call call = {0};
+    int64_t start = 0;
     /* The leader tells a consumer that is past the end of its epoch where that epoch ends. */
-    struct wire_message message = {.kind = WIRE_FETCH,
-                                   .as.fetch = {.offset = INT64_MAX,
-                                                .bytes_max = 1,
-                                                .level = WIRE_LEVEL_LEADER,
-                                                .epoch = epoch_before_election(log->partition)}};
+    struct wire_message message = {
+        .kind = WIRE_FETCH,
+        .as.fetch = {.offset = INT64_MAX, .bytes_max = 1, .level = WIRE_LEVEL_LEADER, .epoch = 1}};
 
-    (void)snprintf(topic, sizeof topic, "%.*s", (int)name.count, (const char *)name.data);
-    TRY(api_partition_open(client, topic, number, &log->topic, &route.partition, reterr));
-    /* This also waits until a tiered partition has its uploaded records back. */
-    TRY(client_find_offset(client->client, route.partition, CLIENT_POSITION_START, 0, &log->start,
-                           reterr));
-    enum pyr_err err = client_run(client->client, &route, &message, &call, reterr);
+    /* This waits until the partition has its uploaded records back. */
+    TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
+    enum pyr_err err = client_run(client, &route, &message, &call, reterr);
     const struct wire_fetch_response *response = &call.response.as.fetch_response;
     if (call.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
-        log->end = MAX(response->divergence.end, log->start);
+        *ret_offset = MAX(response->divergence.end, start);
         err = PYR_OK;
     } else if (err == PYR_OK) {
         err = err_set(reterr, PYR_ERR_CORRUPT,
-                      "the new leader did not report the end offset of the surviving records");
+                      "the new leader did not report the end offset of the uploaded records");
     }
-    client_call_release(client->client, &call);
+    client_call_release(client, &call);
     return err;
 }
 
-/* Tell the operator to reset the groups of @log by hand, because of @error. */
-static void report_unchecked(const struct group_rewind *rewind,
-                             const struct rewind_log *log,
-                             const struct pyr_error *error)
+enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
+                                            struct rewind_log *log,
+                                            struct pyr_error *reterr)
 {
-    char buffer[(2 * sizeof error->message) + LOG_NAME_BYTES_MAX];
-    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    const uint32_t number = (uint32_t)(log->partition->row - log->partition->topic->partitions);
+    const struct bytes text = log->partition->topic->name;
+    struct client_topic *topic = NULL;
+    struct client_partition *partition = NULL;
+    char name[LOG_NAME_BYTES_MAX];
 
-    strbuf_format(&text, "groups may skip new records, and could not be checked: %s. For each ",
-                  error->message);
-    if (log->end < 0) {
-        strbuf_put(&text, "group that reads it, run pyralog group reset --to=start");
-    } else {
-        strbuf_format(
-            &text, "group that is past offset %" PRId64 ", run pyralog group reset --to=%" PRId64,
-            log->end, log->end);
+    (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
+    enum pyr_err err = api_partition_open(client, name, number, &topic, &partition, reterr);
+    if (err == PYR_OK) {
+        err = find_first_epoch_start(client->client, partition, &log->end, reterr);
     }
-    strbuf_format(&text, " GROUP %s", log->partition->name);
-    rewind->report(rewind->ctx, log->partition, false, buffer);
+    client_topic_close(client->client, topic);
+    return err;
 }
 
-/* Move the group @name back in @log, if it needs that. @row is its position there. Return false if
- * the operator has to do it. Inlining this would make its caller's stack frame too large. */
-__attribute__((noinline)) static bool rewind_position(const struct group_rewind *rewind,
-                                                      const struct rewind_log *log,
-                                                      const char *name,
-                                                      const struct pyr_group *group,
-                                                      const struct pyr_group_partition *row)
+/* Tell the operator that the group @name, which was at @row, now resumes at @offset of @log. */
+static void report_rewind(const struct group_rewind *rewind,
+                          const struct rewind_log *log,
+                          const char *name,
+                          const struct pyr_group_partition *row,
+                          int64_t offset)
 {
-    /* A member may have read past the committed offset, and a share group also remembers which
-     * records after its offset are finished. */
-    bool may_be_further = row->assignee_count > 0 || group->type == PYR_GROUP_SHARE;
-    if (row->offset <= log->end && !may_be_further) {
-        return true;
-    }
-    const int64_t offset = MAX(MIN(row->offset, log->end), log->start);
-    const struct client_group_offsets targets = {.topic = log->topic,
-                                                 .first = row->partition,
-                                                 .count = 1,
-                                                 .offsets = &offset,
-                                                 .is_share = group->type == PYR_GROUP_SHARE,
-                                                 .is_logged = true};
-    const struct printable group_name = format_printable(bytes_of_text(name));
-    struct pyr_error error;
-    char text[REWIND_TEXT_BYTES];
+    char buffer[REWIND_TEXT_BYTES];
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    enum pyr_err err = client_group_reset(rewind->client->client, name, &targets, &error);
-    if (err == PYR_OK) {
-        (void)snprintf(text, sizeof text,
-                       "reset group '%s' to offset %" PRId64
-                       ", so that it skips no new records; it was at offset %" PRId64,
-                       group_name.text, offset, row->offset);
+    strbuf_format(&text, "group '%s' resumes ", format_printable(bytes_of_text(name)).text);
+    if (offset < 0) {
+        strbuf_put(&text, "where its consumers' settings say, because it has committed no offset");
+    } else if (offset == row->offset) {
+        strbuf_format(&text, "at its committed offset %" PRId64, offset);
     } else {
-        (void)snprintf(text, sizeof text,
-                       "group '%s' may skip new records, and could not be moved back: %s. Stop its "
-                       "consumers, and run pyralog group reset --to=%" PRId64 " %s %s",
-                       group_name.text, err == PYR_ERR_CONDITION ? "it has members" : error.message,
-                       offset, format_operand(name).text, log->partition->name);
+        strbuf_format(
+            &text, "at offset %" PRId64 " instead of %" PRId64 ", so that it skips no new records",
+            offset, row->offset);
     }
-    rewind->report(rewind->ctx, log->partition, err == PYR_OK, text);
-    return err == PYR_OK;
+    rewind->report(rewind->ctx, log->partition, buffer);
+}
+
+/* Move the group @name back in @log, if it needs that. @row is its position there. */
+static enum pyr_err rewind_position(const struct group_rewind *rewind,
+                                    const struct rewind_log *log,
+                                    const char *name,
+                                    const struct pyr_group *group,
+                                    const struct pyr_group_partition *row,
+                                    struct pyr_error *reterr)
+{
+    /* A share group also remembers which records after its offset are finished. */
+    bool may_be_further = group->member_count > 0 || group->type == PYR_GROUP_SHARE;
+    if (row->offset <= log->end && !may_be_further) {
+        return PYR_OK;
+    }
+    const int64_t offset = MIN(row->offset, log->end);
+    struct client_group_offsets targets = {.first = row->partition,
+                                           .count = offset < 0 ? 0 : 1,
+                                           .offsets = &offset,
+                                           .is_share = group->type == PYR_GROUP_SHARE,
+                                           .is_logged = true,
+                                           .evicts_members = group->member_count > 0};
+
+    TRY(api_topic_open(rewind->client, row->topic, &targets.topic, reterr));
+    enum pyr_err err = client_group_reset(rewind->client->client, name, &targets, reterr);
+    if (err == PYR_OK) {
+        report_rewind(rewind, log, name, row, offset);
+    }
+    client_topic_close(rewind->client->client, targets.topic);
+    return err;
 }
 
 /* Return the log of @rewind that @row is a position in, or NULL. */
@@ -147,10 +136,8 @@ static bool belongs_to_forwarder(const char *name)
            strncmp(name, FORWARDER_RECEIPTS_PREFIX, strlen(FORWARDER_RECEIPTS_PREFIX)) == 0;
 }
 
-/* Move the group @name back in each log whose end is known. Clear *@is_done if that fails. */
 static enum pyr_err rewind_group(const struct group_rewind *rewind,
                                  const char *name,
-                                 bool *is_done,
                                  struct pyr_error *reterr)
 {
     struct pyr_group *group = NULL;
@@ -158,54 +145,36 @@ static enum pyr_err rewind_group(const struct group_rewind *rewind,
     if (belongs_to_forwarder(name)) {
         return PYR_OK;
     }
-    enum pyr_err err = pyr_group_read(rewind->client, name, &group, reterr);
-    if (err != PYR_OK) {
-        return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+    enum pyr_err err = client_group_read_positions(rewind->client, name, &group, reterr);
+    if (err == PYR_ERR_NOT_FOUND) { /* The group was deleted after it was listed. */
+        return PYR_OK;
     }
-    for (size_t index = 0; index < group->partition_count; index++) {
+    for (size_t index = 0; err == PYR_OK && index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
         const struct rewind_log *log = find_rewind_log(rewind, row);
-        if (log && log->end >= 0) {
-            *is_done &= rewind_position(rewind, log, name, group, row);
+        if (log) {
+            err = rewind_position(rewind, log, name, group, row, reterr);
         }
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "group '%s'", format_printable(bytes_of_text(name)).text);
     }
     pyr_group_free(group);
-    return PYR_OK;
+    return err;
 }
 
-bool group_rewind_run(const struct group_rewind *rewind)
+enum pyr_err group_rewind_run(const struct group_rewind *rewind, struct pyr_error *reterr)
 {
     struct pyr_groups *groups = NULL;
-    struct pyr_error group_error = {0};
-    struct pyr_error log_error = {0};
-    enum pyr_err log_err = PYR_OK;
-    bool is_done = true;
+    enum pyr_err err = PYR_OK;
 
     if (rewind->log_count == 0) {
-        return true;
+        return PYR_OK;
     }
-    enum pyr_err err = pyr_groups_read(rewind->client, &groups, &group_error);
-    if (err == PYR_OK && groups->group_count == 0) {
-        pyr_groups_free(groups);
-        return true;
-    }
-    for (uint32_t index = 0; index < rewind->log_count; index++) {
-        rewind->logs[index].end = -1;
-        if (log_err == PYR_OK) { /* Do not wait out a timeout for each of many partitions. */
-            log_err = find_surviving_records(rewind->client, &rewind->logs[index], &log_error);
-        }
-    }
+    TRY_WRAP(pyr_groups_read(rewind->client, &groups, reterr), reterr, "cannot list the groups");
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
-        err = rewind_group(rewind, groups->groups[index].name, &is_done, &group_error);
-    }
-    for (uint32_t index = 0; index < rewind->log_count; index++) {
-        const struct rewind_log *log = &rewind->logs[index];
-        if (log->end < 0 || err != PYR_OK) {
-            report_unchecked(rewind, log, log->end < 0 ? &log_error : &group_error);
-            is_done = false;
-        }
-        client_topic_close(rewind->client->client, log->topic);
+        err = rewind_group(rewind, groups->groups[index].name, reterr);
     }
     pyr_groups_free(groups);
-    return is_done;
+    return err;
 }

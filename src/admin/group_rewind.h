@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Moves groups back to where the surviving records end, after a forced election has cut off the end
- * of a log, or has replaced a lost log.
+ * Moves groups back to where the surviving records end, for a forced election that cuts off the end
+ * of a log or replaces a lost log.
  *
  * New records reuse the offsets of the lost ones. A group whose offset is past the surviving
  * records would skip them, and Kafka clients do so silently: not all of them check a committed
  * offset's leader epoch, and not every offset has one. So offsets alone decide here.
  *
- * The surviving records end where the first epoch after the election starts. Unlike the log end,
- * that offset does not depend on how soon producers resume.
+ * A member may have read further than its group has committed. So the members are evicted. They
+ * rejoin, and resume at the committed offsets.
+ *
+ * A rewind needs the groups' coordinators, but no leader of the logs. It can thus come before the
+ * election, and be repeated until it has succeeded.
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
@@ -17,28 +20,28 @@
 #include "admin/snapshot.h"
 #include "client/api.h"
 
-/* A partition that may have lost records. */
+/* A partition that may lose records. */
 struct rewind_log {
-    /* Set by the caller, from a snapshot that was taken before the election. */
     const struct snapshot_partition *partition;
-
-    struct client_topic *topic;
-    int64_t start; /* The log start offset. */
-    int64_t end;   /* Where the surviving records end; -1 if that is unknown. */
+    int64_t end; /* The records before this offset survive. */
 };
 
 struct group_rewind {
     struct pyr_client *client;
-    struct rewind_log *logs;
+    const struct rewind_log *logs;
     uint32_t log_count;
-    /* Receives a line for the operator. Unless @is_done, it says what the operator must do. */
-    void (*report)(void *ctx,
-                   const struct snapshot_partition *partition,
-                   bool is_done,
-                   const char *text);
+    /* Receives a line for the operator about each group that was moved. */
+    void (*report)(void *ctx, const struct snapshot_partition *partition, const char *text);
     void *ctx;
 };
 
-/** Wait for the leaders of the logs in @rewind, and move their groups back. Return false if that
- * leaves something for the operator to do, such as for a group that has members. */
-bool group_rewind_run(const struct group_rewind *rewind);
+/** Move back every group that may have read past the end of one of the logs in @rewind. Stops at
+ * the first error. */
+MUST_CHECK enum pyr_err group_rewind_run(const struct group_rewind *rewind,
+                                         struct pyr_error *reterr);
+
+/** Wait for the leader of @log, a tiered partition that was just recreated, and set the end of @log
+ * to that of its uploaded records. */
+MUST_CHECK enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
+                                                       struct rewind_log *log,
+                                                       struct pyr_error *reterr);

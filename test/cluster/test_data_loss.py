@@ -3,10 +3,10 @@
 to consumers."""
 
 import json
-import re
 import shutil
 import signal
 import subprocess
+import tempfile
 import unittest
 
 import harness
@@ -101,28 +101,71 @@ class Loss(unittest.TestCase):
         return leaders and leaders + [number for number in rows if number not in leaders]
 
     def test_groups_after_lost_partition(self):
-        """loss: after a partition goes on empty, its groups are moved back, or the command for that is printed"""
+        """loss: after a partition goes on empty, no group skips its new records, not even one with a running consumer"""
         self.succeed("topic", "create", "--replicas=1", "orders")
         self.succeed("produce", "orders", lines="a\nb\n")
         self.succeed("consume", "--group=idle", "orders")
         self.succeed("group", "reset", "--share", "--to=end", "queue", "orders")
-        self.assertIn("Group 'busy' does not exist", self.succeed("group", "reset", "--dry-run", "--to=end", "busy", "orders"))
-        self.succeed("group", "reset", "--to=end", "busy", "orders")
+        self.succeed("group", "reset", "--to=start", "busy", "orders")
         (lost,) = harness.wait_for("the leader", self.orders_replicas)
-        self.cluster.stop(lost)
-        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "busy"}) as member:
+        # By itself, this consumer would go on at offset 2 or at the end.
+        settings = {"group.id": "busy", "auto.offset.reset": "latest", "heartbeat.interval.ms": 500}
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, settings) as member:
             member.subscribe("orders")
-            harness.wait_for("the member has its partition", lambda: member.poll() or member.assignment(), SECONDS_MAX)
-            self.assertIn("orders-0 has no leader", self.cluster.type("topic", "trim", "--timeout=1s", "--before=1s", "orders").stderr)
-            done = self.cluster.type("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+            member.take(2)
+            self.cluster.stop(lost)
+            said = self.succeed("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+            self.succeed("produce", "orders", lines="c\nd\ne\n")
+            harness.wait_for("the first new record", lambda: (record := member.poll()) and record.value == b"c", SECONDS_MAX)
+
+        self.assertEqual(self.next_kafka_value("idle"), "c")
+        self.assertIn("orders-0: group 'queue' resumes at offset 0 instead of 2", said)
+
+    def test_groups_come_first(self):
+        """loss: a partition gets no leader while its groups cannot be moved back, and repeating the election then does both"""
+        self.succeed("topic", "create", "--replicas=1", "orders")
+        self.succeed("produce", "orders", lines="a\nb\n")
+        self.succeed("consume", "--group=idle", "orders")
+        harness.wait_for("all replicas are in sync", lambda: self.cluster.health.problems() == [], SECONDS_MAX)
+        (lost,) = harness.wait_for("the leader", self.orders_replicas)
+        other = next(number for number in self.cluster.nodes if number != lost)
+        self.cluster.kill(lost, other)
+
+        elect = ("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+        refused = self.cluster.type(*elect, "--timeout=5s")
+        self.assertEqual(refused.returncode, 1)
+        self.assertIn("no election was forced for 1 partition, because groups must be moved back first", refused.stderr)
+        self.cluster.launch(other)
+        self.succeed(*elect)
         self.succeed("produce", "orders", lines="c\nd\ne\n")
 
         self.assertEqual(self.next_kafka_value("idle"), "c")
-        self.assertIn("orders-0: reset group 'queue' to offset 0", done.stdout)
-        self.assertEqual(done.returncode, 1)
-        (command,) = re.findall("Stop its consumers, and run pyralog (.*)", done.stdout)
-        self.succeed(*command.split())
-        self.assertEqual(self.next_kafka_value("busy"), "c")
+
+    @harness.nightly
+    def test_groups_after_lost_tiered_partition(self):
+        """loss: a group is moved back only to the end of the uploaded records of a lost, tiered partition"""
+        self.cluster.close()
+        store = self.enterContext(tempfile.TemporaryDirectory())
+        self.cluster = self.enterContext(
+            harness.Cluster(3, {"storage.remote.url": store, "storage.remote.upload_interval_ms": 100}, with_proxy=False)
+        )
+        self.cluster.start()
+        self.succeed("topic", "create", "--replicas=1", "--config=remote.storage.enable=true", "orders")
+        self.succeed("produce", "orders", lines="a\nb\n")
+        harness.wait_for("the upload", lambda: '"end":2' in self.cluster.type("cluster", "attach", "--json", store).stdout.replace(" ", ""))
+        shutil.copytree(store, uploaded := self.cluster.directory / "uploaded")
+        self.succeed("produce", "orders", lines="lost\n")
+        self.succeed("consume", "--group=ahead", "orders")
+        (lost,) = harness.wait_for("the leader", self.orders_replicas)
+        self.cluster.kill(lost)
+        shutil.rmtree(store)  # As if the node had failed before it uploaded the last record.
+        shutil.copytree(uploaded, store)
+
+        said = self.succeed("cluster", "elect", f"--without={lost}", "--accept-loss", "orders")
+        self.succeed("produce", "orders", lines="c\nd\n")
+
+        self.assertIn("group 'ahead' resumes at offset 2 instead of 3", said)
+        self.assertEqual(self.next_kafka_value("ahead"), "c")
 
     def test_groups_after_truncation(self):
         """loss: a forced election moves a group back to the end of the surviving records, and leaves one that is before it"""

@@ -14,11 +14,13 @@
  * (metadata/lost_partition.h). That gives up all its records, so the operator must name the topic.
  *
  * Either way, new records get the offsets of the lost ones, and a group that had read those would
- * skip the new records. So the command then rewinds the groups (admin/group_rewind.h).
+ * skip the new records. So the command first rewinds the groups (admin/group_rewind.h). If that fails
+ * or is interrupted, the partition stays without a leader, and the operator repeats the command.
  */
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/describe.h"
 #include "admin/group_rewind.h"
 #include "admin/health/diagnosis.h"
 #include "base/json.h"
@@ -39,7 +41,7 @@ static const char warning[] =
     "Use it only if their disks are permanently lost:\n"
     "  - records stored only on them are lost, even if acknowledged; offsets are reused\n"
     "  - groups that had read lost records are moved back, so that they skip no new ones.\n"
-    "    Stop their consumers first\n"
+    "    Running consumers rejoin their groups, and resume at the committed offsets\n"
     "  - if one of those disks returns, two leaders may accept appends (split brain).\n"
     "    Empty its data directory before restarting that node\n"
     "If at all possible, bring back one of the nodes instead: then nothing is lost.\n"
@@ -62,6 +64,10 @@ static const char unnamed_hint[] =
     "no replica has survived. To go on without its records, repeat this command with its name";
 static const char metadata_lost_hint[] =
     "no replica has survived. Restore a backup into a new cluster";
+static const char tiered_hint[] =
+    "its groups can be moved back only after its uploaded records have returned. If this command "
+    "fails or is interrupted, they may skip new records until you reset them with pyralog group "
+    "reset";
 static const char no_survivor_hint[] =
     "cannot elect a leader, because no replica is running on a node that --without does not name. "
     "Start one, and repeat this command; if their disks are lost, name all their nodes";
@@ -182,8 +188,7 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
     return PYR_OK;
 }
 
-/* A replica that is still starting does not count, because its epoch is not known yet. Groups would
- * then be moved back too far. */
+/* A replica that is still starting does not count, because its log end offset is not known yet. */
 static bool is_survivor(const struct elect_options *options,
                         const struct view *view,
                         const struct view_replica *replica)
@@ -287,12 +292,113 @@ static bool lacks_consent(const struct elect_options *options,
     return partition_may_lose_records(view, partition);
 }
 
-static void print_rewind(void *ctx,
-                         const struct snapshot_partition *partition,
-                         bool is_done,
-                         const char *text)
+/* -- Groups -- */
+
+/* The steps of the command, in order. Each leaderless partition belongs to one. */
+enum elect_step {
+    /* Partitions whose groups need no rewind. They include `__offsets`, which a rewind needs. */
+    ELECT_AT_ONCE,
+    ELECT_AFTER_REWIND,
+    /* Tiered partitions without a survivor. Only the next leader can find where their uploaded
+     * records end. */
+    ELECT_BEFORE_REWIND,
+    ELECT_STEP_COUNT,
+};
+
+static enum elect_step choose_step(const struct cli_session *session,
+                                   const struct snapshot_partition *partition,
+                                   const char *name)
 {
-    print_outcome(ctx, partition, (struct node_id){0}, is_done, text);
+    const struct elect_options *options = session->options;
+    const struct view *view = session->view;
+
+    /* The view cannot rule out a loss: a node that has just failed still seems to serve. */
+    if (!options->accepts_loss || partition == view->meta || topic_is_own(partition->topic->name) ||
+        find_obstacle(options, view, partition, name)) {
+        return ELECT_AT_ONCE;
+    }
+    if (has_lost_all(options, view, partition) && topic_is_tiered(partition->topic)) {
+        return ELECT_BEFORE_REWIND;
+    }
+    return ELECT_AFTER_REWIND;
+}
+
+/* Return the lowest log end offset among the replicas that can become the leader of @partition, or
+ * 0 if there are none. */
+static int64_t find_surviving_end(const struct cli_session *session,
+                                  const struct snapshot_partition *partition)
+{
+    int64_t end = INT64_MAX;
+
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        if (is_survivor(session->options, session->view, replica) && replica->status.is_written &&
+            !replica->status.is_learner) {
+            end = MIN(end, replica->status.end);
+        }
+    }
+    return end == INT64_MAX ? 0 : end;
+}
+
+static void print_rewind(void *ctx, const struct snapshot_partition *partition, const char *text)
+{
+    print_outcome(ctx, partition, (struct node_id){0}, true, text);
+}
+
+static struct group_rewind rewind_of(struct cli_session *session,
+                                     const struct rewind_log *logs,
+                                     uint32_t count)
+{
+    return (struct group_rewind){.client = session->api,
+                                 .logs = logs,
+                                 .log_count = count,
+                                 .report = print_rewind,
+                                 .ctx = session};
+}
+
+/* Recreate the tiered partition of @log, and then rewind its groups. */
+static enum pyr_err recreate_and_rewind(struct cli_session *session,
+                                        struct rewind_log *log,
+                                        struct pyr_error *reterr)
+{
+    const struct group_rewind rewind = rewind_of(session, log, 1);
+
+    print_rewind(session, log->partition, tiered_hint);
+    (void)fflush(stdout);
+    if (!recreate_partition(session, log->partition)) {
+        session->status = 1;
+        return PYR_OK;
+    }
+    TRY(group_rewind_find_uploaded_end(session->api, log, reterr));
+    return group_rewind_run(&rewind, reterr);
+}
+
+/* Carry out @step for the @count @logs. Sets the session's status if an election is refused. */
+static enum pyr_err run_step(struct cli_session *session,
+                             enum elect_step step,
+                             struct rewind_log *logs,
+                             uint32_t count,
+                             struct pyr_error *reterr)
+{
+    const struct group_rewind rewind = rewind_of(session, logs, count);
+    struct pyr_error error;
+
+    if (step == ELECT_AFTER_REWIND && group_rewind_run(&rewind, &error) != PYR_OK) {
+        return err_set(reterr, error.code,
+                       "no election was forced for %s, because groups must be moved back first: "
+                       "%s. Repeat this command once each partition of " OFFSETS_TOPIC
+                       " has a leader; without a topic, it elects those too",
+                       plural(count, "partition").text, error.message);
+    }
+    for (uint32_t index = 0; index < count; index++) {
+        if (step == ELECT_BEFORE_REWIND) {
+            TRY(recreate_and_rewind(session, &logs[index], reterr));
+        } else if (!partition_elect(session, logs[index].partition, session->args.operands[0])) {
+            session->status = 1;
+        }
+    }
+    (void)fflush(stdout); /* The next step may wait for the new leaders. */
+    return PYR_OK;
 }
 
 /* Elect leaders for the leaderless ones among the @count partitions from @first on, and rewind
@@ -303,41 +409,33 @@ static enum pyr_err elect_leaderless(struct cli_session *session,
                                      uint32_t count,
                                      struct pyr_error *reterr)
 {
-    const struct elect_options *options = session->options;
-    const struct view *view = session->view;
-    struct group_rewind rewind = {.client = session->api,
-                                  .logs = calloc(count, sizeof *rewind.logs),
-                                  .report = print_rewind,
-                                  .ctx = session};
-    uint32_t asked = 0;
-    bool is_done = true;
+    struct rewind_log *logs = calloc(count, sizeof *logs);
+    uint32_t leaderless_count = 0;
+    enum pyr_err err = PYR_OK;
 
-    if (!rewind.logs) {
+    if (!logs) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the list of partitions");
     }
-    for (uint32_t index = first; index < first + count; index++) {
-        const struct snapshot_partition *partition = &view->partitions[index];
-        if (partition->leader.value != 0) {
-            continue;
+    for (enum elect_step step = ELECT_AT_ONCE; err == PYR_OK && step < ELECT_STEP_COUNT; step++) {
+        uint32_t log_count = 0;
+        for (uint32_t index = first; index < first + count; index++) {
+            const struct snapshot_partition *partition = &session->view->partitions[index];
+            if (partition->leader.value == 0 && choose_step(session, partition, name) == step) {
+                logs[log_count++] =
+                    (struct rewind_log){partition, find_surviving_end(session, partition)};
+            }
         }
-        asked++;
-        if (!partition_elect(session, partition, name)) {
-            is_done = false;
-        } else if (options->accepts_loss && partition != view->meta &&
-                   !topic_is_own(partition->topic->name)) {
-            /* The view cannot rule out a loss: a node that has just failed still seems to serve. */
-            rewind.logs[rewind.log_count++].partition = partition;
-        }
+        leaderless_count += log_count;
+        err = run_step(session, step, logs, log_count, reterr);
     }
-    if (asked == 0 && !session->is_json) {
+    if (leaderless_count == 0 && !session->is_json) {
         (void)printf("nothing to do: every partition has a leader\n");
     }
-    (void)fflush(stdout); /* The next step waits for the new leaders. */
-    is_done &= group_rewind_run(&rewind);
-    free(rewind.logs);
-    session->status = is_done ? 0 : 1;
-    return PYR_OK;
+    free(logs);
+    return err;
 }
+
+/* -- The command -- */
 
 static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {

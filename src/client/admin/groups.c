@@ -258,7 +258,7 @@ enum pyr_err client_group_reset(struct client *client,
                                 const struct client_group_offsets *targets,
                                 struct pyr_error *reterr)
 {
-    struct wire_group_offset *rows = calloc(targets->count, sizeof *rows);
+    struct wire_group_offset *rows = calloc(targets->count + 1, sizeof *rows);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
@@ -274,7 +274,8 @@ enum pyr_err client_group_reset(struct client *client,
                                        targets->is_share ? WIRE_SHARE_RESET : WIRE_OFFSETS_COMMIT,
                                    .as.offsets = {.group = bytes_of_text(name),
                                                   .offsets = rows,
-                                                  .offset_count = targets->count}};
+                                                  .offset_count = targets->count,
+                                                  .evicts_members = targets->evicts_members}};
     if (targets->is_logged) {
         message.as.offsets.generation = WIRE_GENERATION_RESET;
     }
@@ -407,6 +408,7 @@ struct description {
     uint32_t *assignees;
     uint32_t assignee_count;
     struct bytes name;
+    bool needs_ends; /* Also ask the partitions' leaders for their end offsets. */
 };
 
 /* -- Rows -- */
@@ -775,12 +777,12 @@ static enum pyr_err description_build_result(struct client *client,
                               .topics = calloc(count + 1, sizeof(struct client_topic *)),
                               .partitions = calloc(count + 1, sizeof(struct client_partition *)),
                               .offsets = calloc(count + 1, sizeof *ends.offsets)};
-    enum pyr_err err;
+    enum pyr_err err = PYR_OK;
     bool is_allocated = group && ends.names && ends.topics && ends.partitions && ends.offsets;
-    if (is_allocated) {
-        err = ends_find(client, bytes_unconst(group->partitions), count, &ends, reterr);
-    } else {
+    if (!is_allocated) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
+    } else if (description->needs_ends) {
+        err = ends_find(client, bytes_unconst(group->partitions), count, &ends, reterr);
     }
     free(description->rows);
     free(description->assignees);
@@ -798,24 +800,52 @@ static enum pyr_err description_build_result(struct client *client,
 
 enum { CALL_MEMBERS, CALL_OFFSETS, CALL_TOPICS, CALL_COUNT };
 
+/* Send the requests for @description. Its responses point into @calls. */
+static enum pyr_err description_fetch(struct client *client,
+                                      struct description *description,
+                                      struct client_call calls[CALL_COUNT],
+                                      struct pyr_error *reterr)
+{
+    const struct bytes name = description->name;
+    struct wire_message members = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
+    struct wire_message offsets = {.kind = WIRE_OFFSETS_FETCH, .as.offsets.group = name};
+
+    description->group = &calls[CALL_MEMBERS].response.as.group_describe_response;
+    description->offsets = &calls[CALL_OFFSETS].response.as.offsets_response;
+    description->cluster = &calls[CALL_TOPICS].response.as.metadata_response;
+    TRY(client_run(client, NULL, &members, &calls[CALL_MEMBERS], reterr));
+    TRY(client_run(client, NULL, &offsets, &calls[CALL_OFFSETS], reterr));
+    return api_fetch_metadata(client, NULL, &calls[CALL_TOPICS], reterr);
+}
+
 static enum pyr_err group_read(struct pyr_client *client,
-                               struct bytes name,
-                               struct client_call calls[CALL_COUNT],
+                               struct description description,
                                struct pyr_group **ret_group,
                                struct pyr_error *reterr)
 {
-    struct wire_message members = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
-    struct wire_message offsets = {.kind = WIRE_OFFSETS_FETCH, .as.offsets.group = name};
-    struct description description = {.name = name,
-                                      .group =
-                                          &calls[CALL_MEMBERS].response.as.group_describe_response,
-                                      .offsets = &calls[CALL_OFFSETS].response.as.offsets_response,
-                                      .cluster = &calls[CALL_TOPICS].response.as.metadata_response};
+    struct client_call calls[CALL_COUNT] = {0};
+    struct client_topic *topic = NULL; /* Keeps the coordinator cached between the requests. */
 
-    TRY(client_run(client->client, NULL, &members, &calls[CALL_MEMBERS], reterr));
-    TRY(client_run(client->client, NULL, &offsets, &calls[CALL_OFFSETS], reterr));
-    TRY(api_fetch_metadata(client->client, NULL, &calls[CALL_TOPICS], reterr));
-    return description_build_result(client->client, &description, ret_group, reterr);
+    TRY(groups_topic_open(client, &topic, reterr));
+    enum pyr_err err = description_fetch(client->client, &description, calls, reterr);
+    if (err == PYR_OK) {
+        err = description_build_result(client->client, &description, ret_group, reterr);
+    }
+    for (size_t index = 0; index < CALL_COUNT; index++) {
+        client_call_release(client->client, &calls[index]);
+    }
+    client_topic_close(client->client, topic);
+    return err;
+}
+
+enum pyr_err client_group_read_positions(struct pyr_client *client,
+                                         const char *name,
+                                         struct pyr_group **ret_group,
+                                         struct pyr_error *reterr)
+{
+    const struct description description = {.name = bytes_of_text(name)};
+
+    return group_read(client, description, ret_group, reterr);
 }
 
 enum pyr_err pyr_group_read(struct pyr_client *client,
@@ -823,16 +853,9 @@ enum pyr_err pyr_group_read(struct pyr_client *client,
                             struct pyr_group **ret_group,
                             struct pyr_error *reterr)
 {
-    struct client_call calls[CALL_COUNT] = {0};
-    struct client_topic *topic = NULL; /* Keeps the coordinator cached between the requests. */
+    const struct description description = {.name = bytes_of_text(group), .needs_ends = true};
 
-    TRY(groups_topic_open(client, &topic, reterr));
-    enum pyr_err err = group_read(client, bytes_of_text(group), calls, ret_group, reterr);
-    for (size_t index = 0; index < CALL_COUNT; index++) {
-        client_call_release(client->client, &calls[index]);
-    }
-    client_topic_close(client->client, topic);
-    return err;
+    return group_read(client, description, ret_group, reterr);
 }
 
 void pyr_group_free(struct pyr_group *group)

@@ -21,6 +21,8 @@ struct client_group_offsets {
     const int64_t *offsets;
     bool is_share;  /* If the group does not exist, create it as a share group. */
     bool is_logged; /* The coordinator logs the old and the new offsets. */
+    /* The coordinator removes the group's members, instead of refusing the reset. They rejoin. */
+    bool evicts_members;
 };
 
 /** Atomically reset the committed offsets of group @name to @targets. Errors are those of
@@ -29,6 +31,12 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const char *name,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
+
+/** Like pyr_group_read, but ask no partition's leader. End offsets and lags are unknown. */
+MUST_CHECK enum pyr_err client_group_read_positions(struct pyr_client *client,
+                                                    const char *name,
+                                                    struct pyr_group **ret_group,
+                                                    struct pyr_error *reterr);
 
 /* Receives one group, which is valid only during the call. */
 typedef enum pyr_err group_row_fn(void *ctx,
