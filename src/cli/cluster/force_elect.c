@@ -14,8 +14,8 @@
  * (metadata/lost_partition.h). That gives up all its records, so the operator must name the topic.
  *
  * Either way, new records get the offsets of the lost ones, and a group that had read those would
- * skip the new records. So the command first rewinds the groups (admin/group_rewind.h). If that fails
- * or is interrupted, the partition stays without a leader, and the operator repeats the command.
+ * skip the new records. So the command first rewinds the groups (admin/group_rewind.h). If that
+ * fails or is interrupted, the partition stays leaderless, and the operator repeats the command.
  */
 #include <inttypes.h>
 #include <stdlib.h>

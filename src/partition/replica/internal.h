@@ -895,8 +895,8 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position posi
  * On failure the state is unknown and state_failure holds the reason. */
 bool replica_state_build(struct replica *replica);
 
-/** Return when replica_state_build() may be called next. It never runs during a write of the
- * replica, which may be that of the snapshot that it reads. The end of the write wakes the replica. */
+/** Return when replica_state_build() may be called next. It never runs while the replica writes a
+ * file, which may be the snapshot that it reads. The end of the write wakes the replica. */
 uint64_t replica_build_due_ns(const struct replica *replica);
 
 /** Cancel a replica_state_build() that is in progress, if any. Waits for its current disk read. */
