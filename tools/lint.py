@@ -3,7 +3,8 @@
 """Run one of the checks that need a compiler or a linter. Prints one TAP case per file.
 
     tools/lint.py format       clang-format would change nothing
-    tools/lint.py clang-tidy   the checks in .clang-tidy but the static analyzer, using the compile commands of the release build
+    tools/lint.py clang-tidy   the checks in .clang-tidy but the static analyzer, on src/, using the compile commands of the release build
+    tools/lint.py tidy-tests   the same on the tests, benchmarks and examples
     tools/lint.py analyzer     clang's static analyzer on src/
     tools/lint.py cppcheck     cppcheck on src/
     tools/lint.py ruff         ruff would reformat no Python file, and finds nothing with the rules in .ruff.toml
@@ -291,8 +292,9 @@ def tidy_settings():
     return run([CLANG_TIDY, "--version"])[1].partition("Host CPU")[0] + (ROOT / ".clang-tidy").read_text()
 
 
-def check_clang_tidy(tap):
-    check_files(tap, tidy_commands(), tidy_settings(), tidy_group)
+def check_clang_tidy(tap, in_src=True):
+    commands = {path: flags for path, flags in tidy_commands().items() if is_in_src(path) == in_src}
+    check_files(tap, commands, tidy_settings(), tidy_group)
 
 
 def check_analyzer(tap):
@@ -441,6 +443,7 @@ def check_symbols(tap):
 CHECKS = {
     "format": check_format,
     "clang-tidy": check_clang_tidy,
+    "tidy-tests": functools.partial(check_clang_tidy, in_src=False),
     "analyzer": check_analyzer,
     "cppcheck": check_cppcheck,
     "ruff": check_ruff,

@@ -14,8 +14,8 @@ test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 
 test('abi', python, args: [files('abi.py'), 'check'], protocol: 'tap', suite: 'lint')
 test('ruff', python, args: [files('lint.py'), 'ruff'], protocol: 'tap', suite: 'lint')
 # The gate leaves out the suite `analysis`, which takes minutes without its cache.
-foreach check, suite : {
-  'clang-tidy': 'lint', 'format': 'lint', 'headers': 'lint', 'symbols': 'lint', 'analyzer': 'analysis', 'cppcheck': 'analysis'}
+foreach check, suite : {'clang-tidy': 'lint', 'format': 'lint', 'symbols': 'lint',
+  'analyzer': 'analysis', 'cppcheck': 'analysis', 'headers': 'analysis', 'tidy-tests': 'analysis'}
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
     protocol: 'tap', suite: suite)
 endforeach
