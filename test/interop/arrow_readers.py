@@ -371,7 +371,9 @@ def check_memory(context):
     outputs = [interop.run(*words, count, cwd=context.directory, env={"PYTHONPATH": context.path}) for count in (25_000, 100_000)]
     small, large = (int(output.split()[-1]) for output in outputs)
     print(f"# peak memory: {small >> 10} MiB and {large >> 10} MiB")
-    assert large < small + (100 << 10), (small, large)
+    # Keeping the records would take 750 MB more. The reader's buffers grow by 50 MiB until they reach their limits, and DuckDB's peak
+    # varies by as much with the timing of its threads.
+    assert large < small + (200 << 10), (small, large)
 
 
 def check_guide(context):
