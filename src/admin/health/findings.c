@@ -81,6 +81,20 @@ static void expand_pattern(const char *pattern,
     }
 }
 
+/* Return the row for a new finding of @rule. Problems come before all warnings, so that the first
+ * thing that an operator reads is the one that needs action. */
+static struct finding *insert_row(struct findings *findings, const struct rule *rule)
+{
+    uint32_t index = findings->count++;
+
+    while (rule->severity < SEVERITY_WARNING && index > 0 &&
+           finding_is_warning(&findings->rows[index - 1])) {
+        findings->rows[index] = findings->rows[index - 1];
+        index--;
+    }
+    return &findings->rows[index];
+}
+
 struct finding *finding_add(struct findings *findings,
                             const struct rule *rule,
                             struct node_id node,
@@ -103,7 +117,7 @@ struct finding *finding_add(struct findings *findings,
         findings->omitted++;
         return NULL;
     }
-    struct finding *finding = &findings->rows[findings->count++];
+    struct finding *finding = insert_row(findings, rule);
     *finding = (struct finding){.rule = rule, .node = node};
     expand_pattern(rule->what, node, values, finding->what);
     expand_pattern(rule->why, node, values, finding->why);

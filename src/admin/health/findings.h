@@ -120,7 +120,8 @@ struct findings *findings_create(uint32_t node_count);
 
 /** Add a finding of @rule about @node. The NULL-terminated @values replace {0}, {1} and so on in
  * the rule's texts. If the list is full, the finding is only counted, and the result is NULL. That
- * never happens to tuning advice, for which space is reserved. */
+ * never happens to tuning advice, for which space is reserved. The result is valid until the next
+ * call. */
 struct finding *finding_add(struct findings *findings,
                             const struct rule *rule,
                             struct node_id node,

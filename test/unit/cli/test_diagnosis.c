@@ -568,6 +568,54 @@ TEST(diagnosis_rules, have_texts_with_valid_fields)
     }
 }
 
+TEST(findings, list_problems_before_warnings)
+{
+    const enum rule_id added[] = {RULE_GROUP_PAST_END, RULE_RECORDS_DAMAGED, RULE_REPLICA_MISSING};
+    struct findings *findings = findings_create(0);
+    CHECK(findings != NULL);
+
+    for (size_t index = 0; index < COUNT_OF(added); index++) {
+        (void)finding_add(findings, &diagnosis_rules[added[index]], (struct node_id){1},
+                          FINDING_VALUES("1", "1", "1", "1", "1"));
+    }
+
+    CHECK(findings->rows[0].rule == &diagnosis_rules[RULE_RECORDS_DAMAGED]);
+    CHECK(findings->rows[1].rule == &diagnosis_rules[RULE_REPLICA_MISSING]);
+    CHECK(findings->rows[2].rule == &diagnosis_rules[RULE_GROUP_PAST_END]);
+    free(findings);
+}
+
+TEST(diagnose, reports_lost_records_once_after_a_change_of_leader)
+{
+    static const struct wire_node rows[] = {{.node = {1}}, {.node = {2}}};
+    static struct view_node nodes[] = {{.row = &rows[0], .is_up = true, .problem_count = 1},
+                                       {.row = &rows[1], .is_up = true, .problem_count = 1}};
+    struct view_replica replicas[] = {{.node = {1}, .is_up = true, .has_response = true},
+                                      {.node = {2}, .is_up = true, .has_response = true}};
+    struct snapshot_partition partition = {.topic = &(struct wire_topic){.replication_factor = 2},
+                                           .row = &(struct wire_partition){.replica_count = 2},
+                                           .leader = {2},
+                                           .replicas = replicas,
+                                           .all_replica_count = 2};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = 2};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = &partition,
+                        .by_name = (uint32_t[1]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replicas[0].partition = replicas[1].partition = &partition;
+    nodes[0].problems[0] = (struct view_problem){&partition, {.cause = CAUSE_LOSS}};
+    nodes[1].problems[0] = nodes[0].problems[0];
+    diagnosis.findings = findings_create(0);
+    CHECK(diagnosis.findings != NULL);
+
+    diagnose_nodes(&diagnosis);
+
+    CHECK_INT(diagnosis.findings->count, 1);
+    CHECK_INT(diagnosis.findings->rows[0].node.value, 2);
+    free(diagnosis.findings);
+}
+
 /* Check the advice for a follower that stays behind a leader, which @is_damaged or not. */
 static void check_lag(bool is_damaged, const char *next)
 {
