@@ -395,12 +395,14 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
     TRY(seal_below(install, offset));
     TRY(segment_begin(install));
     const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
+    /* All record offsets since the last batch count as lost, also those before @offset. A source
+     * that had to guess where a gap's internal entries are may have passed them off as such. */
     int64_t count =
         digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
-    count = MIN(count, end->offset - offset);
-    if (end->offset > limit.offset || count > INT32_MAX) {
+    if (end->offset > limit.offset || MIN(count, end->offset - offset) > INT32_MAX) {
         return PYR_ERR_CORRUPT;
     }
+    count = MIN(count, INT32_MAX);
     if (count > 0) {
         /* The order within the gap is unknown, so its internal entries come first. */
         int64_t first = end->offset - count;

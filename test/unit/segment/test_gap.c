@@ -11,6 +11,7 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
+#include "record/batch.h"
 #include "segment/compaction/compact.h"
 #include "segment/compaction/offset_map.h"
 #include "segment/repair/install.h"
@@ -319,6 +320,38 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
     CHECK_INT(manifest.segment_count, 3 + 1);
     CHECK_INT(manifest.end.internal_count, end.internal_count);
+    io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+/* One replica guessed that offsets 0 to 5 were internal entries. Another knows that they were
+ * not. */
+TEST(segment_gap, a_copied_gap_includes_the_records_that_a_source_passed_over)
+{
+    struct segment_manifest manifest;
+    struct segment_install install;
+    struct fixture fixture;
+    char path[PATH_BYTES_MAX];
+    size_t count = 0;
+    setup(&fixture);
+    const struct bytes_mut data = segment_manifest_encode(
+        fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK(segment_install_init(&install, fixture.log.log, &manifest));
+    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 6, 6), PYR_OK);
+
+    CHECK_INT(segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = 9}), PYR_OK);
+
+    (void)snprintf(path, sizeof path, "%s.cleaned", path_of(&fixture, 0));
+    uint8_t *file = log_case_load(fixture.log.io, path, &count);
+    CHECK(file && count >= BATCH_HEADER_BYTES);
+    const struct batch_header header = batch_header_of((struct bytes){file, count});
+    CHECK(batch_is_lost(&header));
+    CHECK_INT(header.base_offset, 0);
+    CHECK_INT(batch_offset_end(&header), 9);
+    free(file);
+    segment_install_discard(&install);
+    segment_install_deinit(&install);
     io_free(fixture.log.io, data.data);
     teardown(&fixture);
 }
