@@ -54,6 +54,8 @@ SECURE = ("Acls", "authorized_ops", "Scram", "0135", "0142")
 # librdkafka_share.py runs these.
 SHARE = ("_share_consumer_",)
 SECONDS_MAX = 400
+# Debian 12's RapidJSON has an invalid template that nothing uses, which GCC rejects since version 15.
+CXXFLAGS = "-Wno-template-body"
 SETTINGS = {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
 
@@ -68,6 +70,7 @@ def build(directory):
         "--disable-optimization",
         "--disable-debug-symbols",
         "--no-download",
+        f"--CXXFLAGS={CXXFLAGS}",
         *(f"--disable-{name}" for name in ("gssapi", "curl", "lz4-ext")),
         cwd=source,
     )
@@ -100,6 +103,7 @@ def build_runner(tests, numbers, libraries):
         f"-j{len(os.sched_getaffinity(0))}",
         "--file=/dev/null",
         "VPATH=../src",
+        f"CXXFLAGS={CXXFLAGS}",
         "CPPFLAGS=-w -I../src -I../src-cpp",
         *objects,
         cwd=tests,
