@@ -20,7 +20,9 @@
  *
  * Suppose voters A, B and C have a write quorum of 2, and B and C are destroyed. A alone can
  * neither be elected nor commit. Once the operator declares B and C lost, A elects itself with a
- * write quorum of 1, and a normal membership change follows.
+ * write quorum of 1, and a normal membership change follows. A skips SKIPPED_ROUNDS too, because B
+ * and C may have held elections without it. Kafka clients ignore a leader whose epoch is lower than
+ * one that they have seen, and rely on a higher one to notice that the log was truncated.
  *
  * The replica cannot verify the declaration. Records that only those voters had are lost, and if
  * the voters came back they could elect a second leader. So this happens only on an explicit
@@ -133,7 +135,7 @@ static bool is_healing(const struct consensus_forced *forced)
 int32_t force_reconfigure_fenced_epoch(const struct consensus *consensus)
 {
     /* Each replica skips only once, so that an unstable partition does not use up its rounds. */
-    if (!is_healing(&consensus->forced) || consensus->forced.has_led ||
+    if (consensus->forced.excluded_count == 0 || consensus->forced.has_led ||
         MUTANT(heal_in_next_epoch)) {
         return EPOCH_NONE;
     }

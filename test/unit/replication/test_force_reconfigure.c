@@ -51,6 +51,8 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
     CHECK_INT(missing, PREVIOUS_END - END);
     advance_time(&survivor);
     CHECK_INT(survivor.consensus.role, CONSENSUS_LEADER);
+    /* Clients may have seen epochs that the lost voters used without the survivor. */
+    CHECK(epoch_round(survivor.consensus.promised_epoch) > 1000);
 
     CHECK_INT(
         consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
