@@ -504,9 +504,10 @@ static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
     int64_t applied_end = offsets_end(groups->offsets);
 
     if (op->request.given.epoch != MEMBER_EPOCH_JOIN) {
-        /* The group may have been downgraded after it removed the sender, which must join again.
-         * Kafka's GROUP_ID_NOT_FOUND would stop the consumer. */
-        bool may_join = presence.kind == op->kind || presence.member_count > 0;
+        /* The group may have been downgraded after it removed the sender, or have been lost in a
+         * forced election. The sender must join again; Kafka's GROUP_ID_NOT_FOUND would stop it. */
+        bool is_forgotten = !presence.exists && op->request.given.epoch > MEMBER_EPOCH_JOIN;
+        bool may_join = presence.kind == op->kind || presence.member_count > 0 || is_forgotten;
         return members_finish(groups, base, may_join ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
     }
     if (!presence.exists && op->kind == GROUP_KIND_SHARE && applied_end < groups->growth_end) {

@@ -154,6 +154,16 @@ TEST(members, stay_evicted_after_a_reset)
     check_eviction(member, SIM_SHARE_GROUP, WIRE_SHARE_RESET);
 }
 
+/* The group's records may have been lost. GROUP_ID_NOT_FOUND would be fatal for the consumer. */
+TEST(members, of_an_unknown_group_are_told_to_join_again)
+{
+    fixture_start();
+
+    CHECK_INT(ASK(ConsumerGroupHeartbeat, .member = 1, .epoch = 5)->error, KAFKA_UNKNOWN_MEMBER_ID);
+    CHECK_INT(ASK(ShareGroupHeartbeat, .member = 1, .epoch = 5)->error, KAFKA_UNKNOWN_MEMBER_ID);
+    fixture_stop();
+}
+
 TEST(members, are_told_an_assignment_until_they_report_it)
 {
     fixture_start();
