@@ -60,7 +60,8 @@ enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
     return err;
 }
 
-/* Tell the operator that the group @name, which was at @row, now resumes at @offset of @log. */
+/* Tell the operator that the group @name, which was at @row, now resumes at @offset of @log. An
+ * @offset of -1 means that it has none. */
 static void report_rewind(const struct group_rewind *rewind,
                           const struct rewind_log *log,
                           const char *name,
@@ -70,15 +71,17 @@ static void report_rewind(const struct group_rewind *rewind,
     char buffer[REWIND_TEXT_BYTES];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    strbuf_format(&text, "group '%s' resumes ", format_printable(bytes_of_text(name)).text);
+    strbuf_format(&text, "group '%s' ", format_printable(bytes_of_text(name)).text);
     if (offset < 0) {
-        strbuf_put(&text, "where its consumers' settings say, because it has committed no offset");
+        strbuf_put(&text, "has committed no offset here, so its consumers may skip the first new "
+                          "records if they have auto.offset.reset=latest");
     } else if (offset == row->offset) {
-        strbuf_format(&text, "at its committed offset %" PRId64, offset);
+        strbuf_format(&text, "resumes at its committed offset %" PRId64, offset);
     } else {
-        strbuf_format(
-            &text, "at offset %" PRId64 " instead of %" PRId64 ", so that it skips no new records",
-            offset, row->offset);
+        strbuf_format(&text,
+                      "resumes at offset %" PRId64 " instead of %" PRId64
+                      ", so that it skips no new records",
+                      offset, row->offset);
     }
     rewind->report(rewind->ctx, log->partition, buffer);
 }
@@ -91,6 +94,11 @@ static enum pyr_err rewind_position(const struct group_rewind *rewind,
                                     const struct pyr_group_partition *row,
                                     struct pyr_error *reterr)
 {
+    /* Without a committed offset, an evicted member would only lose its position. */
+    if (row->offset < 0) {
+        report_rewind(rewind, log, name, row, -1);
+        return PYR_OK;
+    }
     /* A share group also remembers which records after its offset are finished. */
     bool may_be_further = group->member_count > 0 || group->type == PYR_GROUP_SHARE;
     if (row->offset <= log->end && !may_be_further) {
@@ -98,7 +106,7 @@ static enum pyr_err rewind_position(const struct group_rewind *rewind,
     }
     const int64_t offset = MIN(row->offset, log->end);
     struct client_group_offsets targets = {.first = row->partition,
-                                           .count = offset < 0 ? 0 : 1,
+                                           .count = 1,
                                            .offsets = &offset,
                                            .is_share = group->type == PYR_GROUP_SHARE,
                                            .is_logged = true,

@@ -30,7 +30,7 @@ struct group_rewind {
     struct pyr_client *client;
     const struct rewind_log *logs;
     uint32_t log_count;
-    /* Receives a line for the operator about each group that was moved. */
+    /* Receives a line for the operator about each group that was moved, or that has no offset. */
     void (*report)(void *ctx, const struct snapshot_partition *partition, const char *text);
     void *ctx;
 };

@@ -42,6 +42,7 @@ static const char warning[] =
     "  - records stored only on them are lost, even if acknowledged; offsets are reused\n"
     "  - groups that had read lost records are moved back, so that they skip no new ones.\n"
     "    Running consumers rejoin their groups, and resume at the committed offsets\n"
+    "  - the newest groups and committed offsets may be lost too\n"
     "  - if one of those disks returns, two leaders may accept appends (split brain).\n"
     "    Empty its data directory before restarting that node\n"
     "If at all possible, bring back one of the nodes instead: then nothing is lost.\n"
@@ -53,6 +54,11 @@ static const char metadata_leaderless_hint[] =
 static const char recent_topics_hint[] =
     "Recently created topics become visible only after the metadata log has a leader.\n"
     "Once it has one, run 'pyralog why' and repeat this command if a partition has no leader.\n";
+
+static const char lost_offsets_hint[] =
+    "Groups that only the lost nodes knew are gone, with their offsets. Their consumers start "
+    "where\n"
+    "auto.offset.reset says, and skip records if that is latest. Check 'pyralog group list'.\n";
 
 static const char recreation_warning[] =
     "No replica of %s has survived, so it would go on without its records.\n";
@@ -381,19 +387,20 @@ static enum pyr_err run_step(struct cli_session *session,
                              struct pyr_error *reterr)
 {
     const struct group_rewind rewind = rewind_of(session, logs, count);
+    const char *name = session->args.operands[0];
     struct pyr_error error;
 
     if (step == ELECT_AFTER_REWIND && group_rewind_run(&rewind, &error) != PYR_OK) {
         return err_set(reterr, error.code,
-                       "no election was forced for %s, because groups must be moved back first: "
-                       "%s. Repeat this command once each partition of " OFFSETS_TOPIC
-                       " has a leader; without a topic, it elects those too",
-                       plural(count, "partition").text, error.message);
+                       "no election was forced for %s, because groups must be moved back first. "
+                       "Repeat this command%s, so that " OFFSETS_TOPIC " gets leaders. Cause: %s",
+                       plural(count, "partition").text, name ? " without a topic" : "",
+                       error.message);
     }
     for (uint32_t index = 0; index < count; index++) {
         if (step == ELECT_BEFORE_REWIND) {
             TRY(recreate_and_rewind(session, &logs[index], reterr));
-        } else if (!partition_elect(session, logs[index].partition, session->args.operands[0])) {
+        } else if (!partition_elect(session, logs[index].partition, name)) {
             session->status = 1;
         }
     }
@@ -437,6 +444,13 @@ static enum pyr_err elect_leaderless(struct cli_session *session,
 
 /* -- The command -- */
 
+/* Return whether @partition is one of `__offsets`, or the metadata log, which has that topic. */
+static bool keeps_groups(const struct view *view, const struct snapshot_partition *partition)
+{
+    return partition == view->meta ||
+           bytes_equal(partition->topic->name, bytes_of_text(OFFSETS_TOPIC));
+}
+
 static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
     TRY(cli_open_view(session, NULL, reterr));
@@ -448,11 +462,13 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         TRY(view_scope(view, name, &first, &count, reterr));
     }
     bool may_lose = false;
+    bool may_lose_groups = false;
     for (uint32_t index = first; index < first + count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
         if (partition->leader.value == 0) {
             TRY(check_nodes_are_lost(options, view, partition, reterr));
             may_lose |= lacks_consent(options, view, partition, name);
+            may_lose_groups |= options->accepts_loss && keeps_groups(view, partition);
         }
     }
     if (may_lose) {
@@ -461,6 +477,9 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         return PYR_OK;
     }
     TRY(elect_leaderless(session, name, first, count, reterr));
+    if (may_lose_groups && !session->is_json) {
+        (void)fputs(lost_offsets_hint, stdout);
+    }
     if (view->meta->leader.value == 0 && !session->is_json) {
         (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }

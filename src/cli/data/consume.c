@@ -322,6 +322,10 @@ static enum pyr_err finish_partition(struct consume *consume,
     return ignore_rebalance(err);
 }
 
+static const char lost_group_hint[] = ". After a forced election, run this command again, because "
+                                      "the group was moved back; otherwise "
+                                      "choose an offset with 'pyralog group reset'";
+
 static enum pyr_err handle_gap(struct consume *consume,
                                const struct pyr_batch *batch,
                                struct pyr_error *reterr)
@@ -335,8 +339,7 @@ static enum pyr_err handle_gap(struct consume *consume,
                        "%s-%" PRIu32 ": the records from offset %" PRId64
                        " on were lost in disk failures, or were never written%s",
                        consume->name, batch->partition, batch->gap_first,
-                       consume->options->group ? "; choose an offset with 'pyralog group reset'"
-                                               : "");
+                       consume->options->group ? lost_group_hint : "");
     }
     if (consume->has_printed || !consume->wants_oldest[batch->partition]) {
         gap_print(consume->session, batch, *end);

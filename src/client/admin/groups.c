@@ -258,7 +258,7 @@ enum pyr_err client_group_reset(struct client *client,
                                 const struct client_group_offsets *targets,
                                 struct pyr_error *reterr)
 {
-    struct wire_group_offset *rows = calloc(targets->count + 1, sizeof *rows);
+    struct wire_group_offset *rows = calloc(targets->count, sizeof *rows);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
