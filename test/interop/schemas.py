@@ -173,7 +173,7 @@ def same_json(found, expected):
         return isinstance(found, list) and len(found) == len(expected) and all(map(same_json, found, expected))
     if found == expected or not (isinstance(found, decimal.Decimal) and isinstance(expected, decimal.Decimal)):
         return found == expected
-    is_float = max(len(one.as_tuple().digits) for one in (found, expected)) <= 9 and abs(expected) < 10**38 * 3.5
+    is_float = max(len(one.normalize().as_tuple().digits) for one in (found, expected)) <= 9 and abs(expected) < 10**38 * 3.5
     return len({struct.pack("f" if is_float else "d", one) for one in (found, expected)}) == 1 and len(expected.as_tuple().digits) <= 18
 
 
