@@ -18,7 +18,7 @@ int64_t flush_write_end(const struct partition *partition)
 {
     /* Recovery quarantines the segments of a log that is in neither the WAL nor the checkpoint
      * (recovery/orphans.c). So a new log waits until its first WAL entry is durable. */
-    if (partition->epoch_durable == EPOCH_NONE && partition->pending_count > 0) {
+    if (partition->position_first > wal_durable_position(partition->shard->wal)) {
         return partition->offset_written;
     }
     int64_t end = flush_end(partition);

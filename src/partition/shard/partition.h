@@ -416,6 +416,8 @@ struct partition {
     /* The number of this log's last WAL entry. Each log numbers its entries consecutively
      * (PAR-5). */
     uint64_t entry_number;
+    /* The WAL position after the log's first entry; 0 if that was written before this start. */
+    uint64_t position_first;
     uint32_t pending_count; /* Number of this log's WAL entries that are not durable yet. */
     /* WAL position after this log's last entry that had to wait for a sync. */
     uint64_t position_end;

@@ -52,6 +52,9 @@ enum pyr_err partition_wal_append(struct partition *partition,
     ASSERT(position >= shard->position_end); /* SHD-2 */
     shard->position_end = position;
     partition->entry_number++;
+    if (entry->number == 1) {
+        partition->position_first = position;
+    }
     if (entry->kind == WAL_ENTRY_PROMISE) {
         partition->epoch = entry->epoch;
     } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
