@@ -18,6 +18,8 @@ if [ $# -gt 0 ]; then
 fi
 
 bash "$root/tools/setup.sh" package </dev/null
+# As debuild does, use only Debian's tools. Another compiler may link to libraries that no package has.
+export PATH=/usr/sbin:/usr/bin
 if [ ! -e "$build/build.ninja" ]; then
     meson setup --prefix=/usr \
         --libdir="lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)" \
