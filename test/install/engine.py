@@ -34,6 +34,7 @@ def unpack_image(directory, arch=NATIVE_ARCH):
         (manifest,) = json.load(archive.extractfile("manifest.json"))
         for name in manifest["Layers"]:
             with tarfile.open(fileobj=archive.extractfile(name)) as layer:
+                layer.extraction_filter = lambda member, _: member  # Since Python 3.14, the default drops modes and owners.
                 layer.extractall(directory, numeric_owner=True)
         return json.load(archive.extractfile(manifest["Config"])) | {"tags": manifest["RepoTags"]}
 
