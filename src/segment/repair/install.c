@@ -395,14 +395,17 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
     TRY(seal_below(install, offset));
     TRY(segment_begin(install));
     const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
-    /* All record offsets since the last batch count as lost, also those before @offset. A source
-     * that had to guess where a gap's internal entries are may have passed them off as such. */
+    /* All record offsets since the last batch are lost, also those before @offset. A source that
+     * had to guess where a gap's internal entries are may have passed them off as such. But in a
+     * compacted log those offsets are usually empty, and a repair would ask for them forever. */
     int64_t count =
         digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
-    if (end->offset > limit.offset || MIN(count, end->offset - offset) > INT32_MAX) {
+    if (install->is_compacted || count > INT32_MAX) {
+        count = MIN(count, end->offset - offset);
+    }
+    if (end->offset > limit.offset || count > INT32_MAX) {
         return PYR_ERR_CORRUPT;
     }
-    count = MIN(count, INT32_MAX);
     if (count > 0) {
         /* The order within the gap is unknown, so its internal entries come first. */
         int64_t first = end->offset - count;

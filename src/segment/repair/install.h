@@ -64,13 +64,14 @@ MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manife
 struct epoch_range segment_manifest_epochs(const struct segment_manifest *manifest, int64_t offset);
 
 /* State of a segment install, which replaces a log's segments with copies from another replica.
- * Callers may access only `manifest`. */
+ * Callers may access only `manifest` and `is_compacted`. */
 struct segment_install {
     struct io *io;
     const char *dir; /* Owned by the log. */
     struct log_id log;
     uint8_t *encoded;
     struct segment_manifest manifest;
+    bool is_compacted; /* The log's topic is compacted. Only a gap depends on this. */
     struct segment **segments;
     uint32_t sealed_count; /* Segments that are completely staged. */
     struct segment_writer writer;
