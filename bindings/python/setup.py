@@ -91,6 +91,10 @@ def bundled_files():
 
 
 class BuildExtension(build_ext):
+    def get_ext_filename(self, fullname):
+        # The default suffix names the architecture of this Python, which is the wrong one in a cross build.
+        return str(Path(*fullname.split("."))) + ".abi3.so"
+
     def build_extension(self, extension):
         if not Path(sysconfig.get_path("include"), "Python.h").exists():
             sys.exit("pyralog: Python's C headers are missing. Install the development files of this Python.")
