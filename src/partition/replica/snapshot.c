@@ -730,11 +730,11 @@ static void save_collect(struct replica *replica)
     if (!save || !save->is_done) {
         return;
     }
-    if (save->err == PYR_OK) {
+    bool is_saved = save->data && save->err == PYR_OK; /* A check of the file has no data. */
+    if (is_saved) {
         replica->snapshot_offset = MAX(replica->snapshot_offset, save->offset);
     }
-    if (save->err == PYR_OK &&
-        save->offset >= segment_compacted_end(replica->partition->segments)) {
+    if (is_saved && save->offset >= segment_compacted_end(replica->partition->segments)) {
         replica->forgoes_snapshot = false;
     }
     if (save->is_lost && replica->snapshot_offset > 0) {
