@@ -682,6 +682,17 @@ static void report_problem(const struct diagnosis *diagnosis,
            partitions.text, format_span(problem->status.duration_ms).text, problem->status.error);
 }
 
+static bool reports_loss(const struct view_node *node, const struct snapshot_partition *partition)
+{
+    for (uint32_t index = 0; index < node->problem_count; index++) {
+        const struct view_problem *problem = &node->problems[index];
+        if (problem->partition == partition && problem->status.cause == CAUSE_LOSS) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return the node whose report of lost records in @partition counts. The leader reports them, but a
  * former leader does too for a while, and the new one may not have found the damage yet. */
 static const struct view_node *find_loss_reporter(const struct view *view,
@@ -692,12 +703,8 @@ static const struct view_node *find_loss_reporter(const struct view *view,
     for (uint32_t number = 0; number < view->response->node_count; number++) {
         const struct view_node *node = &view->nodes[number];
         bool is_leader = node_id_equal(node->row->node, partition->leader);
-        for (uint32_t index = 0; index < node->problem_count; index++) {
-            const struct view_problem *problem = &node->problems[index];
-            bool is_loss = problem->partition == partition && problem->status.cause == CAUSE_LOSS;
-            if (is_loss && (is_leader || !reporter)) {
-                reporter = node;
-            }
+        if (reports_loss(node, partition) && (is_leader || !reporter)) {
+            reporter = node;
         }
     }
     return reporter;

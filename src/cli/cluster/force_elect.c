@@ -408,10 +408,30 @@ static enum pyr_err run_step(struct cli_session *session,
     return PYR_OK;
 }
 
+/* Fill @ret_logs with those of the @count partitions from @first on that @step handles. Return how
+ * many there are. */
+static uint32_t list_step(const struct cli_session *session,
+                          enum elect_step step,
+                          uint32_t first,
+                          uint32_t count,
+                          struct rewind_log *ret_logs)
+{
+    const char *name = session->args.operands[0];
+    uint32_t log_count = 0;
+
+    for (uint32_t index = first; index < first + count; index++) {
+        const struct snapshot_partition *partition = &session->view->partitions[index];
+        if (partition->leader.value == 0 && choose_step(session, partition, name) == step) {
+            ret_logs[log_count++] =
+                (struct rewind_log){partition, find_surviving_end(session, partition)};
+        }
+    }
+    return log_count;
+}
+
 /* Elect leaders for the leaderless ones among the @count partitions from @first on, and rewind
  * their groups. */
 static enum pyr_err elect_leaderless(struct cli_session *session,
-                                     const char *name,
                                      uint32_t first,
                                      uint32_t count,
                                      struct pyr_error *reterr)
@@ -424,14 +444,7 @@ static enum pyr_err elect_leaderless(struct cli_session *session,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the list of partitions");
     }
     for (enum elect_step step = ELECT_AT_ONCE; err == PYR_OK && step < ELECT_STEP_COUNT; step++) {
-        uint32_t log_count = 0;
-        for (uint32_t index = first; index < first + count; index++) {
-            const struct snapshot_partition *partition = &session->view->partitions[index];
-            if (partition->leader.value == 0 && choose_step(session, partition, name) == step) {
-                logs[log_count++] =
-                    (struct rewind_log){partition, find_surviving_end(session, partition)};
-            }
-        }
+        uint32_t log_count = list_step(session, step, first, count, logs);
         leaderless_count += log_count;
         err = run_step(session, step, logs, log_count, reterr);
     }
@@ -476,7 +489,7 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         session->status = 1;
         return PYR_OK;
     }
-    TRY(elect_leaderless(session, name, first, count, reterr));
+    TRY(elect_leaderless(session, first, count, reterr));
     if (may_lose_groups && !session->is_json) {
         (void)fputs(lost_offsets_hint, stdout);
     }
