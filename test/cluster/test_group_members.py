@@ -254,7 +254,7 @@ class Members(test_auth.Case):
             (INVALID, {"member_id": "x" * 257}),
             (INVALID, {"member_epoch": -2}),
             (INVALID, {"topic_partitions": None}),
-            (NOT_FOUND, {"member_epoch": 1}),
+            (UNKNOWN_MEMBER, {"member_epoch": 1}),
             (UNKNOWN_MEMBER, {"topic_partitions": None, "rebalance_timeout_ms": -1}),
             (UNKNOWN_ASSIGNOR, {"server_assignor": "sticky"}),
             (INVALID_REGEX, {"subscribed_topic_regex": "("}),
