@@ -285,8 +285,9 @@ class Loss(unittest.TestCase):
         def has_leaders():
             self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
             problems = self.cluster.health.problems() or []
-            reduced = " ".join(problem["what"] for problem in problems if problem["kind"] == "quorum_reduced")
-            return "orders-0" in reduced and "__meta-0" in reduced and json.dumps(problems)
+            reduced = [problem["what"] for problem in problems if problem["kind"] == "quorum_reduced"]
+            is_complete = len(reduced) == 2 and all("orders-0" in what and "__meta-0" in what for what in reduced)
+            return is_complete and json.dumps(problems)
 
         self.succeed("topic", "create", "orders")
         self.succeed("produce", "orders", lines="a\n")

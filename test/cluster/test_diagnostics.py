@@ -136,6 +136,16 @@ class Diagnostics(unittest.TestCase):
         )
 
     @harness.nightly
+    def test_partitions_on_different_nodes(self):
+        """diagnostics: one finding for partitions with different survivors names none of them"""
+        self.run_one("topic", "create", "--partitions=6", "--replication-factor=2", "pairs")
+        self.wait_well()
+
+        self.cluster.kill(1)
+
+        harness.wait_for("the finding", lambda: "only 1 replica of each is available" in self.findings("pairs")[1])
+
+    @harness.nightly
     def test_node_failures(self):
         """diagnostics: failed nodes and their impact are reported until they recover"""
         self.wait_well()

@@ -185,6 +185,7 @@ struct partition_group {
     uint32_t count;
     uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
     uint32_t failed_elections;
+    bool has_different_nodes; /* Some partition has other voters than `first`. */
 };
 
 /** Add @partition to @group. */

@@ -71,7 +71,9 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
-/* Return whether the leader of @partition has a smaller quorum since a forced election. */
+/* Return whether the leader of @partition has a smaller quorum since a forced election. It reports
+ * only one of the excluded nodes. But it needs all voters that are left, so any voter that is down
+ * or has stopped is an excluded one. */
 static bool has_reduced_quorum(const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
@@ -80,8 +82,6 @@ static bool has_reduced_quorum(const struct snapshot_partition *partition)
 
 bool node_is_declared_lost(const struct view *view, struct node_id node)
 {
-    /* A leader reports only one of the excluded nodes. But a forced election leaves so few voters
-     * that the leader needs them all, so a voter that is down must be an excluded one. */
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
         if (has_reduced_quorum(partition) && view_replica(partition, node)) {
@@ -542,14 +542,17 @@ static void put_nodes(const struct view *view,
 }
 
 /* Return "only node 2 is available", or the like. */
-static struct phrase name_available(const struct view *view,
-                                    const struct snapshot_partition *partition)
+static struct phrase name_available(const struct view *view, const struct partition_group *group)
 {
     struct phrase phrase = {""};
-    uint32_t count = available_count(view, partition);
+    uint32_t count = available_count(view, group->first);
 
     phrase_add(&phrase, "%s", count > 0 ? "only " : "");
-    put_nodes(view, partition, is_available, &phrase);
+    if (group->has_different_nodes) {
+        phrase_add(&phrase, "%s of each", plural(count, "replica").text);
+    } else {
+        put_nodes(view, group->first, is_available, &phrase);
+    }
     phrase_add(&phrase, "%s", count > 1 ? " are available" : " is available");
     return phrase;
 }
@@ -695,7 +698,7 @@ static void report_leaderless(const struct diagnosis *diagnosis,
         put_nodes(view, partition, may_return_with_copy, &holders);
         REPORT(diagnosis, rule_of_election(view, partition), no_node, what.text,
                format_count(needed).text, plural(partition->row->replica_count, "replica").text,
-               name_available(view, partition).text, name_needed(view, partition, needed).text,
+               name_available(view, group).text, name_needed(view, partition, needed).text,
                lost.text, list_unavailable(view, partition).text, holders.text);
     } else if (awaited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_NODE, awaited, what.text, lost.text);
@@ -720,7 +723,7 @@ static void report_under_quorum(const struct diagnosis *diagnosis,
 
     REPORT(diagnosis, has_stopped_voter(partition) ? RULE_APPENDS_LACK_REPLICAS : RULE_NO_APPENDS,
            no_node, partition_group_name(group).text, group->count == 1 ? "rejects" : "reject",
-           limit, plural(needed, "replica").text, name_available(view, partition).text,
+           limit, plural(needed, "replica").text, name_available(view, group).text,
            name_needed(view, partition, needed).text);
 }
 
@@ -776,6 +779,18 @@ static void report_lack_of_disks(const struct diagnosis *diagnosis,
            remedies.text);
 }
 
+/* Return whether each voter of @one is on a node that also has a replica of @other. */
+static bool has_same_nodes(const struct snapshot_partition *one,
+                           const struct snapshot_partition *other)
+{
+    for (uint32_t index = 0; index < one->row->replica_count; index++) {
+        if (!view_replica(other, view_voter(one, index)->node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Report the partition at @index, and all others with the same problem, as one finding. */
 static void report_group(const struct diagnosis *diagnosis, uint32_t index)
 {
@@ -789,8 +804,10 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
         }
     }
     for (; index < diagnosis->first + diagnosis->count; index++) {
-        if (has_same_problem(view, one, &view->partitions[index])) {
-            partition_group_add(&group, &view->partitions[index]);
+        const struct snapshot_partition *other = &view->partitions[index];
+        if (has_same_problem(view, one, other)) {
+            partition_group_add(&group, other);
+            group.has_different_nodes |= !has_same_nodes(one, other);
         }
     }
     enum trouble trouble = trouble_of(view, one);
@@ -897,7 +914,7 @@ static bool awaits_new_disk(const struct snapshot_partition *partition, struct n
     const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *replica = view_replica(partition, node);
 
-    if (!leader || !replica || !node_id_equal(leader->status.excluded, node)) {
+    if (!replica || !has_reduced_quorum(partition)) {
         return false;
     }
     bool has_stopped = replica->has_response && replica->status.role == REPORTED_STOPPED;
