@@ -583,7 +583,6 @@ static void install_on_missing(struct replica_install *install, const struct pee
         return;
     }
     install->has_gaps = true;
-    install->files.is_compacted = replica->partition->options.is_compacted;
     install->gap_offset = install->offset;
     write_up_to(install, install->gap_end.offset);
 }

@@ -233,24 +233,6 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     }
 }
 
-/* Return whether @read has found only placeholders for internal entries, beside a gap. Their place
- * may be a guess (segment_install_write_gap), so they are no copy of a peer's lost records. */
-static bool has_only_guesses(const struct replica *replica, const struct peer_read *read)
-{
-    const struct segment_run *run = &read->log.reader.run;
-
-    if (read->message.as.repair.is_copy || read->log.err != PYR_OK || !read->log.view.passes_gaps ||
-        !read->log.view.info.is_cleaned || replica->partition->options.is_compacted) {
-        return false;
-    }
-    for (struct batch_iter iter = {.rest = run->data}; batch_iter_try_next(&iter);) {
-        if (iter.header.record_count > 0 || !batch_is_control(&iter.header)) {
-            return false;
-        }
-    }
-    return run->offset_next > read->message.as.repair.offset;
-}
-
 /* Send the data that @read has returned for a repair request. */
 static void repair_send_response(struct replica *replica, const struct peer_read *read)
 {
@@ -269,12 +251,6 @@ static void repair_send_response(struct replica *replica, const struct peer_read
         response->is_missing = true;
         response->boundary = (struct consensus_boundary){.offset = run->gap_end,
                                                          .internal_count = run->internal_count};
-        repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
-        return;
-    }
-    if (has_only_guesses(replica, read)) {
-        response->is_missing = true;
-        response->boundary = (struct consensus_boundary){.offset = run->offset_next};
         repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
         return;
     }

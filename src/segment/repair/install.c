@@ -213,6 +213,7 @@ bool segment_install_init(struct segment_install *install,
         .log = log->log,
         .encoded = io_alloc(log->io, manifest->data.count + TRAILER_BYTES, 1),
         .manifest = *manifest,
+        .gap_offset = -1,
         .segments = io_alloc(log->io, manifest->segment_count * sizeof(struct segment *),
                              alignof(struct segment *))};
     if (!install->encoded || !install->segments) {
@@ -347,8 +348,9 @@ static enum pyr_err batch_write(struct segment_install *install,
     }
     const struct bytes data = {batches->data, header.bytes};
     *batches = bytes_after(*batches, header.bytes);
-    if (batch_internal_count(data.data) > 0) {
-        *internal_count += batch_internal_count(data.data);
+    int64_t internal_before = *internal_count;
+    *internal_count += batch_internal_count(data.data);
+    if (*internal_count > internal_before && !batch_is_lost(&header)) {
         return PYR_OK;
     }
     TRY(seal_below(install, batch.offset_base));
@@ -358,15 +360,69 @@ static enum pyr_err batch_write(struct segment_install *install,
         epoch_range_has(segment_manifest_epochs(manifest, batch.offset_base), batch.epoch) &&
         batch.epoch >= install->writer.info->end.epoch && batch.epoch <= end.epoch;
     int64_t later_internal = end.internal_count - *internal_count;
-    bool fits = *internal_count >= install->writer.info->end.internal_count &&
+    bool fits = internal_before >= install->writer.info->end.internal_count &&
                 later_internal >= 0 && later_internal <= end.offset - batch.offset_end;
     if (!has_right_epoch || !fits) {
         /* The empty batch for a gap can span two local segments, and its source had to guess its
          * epoch and the order of the gap's internal entries. Readers do not need it. */
         return header.record_count == 0 && !batch_is_lost(&header) ? PYR_OK : PYR_ERR_CORRUPT;
     }
-    TRY(segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL));
+    TRY(segment_writer_pad(&install->writer, batch.offset_base, internal_before, NULL));
     return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
+}
+
+/* Write a lost batch from @offset to @offset_end, unless that range is empty. */
+static enum pyr_err lost_batch_write(struct segment_install *install,
+                                     int64_t offset,
+                                     int64_t offset_end,
+                                     bool is_internal)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    const struct digest_entry limit = boundary_get(manifest, install->sealed_count + 1);
+    uint8_t data[BATCH_HEADER_BYTES];
+    if (offset == offset_end) {
+        return PYR_OK;
+    }
+    int32_t epoch = segment_manifest_epochs(manifest, offset).min;
+    const struct batch_lost lost = {.offset = offset,
+                                    .offset_count = (int32_t)(offset_end - offset),
+                                    .epoch = MAX(MAX(epoch, install->writer.info->end.epoch), 0),
+                                    .timestamp_max = is_internal ? -1 : limit.clock_ms,
+                                    .is_internal = is_internal};
+    batch_build_lost(&lost, data);
+
+    int64_t internal_count = install->gap_end.internal_count - batch_internal_count(data);
+    TRY(batch_write(install, &(struct bytes){data, sizeof data}, &internal_count));
+    return segment_writer_flush(&install->writer, NULL); /* The writer may point into `data`. */
+}
+
+/* Write the gap that @install has collected, if there is one.
+ *
+ * The order within a gap is unknown, and so is the number of its internal entries. It therefore
+ * gets as many record offsets as it can have, at its end. The other offsets become a lost batch
+ * too: a placeholder would tell other replicas that no record was there (SEG-24). */
+static enum pyr_err gap_write(struct segment_install *install)
+{
+    const struct digest_entry *end = &install->gap_end;
+    int64_t offset = install->gap_offset;
+    if (offset < 0) {
+        return PYR_OK;
+    }
+    install->gap_offset = -1;
+
+    int64_t record_count =
+        digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
+    if (record_count <= 0) {
+        return PYR_OK; /* The gap has only internal entries, for which a placeholder is exact. */
+    }
+    if (end->offset - offset > INT32_MAX) {
+        return PYR_ERR_CORRUPT;
+    }
+    int64_t first_record = MAX(offset, end->offset - record_count);
+    if (!MUTANT(install_passes_guess_as_intact)) {
+        TRY(lost_batch_write(install, offset, first_record, true));
+    }
+    return lost_batch_write(install, first_record, end->offset, false);
 }
 
 enum pyr_err segment_install_write(struct segment_install *install,
@@ -374,6 +430,7 @@ enum pyr_err segment_install_write(struct segment_install *install,
                                    int64_t internal_count,
                                    int64_t offset_next)
 {
+    TRY(gap_write(install));
     while (batches.count > 0) {
         TRY(batch_write(install, &batches, &internal_count));
     }
@@ -388,37 +445,25 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
                                        int64_t offset,
                                        const struct digest_entry *end)
 {
-    uint8_t data[BATCH_HEADER_BYTES];
-    struct bytes batches = {data, 0};
     ASSERT(offset < end->offset && end->offset <= install->manifest.end.offset);
 
-    TRY(seal_below(install, offset));
-    TRY(segment_begin(install));
-    const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
-    /* All record offsets since the last batch are lost, also those before @offset. A source that
-     * had to guess where a gap's internal entries are may have passed them off as such. But in a
-     * compacted log those offsets are usually empty, and a repair would ask for them forever. */
-    int64_t count =
-        digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
-    if (install->is_compacted || count > INT32_MAX) {
-        count = MIN(count, end->offset - offset);
+    /* Adjacent gaps are written as one, because the internal count between them may be a guess. */
+    bool is_adjacent = install->gap_offset >= 0 && install->gap_end.offset == offset;
+    if (!is_adjacent) {
+        TRY(segment_install_write(install, (struct bytes){0}, 0, offset));
+        TRY(segment_begin(install));
+        install->gap_offset = offset;
     }
-    if (end->offset > limit.offset || count > INT32_MAX) {
+    install->gap_end = *end;
+
+    int64_t segment_end = boundary_get(&install->manifest, install->sealed_count + 1).offset;
+    if (end->offset > segment_end) {
         return PYR_ERR_CORRUPT;
     }
-    if (count > 0) {
-        /* The order within the gap is unknown, so its internal entries come first. */
-        int64_t first = end->offset - count;
-        int32_t epoch = segment_manifest_epochs(&install->manifest, first).min;
-        const struct batch_lost lost = {.offset = first,
-                                        .offset_count = (int32_t)count,
-                                        .epoch =
-                                            MAX(MAX(epoch, install->writer.info->end.epoch), 0),
-                                        .timestamp_max = limit.clock_ms};
-        batch_build_lost(&lost, data);
-        batches.count = sizeof data;
+    if (end->offset == segment_end) {
+        return segment_install_write(install, (struct bytes){0}, 0, segment_end);
     }
-    return segment_install_write(install, batches, end->internal_count, end->offset);
+    return PYR_OK;
 }
 
 /* Make @boundary the start of a new segment with @index. Returns false if out of memory. */

@@ -20,6 +20,7 @@
  * Invariants:
  *   SEG-17  After a crash during an install, a log has either all of its old segments or all of the
  *           new ones.
+ *   SEG-24  Lost batches cover every offset of a copied gap that may have had a record.
  */
 #pragma once
 
@@ -64,17 +65,18 @@ MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manife
 struct epoch_range segment_manifest_epochs(const struct segment_manifest *manifest, int64_t offset);
 
 /* State of a segment install, which replaces a log's segments with copies from another replica.
- * Callers may access only `manifest` and `is_compacted`. */
+ * Callers may access only `manifest`. */
 struct segment_install {
     struct io *io;
     const char *dir; /* Owned by the log. */
     struct log_id log;
     uint8_t *encoded;
     struct segment_manifest manifest;
-    bool is_compacted; /* The log's topic is compacted. Only a gap depends on this. */
     struct segment **segments;
     uint32_t sealed_count; /* Segments that are completely staged. */
     struct segment_writer writer;
+    int64_t gap_offset; /* The start of a gap that is not written yet, or -1. */
+    struct digest_entry gap_end;
 };
 
 /** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
@@ -95,8 +97,8 @@ MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               int64_t internal_count,
                                               int64_t offset_next);
 
-/** Like segment_install_write(), for the batches from @offset to @end, which no replica has. A lost
- * batch takes their place. Only the offset and the internal count of @end are used. */
+/** Like segment_install_write(), for the batches from @offset to @end, which no replica has. Lost
+ * batches take their place. Only the offset and the internal count of @end are used. */
 MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
                                                   int64_t offset,
                                                   const struct digest_entry *end);

@@ -3,17 +3,20 @@
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
  * segment/repair/gap.c, and what recovery and compaction do with gaps.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/strbuf.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
 #include "segment/compaction/compact.h"
 #include "segment/compaction/offset_map.h"
+#include "segment/internal.h"
 #include "segment/repair/install.h"
 #include "segment/repair/mirror.h"
 #include "sim/io/io.h"
@@ -324,36 +327,77 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     teardown(&fixture);
 }
 
-/* One replica guessed that offsets 0 to 5 were internal entries. Another knows that they were
- * not. */
-TEST(segment_gap, a_copied_gap_includes_the_records_that_a_source_passed_over)
+/* Copy the first segment, which is said to have 6 internal entries, from peers that have nothing
+ * before @offset and lack all from there on. They report the @count gaps that have the @ends. Check
+ * that the copy consists of the @expected batches. */
+static void check_copied_gap(int64_t offset,
+                             const struct digest_entry *ends,
+                             size_t count,
+                             const char *expected)
 {
     struct segment_manifest manifest;
     struct segment_install install;
     struct fixture fixture;
-    char path[PATH_BYTES_MAX];
-    size_t count = 0;
     setup(&fixture);
-    const struct bytes_mut data = segment_manifest_encode(
-        fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
+    struct segment_log *log = fixture.log.log;
+    struct digest_entry *end = &log->rows[0]->info.end;
+    end->internal_count = 6;
+    const struct bytes_mut data =
+        segment_manifest_encode(log, 0, (struct record_offset){0}, end->offset, (struct bytes){0});
+    end->internal_count = 0;
     CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
-    CHECK(segment_install_init(&install, fixture.log.log, &manifest));
-    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 6, 6), PYR_OK);
+    CHECK(segment_install_init(&install, log, &manifest));
 
-    CHECK_INT(segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = 9}), PYR_OK);
+    for (size_t index = 0; index < count; index++) {
+        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
+        offset = ends[index].offset;
+    }
+    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
 
+    char path[PATH_BYTES_MAX];
+    char found[128];
+    struct strbuf text = strbuf_of(found, sizeof found);
+    size_t bytes = 0;
     (void)snprintf(path, sizeof path, "%s.cleaned", path_of(&fixture, 0));
-    uint8_t *file = log_case_load(fixture.log.io, path, &count);
-    CHECK(file && count >= BATCH_HEADER_BYTES);
-    const struct batch_header header = batch_header_of((struct bytes){file, count});
-    CHECK(batch_is_lost(&header));
-    CHECK_INT(header.base_offset, 0);
-    CHECK_INT(batch_offset_end(&header), 9);
+    uint8_t *file = log_case_load(fixture.log.io, path, &bytes);
+    for (struct batch_iter iter = {.rest = {file, bytes}}; batch_iter_try_next(&iter);) {
+        strbuf_format(&text, "[%s%s %" PRId64 "-%" PRId64 "]",
+                      batch_is_lost(&iter.header) ? "lost " : "",
+                      batch_is_control(&iter.header) ? "internal" : "records",
+                      iter.header.base_offset, batch_offset_end(&iter.header));
+    }
+    CHECK_TEXT(found, expected);
     free(file);
     segment_install_discard(&install);
     segment_install_deinit(&install);
     io_free(fixture.log.io, data.data);
     teardown(&fixture);
+}
+
+/* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
+TEST(segment_gap, a_copy_marks_guessed_internal_entries_as_lost)
+{
+    const struct digest_entry end = {.offset = 9, .internal_count = 6};
+
+    check_copied_gap(0, &end, 1, "[lost internal 0-6][lost records 6-9]");
+}
+
+/* The internal entries may all be in the hole before the gap. */
+TEST(segment_gap, a_copied_gap_has_as_many_records_as_it_can)
+{
+    const struct digest_entry end = {.offset = 20, .internal_count = 6};
+
+    check_copied_gap(2, &end, 1, "[internal 1-2][lost internal 2-6][lost records 6-20]");
+    check_copied_gap(10, &end, 1, "[internal 9-10][lost records 10-20]");
+}
+
+/* One replica has guessed that offsets 0 to 5 were internal entries. Another knows better. */
+TEST(segment_gap, a_copy_joins_adjacent_gaps)
+{
+    const struct digest_entry ends[] = {{.offset = 6, .internal_count = 6},
+                                        {.offset = 9, .internal_count = 1}};
+
+    check_copied_gap(0, ends, 2, "[lost internal 0-1][lost records 1-9]");
 }
 
 static enum pyr_err read_limited(struct fixture *fixture,
