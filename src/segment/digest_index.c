@@ -63,7 +63,11 @@ static bool block_entry(const struct digest_index *points,
         return false;
     }
     const uint8_t *data = block->data + (size_t)(slot - block->first) * DIGEST_ENTRY_BYTES;
-    return digest_entry_get(data, &points->info->identity, slot, ret_point);
+    if (!digest_entry_get(data, &points->info->identity, slot, ret_point)) {
+        return false;
+    }
+    /* An entry past the end is from before a compaction. Any other index is rebuilt for that. */
+    return !points->is_irreparable || ret_point->position <= points->info->end.position;
 }
 
 static bool is_before(const struct digest_entry *point, enum segment_key key, int64_t value)
