@@ -133,21 +133,35 @@ void repair_release_buffers(struct replica *replica)
     replica->repair = NULL;
 }
 
+static void repair_forget_responses(struct replica_repair *repair)
+{
+    io_free(repair->replica->partition->shard->io, repair->space.data);
+    repair->space = (struct bytes_mut){0};
+    repair->requests = 0;
+    repair->refusals = 0;
+}
+
 /* -- Ending -- */
 
 void repair_give_up(struct replica *replica)
 {
-    const struct replica_repair *repair = replica->repair;
+    struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
 
+    if (repair->must_replace && replica->is_config_unknown) {
+        /* A copy of segments needs the configuration, which a peer's snapshot has. */
+        repair_forget_responses(repair);
+        repair_request_snapshot(replica, MAX(repair->offset, replica->damage));
+        return;
+    }
     if (repair->end == SEGMENT_REPAIR_END_GROWS && !replica->partition->works[WORK_APPEND]) {
         /* The damage may be in the active segment's last disk block, which a repair does not
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
     loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
-    bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
-                       install_start_repair(replica, repair->compacted_peer);
+    bool is_replaced =
+        repair->must_replace && install_start_repair(replica, repair->compacted_peer);
     if (is_replaced) {
         replica->damage = repair->offset;
     } else {
@@ -211,14 +225,6 @@ static void repair_finish(struct replica *replica)
 }
 
 /* -- Scanning and writing -- */
-
-static void repair_forget_responses(struct replica_repair *repair)
-{
-    io_free(repair->replica->partition->shard->io, repair->space.data);
-    repair->space = (struct bytes_mut){0};
-    repair->requests = 0;
-    repair->refusals = 0;
-}
 
 static void repair_release_range(struct replica *replica)
 {
@@ -463,14 +469,12 @@ static void repair_on_write_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
 
-    if (repair->err == PYR_ERR_INVALID && repair->requests < repair_requests_max(replica)) {
-        /* The received batches are invalid. Discard them and ask another peer. */
+    if (repair->err == PYR_ERR_INVALID) {
+        /* The batches do not have the local hashes, so ask another peer. After an earlier loss,
+         * those of no peer may have them. */
+        repair->must_replace = true;
         repair_request_range(replica);
         return;
-    }
-    if (repair->err == PYR_ERR_INVALID) {
-        /* No peer's batches have the local hashes, as can happen after an earlier loss. */
-        repair->must_replace = true;
     }
     if (repair->err != PYR_OK) {
         repair_give_up_after(replica, repair->err);

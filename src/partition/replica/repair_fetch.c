@@ -145,6 +145,7 @@ void repair_request_snapshot(struct replica *replica, int64_t offset)
     ASSERT(replica->is_config_unknown);
     ASSERT(!repair->space.data);
 
+    repair->must_replace = false;
     repair->place.before.offset = offset;
     repair->place.after.offset = offset;
     repair_request_range(replica);
