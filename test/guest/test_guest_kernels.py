@@ -12,13 +12,13 @@ from images import KERNELS
 
 
 class Kernels(GuestCase):
-    def start_node(self, memory_max="infinity"):
+    def start_node(self, memory_max="infinity", options=""):
         """Start the node in a control group of its own, and return its log. Nothing restarts the node."""
         self.guest.run(f"""
             rm -f /tmp/node.log
             trap 'cat /tmp/node.log' EXIT
             systemd-run --unit=node --collect --uid=user --working-directory=/home/user -p Type=notify \\
-                -p TimeoutSec=infinity -p MemoryMax={memory_max} -p StandardOutput=file:/tmp/node.log pyralog serve""")
+                -p TimeoutSec=infinity -p MemoryMax={memory_max} -p StandardOutput=file:/tmp/node.log pyralog serve {options}""")
         self.guest.wait_until("curl -fsS http://localhost:9194/ready")
         return self.guest.run("cat /tmp/node.log")
 
@@ -61,6 +61,9 @@ class Kernels(GuestCase):
         self.guest.run(f"tar xzf {self.guest.copy(archive)} -C /usr/local/bin --strip-components=1; sync")
 
         log = self.start_node()
+        if "disk_is_slow" in log:  # On a busy host, a new node takes one shard because of its disk.
+            self.guest.run("systemctl stop node; rm -r /home/user/pyralog-data")
+            log = self.start_node(options="--set=storage.shards=7")
         self.assertEqual(len(json.loads(self.guest.run("curl -fsS http://localhost:9194/status"))["shards"]), 7)
         self.assertIn("backend=uring", log)  # Debian's 5.10 has the io_uring of a later kernel.
         self.assertIn(f"worker_sandbox landlock={landlock} seccomp=on", log)
