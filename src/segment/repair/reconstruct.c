@@ -432,11 +432,13 @@ enum pyr_err segment_check_stale(const struct segment_log *log,
     struct segment_info seen;
 
     *ret_is_stale = false;
-    if (!point->is_only_copy || !was_compacted(point, start->offset)) {
+    if (!point->is_only_copy) {
         return PYR_OK;
     }
     TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
-    if (status == SEGMENT_STATUS_GOOD) {
+    /* Only the index tells of a compaction that has dropped a gap. */
+    bool is_compacted = was_compacted(point, start->offset) || segment_is_compacted(&seen);
+    if (status == SEGMENT_STATUS_GOOD || !is_compacted) {
         return PYR_OK;
     }
     struct segment_rebuild scan = scan_of(&(
