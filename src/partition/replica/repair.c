@@ -17,8 +17,8 @@
  * An I/O error counts as damage if the scan gets one too. Most disks heal a bad sector when it is
  * rewritten.
  *
- * The log stays available, except for reads of the damaged range. Segments hold only committed data
- * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
+ * The log stays available, except for reads of the damaged range. The digests prove a response
+ * correct, so any peer may respond, regardless of epoch.
  *
  * If the damaged segment is compacted, or the peers have compacted the range, the original batches
  * are gone. The replica then replaces whole segments instead (install_segments.c). It also does so

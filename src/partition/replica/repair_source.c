@@ -110,6 +110,33 @@ static bool has_other_batch(const struct replica *replica, const struct consensu
            epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
 }
 
+/* Respond to @request that this replica has none of the requested data. */
+static void send_missing(struct replica *replica, const struct peer_msg *request)
+{
+    struct consensus_message response = repair_response_to(replica, &request->message);
+
+    response.as.repair.is_missing = true;
+    response.as.repair.boundary.offset = INT64_MAX;
+    replica_send_to(replica, &request->envelope.from, &response, (struct bytes){0});
+}
+
+/* Respond to @request, which is for a range, with batches that are not known to be committed. The
+ * requester verifies them against its own index (SEG-15). */
+static void send_uncommitted(struct replica *replica, const struct peer_msg *request)
+{
+    const struct consensus_repair *wanted = &request->message.as.repair;
+    struct consensus_message response = repair_response_to(replica, &request->message);
+
+    struct bytes batches = cache_slice(&replica->partition->cached, wanted->offset,
+                                       wanted->offset_end, &(struct cache_cursor){0});
+    if (batches.count == 0 || batch_header_of(batches).base_offset != wanted->offset) {
+        send_missing(replica, request);
+        return;
+    }
+    response.as.repair.offset_end = batches_limit(&batches, RESPONSE_BYTES);
+    replica_send_to(replica, &request->envelope.from, &response, batches);
+}
+
 /* Handle @msg, which asks for a range, a copy or a snapshot. */
 static void serve_request(struct replica *replica, const struct peer_msg *msg)
 {
@@ -126,20 +153,17 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    /* Avoid a deadlock. This replica commits nothing while it asks its peers whether it has lost
-     * writes. The requester cannot answer that question until it has repaired its membership
-     * configuration. So report uncommitted batches as missing instead of making the requester wait
-     * for their commit. The requester asks again once it has its configuration. */
-    bool awaits_requester = replica->consensus.rollback.is_checking &&
-                            replica->consensus.rollback.has_unknown_loss &&
-                            msg->message.config_end == QUORUM_END_UNKNOWN;
-    int64_t available_end = awaits_requester ? partition->offset_committed : partition->offset_end;
-    bool lacks_batch = wanted->offset >= available_end || has_other_batch(replica, wanted);
+    bool lacks_batch = wanted->offset >= partition->offset_end || has_other_batch(replica, wanted);
     if (lacks_batch || (wants_snapshot && !replica->build)) {
-        struct consensus_message response = repair_response_to(replica, &msg->message);
-        response.as.repair.is_missing = true;
-        response.as.repair.boundary.offset = INT64_MAX;
-        replica_send_to(replica, from, &response, (struct bytes){0});
+        send_missing(replica, msg);
+        return;
+    }
+    /* A requester that lacks its configuration does not vote, so this replica may be unable to
+     * commit anything until it has responded. */
+    bool is_urgent = msg->message.config_end == QUORUM_END_UNKNOWN &&
+                     repair_subject(wanted) == REPAIR_SUBJECT_RANGE;
+    if (is_urgent && wanted->offset >= partition->offset_committed) {
+        send_uncommitted(replica, msg);
         return;
     }
     int64_t end = MIN(wanted->offset_end, partition->offset_committed);
