@@ -479,7 +479,7 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
     bool is_index_valid = err == PYR_OK;
     bool fits_log = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
-    bool may_be_stale = !fits_log && point->is_only_copy && was_compacted(point, start->offset);
+    bool may_be_stale = !fits_log && point->is_only_copy;
     if (is_index_valid && !may_be_stale) {
         return PYR_OK;
     }
