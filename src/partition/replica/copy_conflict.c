@@ -53,6 +53,14 @@ void copy_conflict_on_refusal(struct copy_conflict *conflict,
     conflict->obstacles = obstacles & ~(UINT32_C(1) << peer);
 }
 
+int32_t copy_conflict_leader(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    bool is_peer = consensus->leader >= 0 && consensus->leader < consensus->peer_count;
+    return is_peer && consensus->role != CONSENSUS_LEADER ? consensus->leader : QUORUM_NO_MEMBER;
+}
+
 void copy_conflict_exclude(const struct copy_conflict *conflict,
                            struct replica *replica,
                            int64_t offset,
@@ -81,7 +89,10 @@ bool copy_conflict_is_excluded(const struct replica *replica, const struct peer_
     const struct consensus_repair *response = &msg->message.as.repair;
     int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
 
-    return peer != QUORUM_NO_MEMBER && response->offset < replica->streams[peer].excluded_end &&
+    if (peer == QUORUM_NO_MEMBER || peer == copy_conflict_leader(replica)) {
+        return false;
+    }
+    return response->offset < replica->streams[peer].excluded_end &&
            response->rewrite_id == replica->streams[peer].excluded_rewrite_id;
 }
 

@@ -13,6 +13,9 @@
  *
  * The local replica is never excluded, so only batches that are damaged here are given up. An
  * exclusion ends when the peer restarts or rewrites a segment, or when no damage is left.
+ *
+ * Only the leader drops a loss. So a follower never excludes its leader, and instead repeats the
+ * first step with it, until the leader's own repair has ended.
  */
 #pragma once
 
@@ -42,6 +45,9 @@ void copy_conflict_on_refusal(struct copy_conflict *conflict,
                               const struct replica *replica,
                               const struct peer_msg *msg,
                               bool may_lack_marker);
+
+/** Return the leader among the peers, if @replica is a follower. Otherwise QUORUM_NO_MEMBER. */
+int32_t copy_conflict_leader(const struct replica *replica);
 
 /** Exclude peers after a second @conflict, at @offset, of a copy that ends at @offset_end. */
 void copy_conflict_exclude(const struct copy_conflict *conflict,

@@ -436,7 +436,10 @@ static void resolve_conflict(const struct replica_install *install)
     if (conflict->refused == 0 || response_count < replica->consensus.peer_count) {
         return;
     }
-    if (install->preferred == QUORUM_NO_MEMBER) {
+    if (copy_conflict_leader(replica) != QUORUM_NO_MEMBER) {
+        replica->has_copy_conflict = true;
+        replica->conflict_peer = copy_conflict_leader(replica);
+    } else if (install->preferred == QUORUM_NO_MEMBER) {
         replica->has_copy_conflict = true;
         replica->conflict_peer = conflict->refused_peer;
     } else {
