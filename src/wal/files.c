@@ -82,27 +82,13 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Copy from @identity whatever @files does not know yet about its WAL: the storage id (which
- * identifies the node's disk), the shard number and the file size. */
-static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
-{
-    if (files->identity.file_bytes == 0) {
-        files->identity.file_bytes = identity->file_bytes;
-    }
-    if (!files->has_identity) {
-        files->identity = *identity; /* Inspection accepts any identity. */
-        files->has_identity = true;
-    }
-}
-
 /* Return the generation that the header of a file's first flush in @block shows, or 0. */
 static uint64_t generation_of_first_flush(const struct wal_files *files, const uint8_t *block)
 {
     const struct wal_identity *identity = &files->identity;
     struct wal_flush_header header;
     uint64_t position = get_le64(block + 8);
-    bool is_valid = identity->file_bytes > 0 &&
-                    wal_file_position_of(identity, position) == WAL_FILE_DATA_POSITION &&
+    bool is_valid = wal_file_position_of(identity, position) == WAL_FILE_DATA_POSITION &&
                     wal_flush_header_decode(identity, position, block, &header);
     return is_valid ? wal_generation_of(identity, position) : 0;
 }
@@ -130,7 +116,6 @@ static enum pyr_err validate_headers(struct wal_files *files,
             file->headers_bad++;
             continue;
         }
-        identity_adopt(files, &headers[copy].identity);
         TRY(identity_check(files, &headers[copy], path, reterr));
         uint64_t generation = headers[copy].generation;
         generation_min = MIN(generation, generation_min);
@@ -311,17 +296,16 @@ enum pyr_err wal_files_open(struct wal_files *files,
                             const struct wal_files_options *options,
                             struct pyr_error *reterr)
 {
+    ASSERT(options->identity->file_bytes > 0);
+
     *files = (struct wal_files){
         .io = options->io,
+        .identity = *options->identity,
         .dir = options->dir,
         .is_direct = !options->without_direct,
         .is_read_only = options->is_read_only,
         .generation_next = 1,
     };
-    if (options->identity) {
-        files->identity = *options->identity;
-        files->has_identity = true;
-    }
     struct io_entries entries = {0};
     TRY(io_dir_list(files->io, files->dir, &entries, reterr));
     uint32_t count = 0;

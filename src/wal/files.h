@@ -76,7 +76,6 @@ struct wal_file {
 struct wal_files {
     struct io *io;
     struct wal_identity identity;
-    bool has_identity;
     const char *dir; /* Borrowed from the WAL. */
     bool is_direct;
     bool is_read_only;
@@ -92,9 +91,7 @@ struct wal_files {
 struct wal_files_options {
     struct io *io;
     const char *dir;
-    /* The WAL that the files must belong to, or NULL for any. Its file_bytes may be 0 if
-     * unknown. */
-    const struct wal_identity *identity;
+    const struct wal_identity *identity; /* The WAL that the files must belong to. */
     uint32_t rows_max; /* Capacity of the table of WAL files; raised if more files exist. */
     bool is_read_only; /* For offline inspection: never sync or modify a file. */
     bool without_direct;
