@@ -164,11 +164,18 @@ static bool has_bad_files(const struct wal_inspect *inspect,
         return true;
     }
     for (uint32_t index = 0; index < files->count; index++) {
+        const struct wal_file *file = &files->rows[index];
         char path[PATH_BYTES_MAX];
-        if (files->rows[index].is_damaged) {
-            wal_files_path(files, files->rows[index].slot, path);
+        wal_files_path(files, file->slot, path);
+        if (file->is_damaged) {
             (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX,
                            "'%s' is truncated, unreadable or has no intact header", path);
+            return true;
+        }
+        if (wal_files_find(files, file->generation) != file) {
+            (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX,
+                           "'%s' has the same generation (%llu) as another WAL file", path,
+                           (unsigned long long)file->generation);
             return true;
         }
     }

@@ -131,6 +131,46 @@ TEST(inspect, reports_a_damaged_spare)
     wal_case_deinit(&c);
 }
 
+/* Each row changes the headers of a spare, as if an operator had copied another file over it. */
+TEST(inspect, reads_past_a_misplaced_file_unless_it_is_foreign)
+{
+    static const struct {
+        struct wal_identity identity;
+        uint64_t generation;
+        enum pyr_err err;
+        const char *message;
+    } table[] = {
+        {{{9}, 7, CASE_FILE_BYTES}, 2, PYR_ERR_FOREIGN, "another data directory"},
+        {{{1, 2, 3}, 8, CASE_FILE_BYTES}, 2, PYR_ERR_FOREIGN, "or shard"},
+        {{{1, 2, 3}, 7, 128 << 10}, 2, PYR_ERR_CORRUPT, "file size"},
+        {{{1, 2, 3}, 7, CASE_FILE_BYTES}, 1, PYR_ERR_CORRUPT, "same generation"},
+    };
+
+    for (size_t row = 0; row < COUNT_OF(table); row++) {
+        const struct wal_file_header header = {.identity = table[row].identity,
+                                               .slot = 1,
+                                               .generation = table[row].generation,
+                                               .bytes = CASE_FILE_BYTES};
+        uint8_t block[BLOCK_BYTES];
+        struct wal_case c;
+        wal_case_killed_with(&c, 2);
+        wal_file_header_encode(&header, block);
+        wal_case_damage(&c, "00000001.wal", 0, (struct bytes){block, sizeof block});
+        wal_case_damage(&c, "00000001.wal", BLOCK_BYTES, (struct bytes){block, sizeof block});
+
+        struct findings found = look(&c);
+
+        bool is_foreign = table[row].err == PYR_ERR_FOREIGN;
+        CHECK_INT(found.err, is_foreign ? PYR_ERR_FOREIGN : PYR_OK);
+        CHECK_INT(found.entries, is_foreign ? 0 : 2);
+        CHECK(is_foreign || found.end.is_corrupt);
+        CHECK_INT(wal_case_open(&c), table[row].err);
+        CHECK(strstr(c.error.message, table[row].message));
+        CHECK(strstr(c.error.message, "00000001.wal"));
+        wal_case_deinit(&c);
+    }
+}
+
 TEST(inspect, refuses_without_a_checkpoint)
 {
     struct wal_case c;
