@@ -412,6 +412,8 @@ static void check_failed(struct session *session)
     CHECK_INT(reason.code, PYR_ERR_IO);
     CHECK(strstr(reason.message, "/0") != NULL);
     CHECK_INT(session_append(session), PYR_ERR_FAILED);
+    CHECK_INT(wal_checkpoint_begin(session->wal, bytes_of_text("body"), position, NULL),
+              PYR_ERR_FAILED);
     session_poll(session);
     CHECK(wal_durable_position(session->wal) == position);
 }

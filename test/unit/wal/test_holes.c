@@ -3,6 +3,7 @@
  * Tests how replay passes holes, what summaries say about them, and the renewal of a damaged WAL.
  */
 #include "unit/wal/wal_case.h"
+#include "wal/dual_copy_file.h"
 
 static const char first_file[] = "00000000.wal";
 
@@ -116,6 +117,54 @@ TEST(holes, are_described_by_a_later_summary)
     }
 }
 
+/* Make one flush with an entry for each of @count logs, whose ids start at @first. */
+static void flush_logs(struct wal_case *c, uint32_t first, uint32_t count)
+{
+    for (uint32_t log = first; log < first + count; log++) {
+        append_to(c, log, "", log);
+    }
+    wal_case_wait(c, wal_sync(c->wal));
+}
+
+/* WAL-11. A full summary forgets the older flushes. If one flush alone has too many logs, replay
+ * must not believe that it knows them all. */
+TEST(holes, are_described_only_if_the_summary_had_space_for_their_logs)
+{
+    enum { FULL = WAL_SUMMARY_LOGS_MAX, FIRST_LOST = 1000 };
+
+    static const struct {
+        uint32_t earlier_count;
+        uint32_t lost_count;
+        bool is_described;
+    } table[] = {{FULL, 1, true}, {300, 300, true}, {1, FULL - 1, true}, {1, FULL + 1, false}};
+
+    for (size_t row = 0; row < COUNT_OF(table); row++) {
+        struct wal_case c;
+        wal_case_init(&c);
+        c.options.file_bytes = 4 * CASE_FILE_BYTES;
+        wal_case_start(&c);
+        flush_logs(&c, 1, table[row].earlier_count);
+        int64_t position = (int64_t)(wal_durable_position(c.wal) % c.options.file_bytes);
+        flush_logs(&c, FIRST_LOST, table[row].lost_count);
+        int64_t end = (int64_t)(wal_durable_position(c.wal) % c.options.file_bytes);
+        wal_case_durable(&c, "next");
+        wal_case_kill(&c);
+        for (; position < end; position += BLOCK_BYTES) {
+            zero_block(&c, position);
+        }
+
+        wal_case_renew(&c);
+
+        uint32_t listed_count = 0;
+        for (size_t index = 0; index < c.replayed_count; index++) {
+            listed_count += c.replayed[index].number >= FIRST_LOST;
+        }
+        CHECK_INT(c.report.unknown_end == 0, table[row].is_described);
+        CHECK_INT(listed_count == table[row].lost_count, table[row].is_described);
+        wal_case_deinit(&c);
+    }
+}
+
 TEST(holes, leave_one_copy_of_a_doubled_entry)
 {
     for (int block = 0; block < 2; block++) {
@@ -181,6 +230,26 @@ TEST(holes, do_not_arise_from_lost_file_headers_or_a_lost_run_number)
     wal_case_kill(&c);
     wal_case_start(&c);
     CHECK_TEXT(wal_case_texts(&c), "new");
+    wal_case_deinit(&c);
+}
+
+TEST(holes, do_not_arise_from_a_run_file_of_the_wrong_length)
+{
+    static alignas(BLOCK_BYTES) uint8_t image[BLOCK_BYTES];
+    const struct wal_identity identity = {.storage_id = {1, 2, 3}, .shard = 7};
+    struct wal_case c;
+    wal_case_killed_with(&c, 2);
+    c.options.may_create = false;
+    wal_dual_file_seal((struct bytes_mut){image, sizeof image}, WAL_DUAL_FILE_RUN, &identity, 8);
+    CHECK_INT(wal_dual_file_write(c.io, c.options.dir, WAL_DUAL_FILE_RUN,
+                                  (struct bytes){image, sizeof image}, NULL),
+              PYR_OK);
+
+    wal_case_renew(&c);
+
+    CHECK(strstr(c.report.damage, "/run' is missing or damaged"));
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
+    CHECK_INT(c.report.holes, 0);
     wal_case_deinit(&c);
 }
 

@@ -171,6 +171,55 @@ TEST(inspect, reads_past_a_misplaced_file_unless_it_is_foreign)
     }
 }
 
+/* Encode the only entry of the second flush again, with @kind and @flags and a valid checksum. */
+static void rewrite_entry(struct wal_case *c, enum wal_entry_kind kind, uint8_t flags)
+{
+    const struct wal_identity identity = {{1, 2, 3}, 7, CASE_FILE_BYTES};
+    uint8_t before[BLOCK_BYTES];
+    uint8_t after[BLOCK_BYTES];
+    struct wal_flush_header header;
+    struct wal_entry_view view;
+
+    wal_case_read(c, first_file, place(1), (struct bytes_mut){before, sizeof before});
+    CHECK(
+        wal_flush_header_decode(&identity, CASE_FILE_BYTES + (uint64_t)place(1), before, &header));
+    const uint64_t seed = wal_entry_seed(
+        &identity, &(struct wal_flush_location){header.position, header.run, header.sequence});
+    CHECK(wal_entry_decode((struct bytes){before, sizeof before}, WAL_FLUSH_HEADER_BYTES, seed,
+                           &view));
+    memcpy(after, before, sizeof after);
+    view.entry.kind = kind;
+    wal_entry_encode(&view.entry, flags, seed, after, WAL_FLUSH_HEADER_BYTES);
+    wal_case_damage(c, first_file, place(1), (struct bytes){after, sizeof after});
+}
+
+TEST(inspect, ends_at_an_entry_of_an_unknown_kind)
+{
+    struct wal_case c;
+    wal_case_killed_with(&c, 3);
+    rewrite_entry(&c, (enum wal_entry_kind)0, 0);
+
+    struct findings found = look(&c);
+
+    CHECK_INT(found.err, PYR_ERR_CORRUPT);
+    CHECK_INT(found.entries, 1);
+    CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
+    wal_case_deinit(&c);
+}
+
+TEST(inspect, lists_an_entry_that_replay_cannot_decompress)
+{
+    struct wal_case c;
+    wal_case_killed_with(&c, 3);
+    rewrite_entry(&c, WAL_ENTRY_APPEND, WAL_ENTRY_COMPRESSED);
+
+    CHECK_INT(look(&c).entries, 3);
+
+    CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
+    CHECK(strstr(c.error.message, "cannot be decompressed"));
+    wal_case_deinit(&c);
+}
+
 TEST(inspect, refuses_without_a_checkpoint)
 {
     struct wal_case c;

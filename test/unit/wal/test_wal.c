@@ -222,6 +222,26 @@ TEST(wal_checkpoint, returns_its_body_and_shortens_replay)
     wal_case_deinit(&c);
 }
 
+TEST(wal_checkpoint, refuses_a_huge_body_and_has_no_result_while_it_runs)
+{
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_durable(&c, "one");
+    const uint64_t position = wal_durable_position(c.wal);
+    const struct bytes body = bytes_of_text("body");
+    const struct bytes huge = {body.data, (size_t)WAL_CHECKPOINT_BYTES_MAX + 1};
+
+    CHECK_INT(wal_checkpoint_begin(c.wal, huge, position, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wal_checkpoint_begin(c.wal, body, position, NULL), PYR_OK);
+    CHECK_INT(wal_checkpoint_result(c.wal, NULL), PYR_ERR_BUSY);
+
+    wal_case_stop(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(c.body, "body");
+    wal_case_deinit(&c);
+}
+
 /* A checkpoint resumes at or below its position, so no later entry is lost. */
 TEST(wal_checkpoint, never_resumes_above_its_position)
 {
@@ -474,6 +494,22 @@ TEST(wal_open, rejects_invalid_options)
         CHECK_INT(wal_case_open(&c), PYR_ERR_INVALID);
         wal_case_deinit(&c);
     }
+}
+
+TEST(wal_open, rejects_a_path_that_cannot_be_its_directory)
+{
+    char long_path[PATH_BYTES_MAX] = {0};
+    struct wal_case c;
+    wal_case_killed_with(&c, 1);
+    memset(long_path, 'x', sizeof long_path - 8);
+
+    c.options.dir = backend_path(c.options.dir, "run");
+    CHECK_INT(wal_case_open(&c), PYR_ERR_INVALID);
+    CHECK(strstr(c.error.message, "is not a directory"));
+    c.options.dir = long_path;
+    CHECK_INT(wal_case_open(&c), PYR_ERR_INVALID);
+    CHECK(strstr(c.error.message, "too long"));
+    wal_case_deinit(&c);
 }
 
 /* A device with larger blocks could tear data outside the block being written. */
