@@ -77,9 +77,6 @@ int32_t consensus_retain_peer(struct consensus *consensus, int32_t member)
     if (member != CONSENSUS_NON_MEMBER_SENDER) {
         return member;
     }
-    if (consensus->leader == CONSENSUS_NON_MEMBER_LEADER) {
-        consensus->leader = QUORUM_NO_MEMBER;
-    }
     if (consensus->vote.candidate == CONSENSUS_NON_MEMBER_LEADER) {
         voter_set_candidate(consensus, QUORUM_NO_MEMBER);
     }
