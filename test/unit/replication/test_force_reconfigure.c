@@ -107,6 +107,27 @@ TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
     CHECK_INT(survivor.consensus.rollback.previous_log_end.end, PREVIOUS_END);
 }
 
+TEST(force_reconfigure, without_accepted_loss_is_rejected_whether_or_not_a_quorum_remains)
+{
+    static struct voter_case survivor;
+    struct pyr_error error = {0};
+    int64_t missing = 0;
+    struct consensus_start start =
+        voter_case_prepare(&survivor, 0, epoch_of(2, (struct node_id){1}), END);
+    consensus_init(&survivor.consensus, &start);
+
+    for (int32_t count = 1; count <= 2; count++) {
+        const struct consensus_force_request request = {others, count, 0, true};
+
+        CHECK_INT(consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns,
+                                              &missing, &error),
+                  PYR_ERR_CONDITION);
+
+        CHECK_INT(strstr(error.message, "--accept-loss") != NULL, count == 2);
+        CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
+    }
+}
+
 /* A node that returns with a new disk counts like any other voter. */
 TEST(force_reconfigure, excludes_disks_not_nodes)
 {

@@ -97,3 +97,24 @@ TEST(install_snapshot, never_discards_conflicting_committed_data)
     CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == NULL);
     CHECK_INT(lagging.consensus.role, CONSENSUS_STOPPED);
 }
+
+/* RPL-1: the rejection tells the old leader that it is deposed. */
+TEST(install_snapshot, is_rejected_if_it_comes_from_a_deposed_leader)
+{
+    static struct voter_case lagging;
+    struct consensus_start start = voter_case_prepare(&lagging, 1, epoch_at(1), OWN_END);
+    start.promised_epoch = epoch_at(4);
+    consensus_init(&lagging.consensus, &start);
+
+    deliver_snapshot(&lagging, LOG_START);
+
+    CHECK_INT(lagging.consensus.effect_count, 1);
+    CHECK_INT(lagging.effects[0].kind, CONSENSUS_EFFECT_SEND);
+    const struct consensus_message *response = &lagging.effects[0].message;
+    CHECK_INT(response->kind, CONSENSUS_APPEND_RESPONSE);
+    CHECK_INT(response->epoch, epoch_at(3));
+    CHECK_INT(response->promised_epoch, epoch_at(4));
+    CHECK(response->as.response.outcome != CONSENSUS_OUTCOME_MATCHED);
+    CHECK_INT(lagging.consensus.epochs.offset_end, OWN_END);
+    CHECK_INT(lagging.consensus.leader, QUORUM_NO_MEMBER);
+}

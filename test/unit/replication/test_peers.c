@@ -296,3 +296,23 @@ TEST(peers, serve_non_members)
                   table[row].is_served);
     }
 }
+
+/* After TIMEOUT_NOW, the leader cannot hold a lease in this epoch, so it needs a new one. */
+TEST(leader, steps_down_after_a_failed_transfer_if_it_cannot_campaign)
+{
+    const struct quorum_config config = config_of("ABC", "");
+
+    for (uint32_t epochs_max = 1; epochs_max <= 2; epochs_max++) {
+        init_leader(&config, NULL);
+        fixture.consensus.epochs.count_max = epochs_max;
+        fixture.consensus.leadership.successor = 1;
+        fixture.consensus.leadership.has_sent_timeout_now = true;
+        fixture.consensus.deadline_ns = TIMEOUT_NS;
+
+        consensus_step(&fixture.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                                                     .now_ns = TIMEOUT_NS + 1});
+
+        CHECK_INT(fixture.consensus.role,
+                  epochs_max == 1 ? CONSENSUS_FOLLOWER : CONSENSUS_CANDIDATE);
+    }
+}

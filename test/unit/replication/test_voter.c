@@ -337,3 +337,100 @@ TEST(voter, a_candidate_ignores_a_voter_whose_committed_batch_it_lacks)
         CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_PERSIST_EPOCH), round == 2);
     }
 }
+
+/* Advance to the next deadline of @voter, and return that time. */
+static uint64_t time_out(struct voter_case *voter)
+{
+    uint64_t now_ns = consensus_deadline_ns(&voter->consensus);
+
+    consensus_step(&voter->consensus,
+                   &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME, .now_ns = now_ns});
+    return now_ns;
+}
+
+/* It could not begin its epoch if it won. */
+TEST(candidate, does_not_campaign_while_its_epoch_table_is_full)
+{
+    struct voter_case voter;
+    struct consensus_start start = voter_case_prepare(&voter, 1, epoch_at(1, 1), 10);
+    start.epochs.count_max = 1;
+    consensus_init(&voter.consensus, &start);
+
+    uint64_t now_ns = time_out(&voter);
+
+    CHECK_INT(voter.consensus.role, CONSENSUS_FOLLOWER);
+    CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_SEND), 0);
+    CHECK(consensus_deadline_ns(&voter.consensus) > now_ns + TIMEOUT_NS);
+    voter.consensus.epochs.count_max = 2;
+    (void)time_out(&voter);
+    CHECK_INT(voter.consensus.role, CONSENSUS_CANDIDATE);
+}
+
+/* The responses so far are indexed by the old configuration. */
+TEST(candidate, gives_up_when_its_configuration_changes)
+{
+    struct voter_case voter;
+    voter_init(&voter);
+    uint64_t now_ns = time_out(&voter);
+    const struct consensus_envelope from = {.from = voter.config.voters[0]};
+    const struct consensus_message grant = {.kind = CONSENSUS_PREVOTE_RESPONSE,
+                                            .epoch = voter.consensus.campaign.epoch,
+                                            .as.vote_response = {.is_granted = true}};
+    CHECK_INT(voter.consensus.role, CONSENSUS_CANDIDATE);
+
+    consensus_step(&voter.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
+                                                               .now_ns = now_ns,
+                                                               .offset_end = 10,
+                                                               .config = &voter.config});
+    voter_case_deliver(&voter.consensus, now_ns, &from, &grant);
+
+    CHECK_INT(voter.consensus.role, CONSENSUS_FOLLOWER);
+    CHECK_INT(voter.consensus.promised_epoch, epoch_at(1, 1));
+}
+
+/* A replica remembers only one peer outside its configuration. The next such peer, here the same
+ * node with another disk, must not inherit the vote. */
+TEST(voter, repeats_a_vote_for_a_non_member_only_to_the_same_replica)
+{
+    for (uint8_t disk = 4; disk <= 5; disk++) {
+        struct voter_case voter;
+        voter_init(&voter);
+        const int32_t epoch = epoch_at(2, 4);
+        const struct quorum_position log = {epoch_at(1, 1), 10};
+        const struct consensus_envelope candidate = {.from = {.node = {4}, .storage = {{4}}}};
+        const struct consensus_envelope leader = {.from = {.node = {4}, .storage = {{disk}}}};
+        const struct consensus_message vote = {.kind = CONSENSUS_VOTE,
+                                               .epoch = epoch,
+                                               .as.vote_request.log = log};
+        const struct consensus_message append = {
+            .kind = CONSENSUS_APPEND,
+            .epoch = epoch,
+            .as.batches = {.before = log, .epoch = log.epoch, .offset_end = log.end}};
+        voter_case_deliver(&voter.consensus, 2 * TIMEOUT_NS, &candidate, &vote);
+        durable(&voter, epoch);
+        CHECK(is_granted(&voter));
+
+        voter_case_deliver(&voter.consensus, 3 * TIMEOUT_NS, &leader, &append);
+        voter_case_deliver(&voter.consensus, 3 * TIMEOUT_NS, &leader, &vote);
+
+        CHECK_INT(is_granted(&voter), disk == 4);
+    }
+}
+
+/* The leader of the epoch in which the records went missing still has them. A later one may not. */
+TEST(voter, forgets_a_gap_only_when_the_leader_of_that_time_returns)
+{
+    for (int32_t round = 1; round <= 2; round++) {
+        struct voter_case voter;
+        voter_init(&voter);
+        voter.consensus.loss.gap_end.offset = 20;
+        voter.consensus.loss.gap_epoch = epoch_at(1, 1);
+
+        consensus_step(&voter.consensus,
+                       &(struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
+                                                 .now_ns = 2 * TIMEOUT_NS,
+                                                 .epoch = epoch_at(round, 1)});
+
+        CHECK_INT(voter.consensus.loss.gap_end.offset, round == 1 ? 0 : 20);
+    }
+}
