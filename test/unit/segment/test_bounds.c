@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the maximum segment size and the digest entries at stride boundaries (segment/append.c,
- * segment/chain.c).
+ * Tests the maximum segment size, the digest entries at stride boundaries and the end of the
+ * bypassed blocks (segment/append.c, segment/chain.c, segment/bypass.c).
  */
 #include "base/limits.h"
 #include "lib/case.h"
 #include "log_case.h"
+#include "segment/bypass.h"
+#include "segment/internal.h"
 #include "unit/io/backend.h"
 
 static void setup(struct log_case *subject, int64_t segment_bytes)
@@ -101,5 +103,29 @@ TEST(digest_index, exist_at_every_stride_boundary)
     CHECK(multiple > log_case_end(&subject)); /* None is missing. */
     CHECK_INT(multiple, 5 * SEGMENT_STRIDE_OFFSETS);
     free(data);
+    teardown(&subject);
+}
+
+/* The blocks of several batches bypass the WAL as one range, and a new leader may cut into it. */
+TEST(segment_bypass, pins_only_the_whole_blocks_before_a_truncation)
+{
+    struct log_case subject;
+    setup(&subject, 1 << 20);
+    CHECK_INT(log_case_append(&subject, 1), PYR_OK);
+    struct segment_log *log = subject.log;
+    CHECK_INT(segment_bypass_reserve(log), PYR_OK);
+    segment_bypass_add(log, BLOCK_BYTES, (size_t)4 * BLOCK_BYTES);
+
+    CHECK(segment_bypass_truncate(log, (3 * BLOCK_BYTES) + 100));
+    CHECK_INT(log->bypass.pinned_end, 5 * BLOCK_BYTES);
+    segment_bypass_settle(log);
+    CHECK_INT(log->bypass.pinned_end, 3 * BLOCK_BYTES);
+
+    /* The segment stays open until the batches of those blocks are appended or gone. */
+    CHECK_INT(segment_log_close_at(log, 0), 0);
+    CHECK(log->bypass.is_closing);
+    CHECK(segment_bypass_truncate(log, BLOCK_BYTES));
+    segment_bypass_settle(log);
+    CHECK_INT(segment_log_close_at(log, 0), log_case_end(&subject));
     teardown(&subject);
 }

@@ -260,6 +260,171 @@ TEST(segment_damage, of_a_short_segment_lets_a_replica_open)
     sim_disk_destroy(sample_log.disk);
 }
 
+/* -- Segments that do not fit together -- */
+
+enum { PLAIN_BATCHES = 60, PLAIN_RECORDS = 3 * PLAIN_BATCHES };
+
+/* A closed log of three segments, none of them compacted. */
+struct plain_log {
+    struct sim_disk *disk;
+    struct sim *sim;
+    struct log_case log;
+    int64_t bases[3];
+};
+
+/* Logs with a different @timestamp_ms have the same layout, but other running hashes. */
+static void plain_log_create(struct plain_log *plain, int64_t timestamp_ms)
+{
+    plain->disk = sim_disk_create();
+    plain->sim = sim_create(&(struct sim_options){.disk = plain->disk, .seed = 5});
+    log_case_init(&plain->log, sim_io(plain->sim), "/log", 10000);
+    plain->log.value_bytes = 100;
+    plain->log.timestamp_ms = timestamp_ms;
+    CHECK_INT(log_case_open(&plain->log), PYR_OK);
+    CHECK_INT(log_case_append(&plain->log, PLAIN_BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&plain->log), PYR_OK);
+    CHECK_INT(plain->log.log->count, COUNT_OF(plain->bases));
+    for (size_t index = 0; index < COUNT_OF(plain->bases); index++) {
+        plain->bases[index] = plain->log.log->rows[index]->info.identity.offset_base;
+    }
+    log_case_close(&plain->log);
+}
+
+static void plain_log_destroy(struct plain_log *plain)
+{
+    log_case_close(&plain->log);
+    sim_destroy(plain->sim);
+    sim_disk_destroy(plain->disk);
+}
+
+static void remove_segment(struct log_case *log, int64_t base)
+{
+    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+}
+
+static void expect_open_error(struct log_case *log, enum pyr_err err, const char *text)
+{
+    CHECK_INT(log_case_open(log), err);
+    if (!strstr(log->error.message, text)) {
+        fail_msg("expected '%s' in: %s", text, log->error.message);
+    }
+}
+
+/* Verify @log up to its recovery point, and return the first finding, which must contain @text. */
+static struct segment_finding expect_finding(struct log_case *log, const char *text)
+{
+    static struct segment_verify_result result;
+    const struct recovery_point expected = {.offset_end = log->recovery_point.offset,
+                                            .has_end_digest = true,
+                                            .digest = log->recovery_point.digest};
+
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_OK);
+    if (result.finding_count == 0 || !strstr(result.findings[0].text, text)) {
+        fail_msg("expected '%s' in: %s", text, result.findings[0].text);
+    }
+    return result.findings[0];
+}
+
+/* SEG-7. Each file is intact, as after a restore that has mixed two backups. */
+TEST(segment_damage, of_a_segment_from_another_history_is_detected)
+{
+    for (size_t index = 1; index < 3; index++) {
+        struct plain_log plain;
+        struct plain_log other;
+        plain_log_create(&plain, 1000);
+        plain_log_create(&other, 2000);
+        for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+            const char *path = log_case_path(&plain.log, plain.bases[index], kind);
+            size_t count = 0;
+            uint8_t *data = log_case_load(other.log.io, path, &count);
+            log_case_poke(plain.log.io, path, 0, (struct bytes){data, count});
+            free(data);
+        }
+
+        CHECK_INT(expect_finding(&plain.log, "does not continue").segment, plain.bases[index]);
+        expect_open_error(&plain.log, PYR_ERR_CORRUPT, "does not continue");
+
+        plain_log_destroy(&other);
+        plain_log_destroy(&plain);
+    }
+}
+
+TEST(segment_damage, of_missing_segments_at_either_end_is_detected)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+
+    remove_segment(&plain.log, plain.bases[0]);
+    (void)expect_finding(&plain.log, "must include offset 0");
+    expect_open_error(&plain.log, PYR_ERR_CORRUPT, "must include offset 0");
+
+    remove_segment(&plain.log, plain.bases[1]);
+    remove_segment(&plain.log, plain.bases[2]);
+    (void)expect_finding(&plain.log, "should reach 180");
+    expect_open_error(&plain.log, PYR_ERR_CORRUPT, "known to have reached offset 180");
+    plain_log_destroy(&plain);
+}
+
+/* The recovery point comes from a checkpoint, which may belong to other files. */
+TEST(segment_recover, refuses_a_recovery_point_that_cannot_be_the_log_end)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+
+    log->start = PLAIN_RECORDS + 1;
+    expect_open_error(log, PYR_ERR_INVALID, "below the log start");
+    log->start = 0;
+    log->recovery_point.offset--;
+    expect_open_error(log, PYR_ERR_INVALID, "inside a batch");
+    log->recovery_point.offset++;
+    CHECK_INT(log_case_open(log), PYR_OK);
+    CHECK_INT(log_case_read(log, 0, 5000), PLAIN_RECORDS);
+
+    log->key = "overwritten";
+    CHECK_INT(log_case_append(log, PLAIN_BATCHES), PYR_OK);
+    const struct segment_end compacted = segment_log_end(log->log);
+    CHECK_INT(log_case_append(log, PLAIN_BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(log), PYR_OK);
+    compact_below(log, log->recovery_point.segment);
+    log_case_close(log);
+    log->recovery_point = compacted;
+    expect_open_error(log, PYR_ERR_CORRUPT, "must not be compacted");
+    plain_log_destroy(&plain);
+}
+
+/* A crash may lose the files of the segment after the last sealed one, or leave many more. */
+TEST(segment_recover, ends_at_a_sealed_segment_whatever_follows_it)
+{
+    static const uint32_t later_counts[] = {0, SEGMENT_REMOVE_MAX + 2};
+
+    for (size_t index = 0; index < COUNT_OF(later_counts); index++) {
+        struct plain_log plain;
+        plain_log_create(&plain, 1000);
+        struct log_case *log = &plain.log;
+        const struct segment_end end = log->recovery_point;
+        log->options.segment_bytes_max = 1;
+        CHECK_INT(log_case_open(log), PYR_OK);
+        CHECK_INT(log_case_append(log, later_counts[index] + 1), PYR_OK);
+        CHECK_INT(log_case_sync(log), PYR_OK);
+        log_case_close(log);
+        remove_segment(log, end.offset);
+        log->recovery_point = end;
+
+        CHECK_INT(log_case_open(log), PYR_OK);
+
+        CHECK_INT(log->report.files_removed, later_counts[index]);
+        CHECK_INT(log->log->rows[2]->state, SEGMENT_STATE_SEALED);
+        CHECK_INT(log_case_append(log, 2), PYR_OK);
+        CHECK_INT(log_case_sync(log), PYR_OK);
+        log_case_close(log);
+        CHECK_INT(log_case_open(log), PYR_OK);
+        CHECK_INT(log->report.segments, 3 + 2);
+        CHECK_INT(log_case_read(log, 0, 5000), PLAIN_RECORDS + 6);
+        plain_log_destroy(&plain);
+    }
+}
+
 /* -- Verification and scrubbing -- */
 
 static uint64_t findings_of(struct sim_disk *disk, struct segment_verify_result *result)
@@ -315,6 +480,39 @@ TEST(segment_verify, finds_damage_offline)
 
     CHECK_INT(missed, 0);
     sim_disk_destroy(sample_log.disk);
+}
+
+/* The checkpoint may be at the log end, or before later batches. */
+TEST(segment_verify, compares_the_running_hash_with_the_checkpoint)
+{
+    for (uint32_t later_count = 0; later_count < 2; later_count++) {
+        struct plain_log plain;
+        plain_log_create(&plain, 1000);
+        struct log_case *log = &plain.log;
+        const struct segment_end end = log->recovery_point;
+        CHECK_INT(log_case_open(log), PYR_OK);
+        CHECK_INT(log_case_append(log, later_count), PYR_OK);
+        CHECK_INT(log_case_sync(log), PYR_OK);
+        log_case_close(log);
+
+        log->recovery_point = end;
+        log->recovery_point.digest ^= 1;
+
+        CHECK(!expect_finding(log, "differs from the checkpoint's hash").is_recoverable);
+        plain_log_destroy(&plain);
+    }
+}
+
+TEST(segment_verify, reports_a_damaged_index_entry_as_recoverable)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+
+    CHECK(sim_disk_flip(plain.disk, log_case_path(&plain.log, 0, SEGMENT_KIND_DIGEST),
+                        digest_entry_position(1), 0));
+
+    CHECK(expect_finding(&plain.log, ".digest").is_recoverable);
+    plain_log_destroy(&plain);
 }
 
 /* The error must name the corrupt file. */

@@ -10,6 +10,7 @@
 #include "log_case.h"
 #include "record/batch.h"
 #include "segment/direct_reader.h"
+#include "segment/internal.h"
 #include "segment/resident_index.h"
 #include "sim/io/io.h"
 
@@ -369,6 +370,70 @@ TEST(segment_read, verifies_against_the_nearest_entry)
     CHECK(fixture.reads <= 10);
     CHECK_INT(fixture.cursor.next_entry.offset, 309);
     teardown(&fixture);
+}
+
+static enum pyr_err find_time(struct fixture *fixture, int64_t timestamp_ms, int64_t *ret_offset)
+{
+    struct segment_view view;
+
+    CHECK_INT(segment_log_view(fixture->log.log, 0, &view, NULL), PYR_OK);
+    enum pyr_err err = segment_view_find_time(&view, timestamp_ms, ret_offset, &fixture->log.error);
+    segment_log_view_release(fixture->log.log, &view);
+    return err;
+}
+
+/* A search by time bisects the index. Batch N has the timestamp 1000 + 10 * N. */
+TEST(digest_index, bisects_past_corrupt_entries_unless_there_are_too_many)
+{
+    enum { BATCHES = 400 };
+
+    struct fixture fixture;
+    int64_t offset = 0;
+    setup_filled(&fixture, BATCHES, 1500);
+    CHECK_INT(find_time(&fixture, 1000 + (10 * BATCHES), &offset), PYR_ERR_OUT_OF_RANGE);
+
+    for (uint32_t slot = BATCHES / 2 - 1; slot < BATCHES / 2 + 5; slot++) {
+        corrupt_entry(&fixture, slot);
+        for (int64_t batch = 0; batch < BATCHES; batch += 67) {
+            CHECK_INT(find_time(&fixture, 1000 + (10 * batch), &offset), PYR_OK);
+            CHECK_INT(offset, 3 * batch);
+        }
+    }
+
+    static const uint8_t zeros[BATCHES / 2 * DIGEST_ENTRY_BYTES];
+    log_case_poke(fixture.log.io, log_case_path(&fixture.log, 0, SEGMENT_KIND_DIGEST),
+                  digest_entry_position(1), (struct bytes){zeros, sizeof zeros});
+    CHECK_INT(find_time(&fixture, 2000, &offset), PYR_ERR_CORRUPT);
+    CHECK(strstr(fixture.log.error.message, ".digest"));
+    teardown(&fixture);
+}
+
+/* Another program truncates the .log at a batch boundary while the log is open. */
+TEST(segment_read, reports_a_truncated_file)
+{
+    for (int turn = 0; turn < 4; turn++) {
+        struct fixture fixture;
+        setup(&fixture);
+        log_case_close(&fixture.log);
+        fixture.log.options.use_mmap = turn % 2 == 1;
+        CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+        fixture.log.value_bytes = turn < 2 ? 10 : 1500;
+        CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+        const struct segment_end cut = segment_log_end(fixture.log.log);
+        CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+        segment_log_roll_soon(fixture.log.log);
+        CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+        CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+        file_cache_evict(&fixture.log.files, fixture.log.log->rows[0]);
+
+        CHECK(sim_disk_truncate(fixture.disk, log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG),
+                                cut.bytes));
+
+        CHECK_INT(log_case_read(&fixture.log, cut.offset, 5000), -1);
+        CHECK_INT(fixture.log.error.code, PYR_ERR_CORRUPT);
+        CHECK(strstr(fixture.log.error.message, "truncated"));
+        teardown(&fixture);
+    }
 }
 
 /* -- Uncached reads -- */
