@@ -107,7 +107,7 @@ struct recovery_point {
     int64_t segment_base;
     const struct segment_epoch *epochs;
     size_t epoch_count;
-    const struct segment_copies *copies; /* Required with `is_only_copy` and `boundaries`. */
+    const struct segment_copies *copies; /* Required with `boundaries`. */
     int64_t cleaned_to;                  /* Compaction has processed the offsets below this one. */
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
      * (segment/bypass.h). The caller calls segment_log_trim() afterward. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
- * segment/repair/gap.c, and what recovery and compaction do with gaps.
+ * segment/repair/gap.c and recreate.c, and what recovery, compaction and the search for aborted
+ * transactions do with gaps.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/strbuf.h"
+#include "io/by_path.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
@@ -19,6 +21,9 @@
 #include "segment/internal.h"
 #include "segment/repair/install.h"
 #include "segment/repair/mirror.h"
+#include "segment/repair/reassemble.h"
+#include "segment/repair/recreate.h"
+#include "segment/repair/verify.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
@@ -30,7 +35,7 @@ struct fixture {
     struct log_case log;
 };
 
-static void setup(struct fixture *fixture)
+static void setup_empty(struct fixture *fixture)
 {
     fixture->disk = sim_disk_create();
     fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 5});
@@ -39,6 +44,11 @@ static void setup(struct fixture *fixture)
     fixture->log.value_bytes = 100;
     fixture->log.epoch = 2;
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
+}
+
+static void setup(struct fixture *fixture)
+{
+    setup_empty(fixture);
     CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
     CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
     CHECK_INT(segment_log_segments(fixture->log.log), 3);
@@ -233,6 +243,199 @@ TEST(segment_gap, a_truncated_segment_keeps_its_offsets)
     }
 }
 
+static enum pyr_err next_of_no_copies(void *ctx,
+                                      struct intact_batch *ret_batch,
+                                      struct pyr_error *reterr)
+{
+    (void)ctx;
+    (void)reterr;
+    *ret_batch = (struct intact_batch){0};
+    return PYR_OK;
+}
+
+static void rewind_no_copies(void *ctx)
+{
+    (void)ctx;
+}
+
+/* Delete the .digest of the first two segments, and open the log as a replica does whose checkpoint
+ * has forgotten their epochs. */
+static void reopen_without_digests(struct fixture *fixture)
+{
+    static const struct segment_copies copies = {NULL, next_of_no_copies, rewind_no_copies};
+    struct log_case *log = &fixture->log;
+    const struct segment_end end = log->recovery_point;
+    const struct recovery_point point = {
+        .offset_end = end.offset,
+        .has_end_digest = true,
+        .digest = end.digest,
+        .epoch = end.epoch,
+        .may_repair = true,
+        .boundaries[BOUNDARY_FIRST] = log->log->rows[0]->info.start,
+        .boundaries[BOUNDARY_END] = segment_log_end_entry(log->log),
+        .position = end.bytes,
+        .segment_base = end.segment,
+        .copies = &copies};
+
+    for (size_t index = 0; index < 2; index++) {
+        int64_t base = log->log->rows[index]->info.identity.offset_base;
+        CHECK_INT(io_remove(log->io, log_case_path(log, base, SEGMENT_KIND_DIGEST)), 0);
+    }
+    log_case_close(log);
+    CHECK_INT(segment_log_open(&log->options, &point, &log->report, &log->log, NULL), PYR_OK);
+    log->log->is_only_copy = true; /* Lets reads pass gaps. */
+}
+
+/* The first segment has lost its last batch. If the next .log starts with a later epoch, the epoch
+ * at which the first one ended is unknown, so the two become one segment. */
+TEST(segment_gap, reassembly_ends_a_segment_only_where_its_epoch_is_certain)
+{
+    for (int32_t epoch = 2; epoch <= 3; epoch++) {
+        struct fixture fixture;
+        setup_empty(&fixture);
+        CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+        const struct segment_end first = segment_log_end(fixture.log.log);
+        fixture.log.epoch = epoch;
+        for (int segment = 1; segment < 3; segment++) {
+            segment_log_roll_soon(fixture.log.log);
+            CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+        }
+        CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), first.bytes - 1, 0));
+
+        reopen_without_digests(&fixture);
+
+        CHECK_INT(segment_log_segments(fixture.log.log), epoch == 2 ? 3 : 2);
+        const struct segment_loss loss = survey(&fixture);
+        CHECK_INT(loss.record_count, BATCH_RECORDS);
+        CHECK_INT(loss.end.value, first.offset);
+        teardown(&fixture);
+    }
+}
+
+/* A misdirected write has repeated two batches. Without an index, either copy may be wrong. */
+TEST(segment_gap, reassembly_refuses_a_file_that_has_an_offset_twice)
+{
+    struct fixture fixture;
+    size_t count = 0;
+    setup(&fixture);
+    uint8_t *file = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+    const struct bytes batches = {file,
+                                  (size_t)2 * batch_header_of((struct bytes){file, count}).bytes};
+    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, 0), (int64_t)batches.count, batches));
+
+    reopen_without_digests(&fixture);
+
+    const struct segment_loss loss = survey(&fixture);
+    CHECK_INT(loss.first.value, 0);
+    CHECK_INT(loss.record_count, fixture.log.recovery_point.segment);
+    CHECK_INT(fixture.log.report.quarantine_total, 2);
+    free(file);
+    teardown(&fixture);
+}
+
+/* -- Deleted files -- */
+
+/* Close and delete the files of the segment at @base, and request a pass that creates them. */
+static void delete_segment(struct fixture *fixture, int64_t base)
+{
+    struct segment_log *log = fixture->log.log;
+
+    file_cache_evict(log->files, log->rows[segment_log_index_of(log, base)]);
+    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    log->files->recreates_files = true;
+    segment_recreate_request(log);
+}
+
+/* Run the next job of the pass. */
+static enum pyr_err recreate_step(struct fixture *fixture)
+{
+    struct segment_recreate job = {.metadata.log = fixture->log.options.log,
+                                   .checkpoint_end = fixture->log.recovery_point.offset};
+
+    CHECK(segment_recreate_plan(fixture->log.log, &job));
+    segment_recreate_run(&job);
+    return segment_recreate_apply(fixture->log.log, &job, &fixture->log.error);
+}
+
+static void recreate_all(struct fixture *fixture)
+{
+    while (segment_recreate_is_due(fixture->log.log)) {
+        CHECK_INT(recreate_step(fixture), PYR_OK);
+    }
+}
+
+TEST(segment_recreate, seals_a_lost_active_segment_and_appends_after_it)
+{
+    static struct segment_verify_result result;
+    struct fixture fixture;
+    setup(&fixture);
+    const int64_t base = fixture.log.recovery_point.segment;
+    delete_segment(&fixture, base);
+
+    recreate_all(&fixture);
+
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    CHECK_INT(fixture.log.recovery_point.offset, RECORDS);
+    reopen(&fixture);
+    CHECK_INT(fixture.log.report.offset_damaged, base);
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    CHECK_INT(fixture.log.recovery_point.segment, RECORDS);
+    CHECK_INT(survey(&fixture).record_count, RECORDS - base);
+    const struct recovery_point expected = {.offset_end = RECORDS + BATCH_RECORDS};
+    CHECK_INT(segment_verify_dir(fixture.log.io, "/log", &expected, &result, NULL), PYR_OK);
+    CHECK_INT(result.finding_count, 1);
+    CHECK(strstr(result.findings[0].text, "to 179 are lost"));
+    teardown(&fixture);
+}
+
+/* `rm -r` deletes the directory last, perhaps after the pass has found it in place. */
+TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
+{
+    struct io_entries entries = {0};
+    char path[PATH_BYTES_MAX];
+    struct fixture fixture;
+    setup(&fixture);
+    struct io *io = fixture.log.io;
+    CHECK_INT(survey(&fixture).record_count, 0); /* Opens all files, which keeps their data. */
+    fixture.log.files.recreates_files = true;
+    segment_recreate_request(fixture.log.log);
+    CHECK_INT(recreate_step(&fixture), PYR_OK);
+    CHECK_INT(recreate_step(&fixture), PYR_OK);
+    CHECK_INT(io_dir_list(io, "/log", &entries, NULL), PYR_OK);
+    for (size_t index = 0; index < entries.count; index++) {
+        segment_path_join(path, "/log", entries.rows[index].name);
+        CHECK_INT(io_remove(io, path), 0);
+    }
+    io_entries_free(io, &entries);
+    CHECK_INT(io_remove(io, "/log"), 0);
+
+    CHECK_INT(recreate_step(&fixture), PYR_ERR_BUSY);
+    recreate_all(&fixture);
+
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    reopen(&fixture);
+    CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
+    teardown(&fixture);
+}
+
+/* SEG-6 */
+TEST(segment_recreate, fails_the_log_if_lost_batches_are_past_the_checkpoint)
+{
+    struct fixture fixture;
+    setup(&fixture);
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    delete_segment(&fixture, fixture.log.recovery_point.segment);
+
+    while (recreate_step(&fixture) == PYR_OK) {
+    }
+
+    CHECK(strstr(fixture.log.error.message, "start the node again"));
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
+    teardown(&fixture);
+}
+
 /* -- Dropping -- */
 
 TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
@@ -256,6 +459,47 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     CHECK(memmem(saved, count, "mold", 4));
     free(saved);
     teardown(&fixture);
+}
+
+/* Fill the gap of the second batch with a transactional copy, and return how that ends. */
+static enum segment_compact_step fill(struct fixture *fixture, bool settles_transactions)
+{
+    static uint8_t memory[BLOCK_BYTES];
+    const struct bytes copy =
+        log_case_batch(&fixture->log, (struct bytes_mut){memory, sizeof memory}, BATCH_RECORDS);
+    struct batch_header header = batch_header_of(copy);
+    header.producer_id = 7;
+    header.producer_epoch = 0;
+    header.base_sequence = 0;
+    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
+    batch_seal((struct bytes_mut){memory, copy.count}, &header);
+    const struct segment_drop permit = {.copies = copy,
+                                        .settles_transactions = settles_transactions};
+
+    return compact(fixture, (struct segment_compact_options){.drop = &permit});
+}
+
+/* A backup has only committed batches. If markers may be lost, a copy must not need one. */
+TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
+{
+    for (int settles = 0; settles < 2; settles++) {
+        struct fixture fixture;
+        size_t count = 0;
+        setup(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+
+        CHECK_INT(fill(&fixture, settles), SEGMENT_COMPACT_DONE);
+
+        reopen(&fixture);
+        CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS);
+        uint8_t *file = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+        struct batch_iter iter = {.rest = {file, count}};
+        CHECK(batch_iter_next(&iter) && batch_iter_next(&iter));
+        CHECK_INT(iter.header.producer_id, 7);
+        CHECK_INT((iter.header.attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) == 0, settles);
+        free(file);
+        teardown(&fixture);
+    }
 }
 
 TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
@@ -537,6 +781,21 @@ TEST(segment_manifest, is_refused_unless_its_parts_agree)
         put_le32(data.data + checked.count, checksum_crc32c(0, checked));
     }
     io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
+{
+    struct segment_manifest manifest;
+    struct fixture fixture;
+    setup(&fixture);
+    struct io *io = fixture.log.io;
+    log_case_poke(io, "/log/" SEGMENT_INSTALL_FILE_NAME, 0, bytes_of_text("mold"));
+
+    CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
+    CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
     teardown(&fixture);
 }
 
