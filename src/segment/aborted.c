@@ -57,7 +57,7 @@ bool abort_search_add(struct abort_search *search, struct bytes batches)
         if (!marker_read(iter.data, &iter.header, &marker)) {
             continue;
         }
-        search->skipped_from = 0; /* No earlier marker has a higher last stable offset. */
+        search->has_skipped = false; /* No earlier marker has a higher last stable offset. */
         bool is_wanted =
             !marker.is_commit && marker.first.raw >= 0 && marker.first.raw < search->range_end;
         if (is_wanted && !add_row(search, &marker, iter.header.base_offset)) {
@@ -98,7 +98,8 @@ static void skip_to(struct abort_search *search, int64_t offset)
     if (offset <= search->offset) {
         return;
     }
-    if (search->skipped_from == 0) {
+    if (!search->has_skipped) {
+        search->has_skipped = true;
         search->skipped_from = search->offset;
     }
     search->offset = offset;
@@ -111,10 +112,10 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
         (void)err_recode(&search->error, PYR_ERR_BUSY);
     }
     bool is_at_gap = search->error.code == PYR_ERR_CORRUPT && search->view.passes_gaps;
-    if (is_at_gap && search->skipped_from > 0) {
+    if (is_at_gap && search->has_skipped) {
         search->error = (struct pyr_error){0};
         search->offset = search->skipped_from;
-        search->skipped_from = 0;
+        search->has_skipped = false;
         search->reads_all = true;
     }
     drop_search_view(search, log);

@@ -49,7 +49,8 @@ struct abort_search {
     /* Private. */
     size_t capacity;
     size_t segment_count; /* Rows that came from segments. */
-    int64_t skipped_from; /* Where the search first skipped ahead since its last marker, or 0. */
+    bool has_skipped;     /* The search has skipped ahead since its last marker. */
+    int64_t skipped_from; /* Where it first did so. */
     bool reads_all;       /* The search has met a gap, and no longer skips ahead. */
     struct segment_view view;
     struct bytes_mut buffer;

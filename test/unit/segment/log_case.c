@@ -154,6 +154,19 @@ enum pyr_err log_case_append(struct log_case *subject, uint32_t batches)
     return err;
 }
 
+enum pyr_err log_case_append_batch(struct log_case *subject, struct bytes_mut batch)
+{
+    const struct bytes part = {batch.data, batch.count};
+    uint64_t taken = 0;
+    enum pyr_err err = PYR_OK;
+
+    batch_set_offset_and_epoch(batch, log_case_end(subject), subject->epoch);
+    while (err == PYR_OK && taken == 0) { /* A job that finds its segment full takes nothing. */
+        err = append_once(subject, &part, 1, &taken);
+    }
+    return err;
+}
+
 enum pyr_err log_case_sync(struct log_case *subject)
 {
     struct segment_sync *job = calloc(1, sizeof *job);

@@ -44,6 +44,9 @@ void log_case_close(struct log_case *subject);
 /** Append @batches batches, using as many jobs as needed. */
 enum pyr_err log_case_append(struct log_case *subject, uint32_t batches);
 
+/** Append @batch, after giving it the log end offset and the current epoch. */
+enum pyr_err log_case_append_batch(struct log_case *subject, struct bytes_mut batch);
+
 /** Sync the log and save the new recovery point. */
 enum pyr_err log_case_sync(struct log_case *subject);
 

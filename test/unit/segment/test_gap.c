@@ -16,6 +16,8 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "record/marker.h"
+#include "segment/aborted.h"
 #include "segment/compaction/compact.h"
 #include "segment/compaction/offset_map.h"
 #include "segment/internal.h"
@@ -201,6 +203,96 @@ TEST(segment_gap, a_misdirected_write_is_never_served)
 
     CHECK_INT(survey(&fixture).first.value, fixture.log.recovery_point.segment);
     free(data);
+    teardown(&fixture);
+}
+
+/* -- Aborted transactions -- */
+
+/* Append the marker of a transaction that starts at @first, and is the only open one. */
+static void append_marker(struct fixture *fixture, int64_t first, bool is_commit)
+{
+    uint8_t memory[MARKER_BYTES_MAX];
+    const int64_t end = log_case_end(&fixture->log) + 1;
+    const struct marker marker = {.producer_id = 7,
+                                  .is_commit = is_commit,
+                                  .first = {first, {first}},
+                                  .stable = {end, {end}}};
+    const struct bytes_mut batch =
+        marker_build((struct bytes_mut){memory, sizeof memory}, &marker, 1000);
+
+    CHECK_INT(log_case_append_batch(&fixture->log, batch), PYR_OK);
+}
+
+/* Set up a log with a commit marker and, two segments later, an abort marker that is damaged.
+ * Return the offset of the second transaction. */
+static int64_t setup_damaged_abort(struct fixture *fixture)
+{
+    setup_empty(fixture);
+    CHECK_INT(log_case_append(&fixture->log, 2), PYR_OK);
+    append_marker(fixture, 0, true);
+    const int64_t first = log_case_end(&fixture->log);
+    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
+    append_marker(fixture, first, false);
+    const struct segment_end end = segment_log_end(fixture->log.log);
+    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+    CHECK(sim_disk_flip(fixture->disk, path_of(fixture, end.segment), end.bytes - 1, 0));
+    return first;
+}
+
+static struct abort_search search_of(struct fixture *fixture, int64_t offset, int64_t range_end)
+{
+    return (struct abort_search){.io = fixture->log.io,
+                                 .offset = offset,
+                                 .offset_end = log_case_end(&fixture->log),
+                                 .range_end = range_end};
+}
+
+/* The index leads the search past the commit marker, which shows that the gap does not matter. */
+TEST(abort_search, fails_at_a_gap_only_if_an_outcome_may_be_in_it)
+{
+    static const int64_t starts[] = {BATCH_RECORDS, 0};
+    struct fixture fixture;
+    const int64_t undecided = setup_damaged_abort(&fixture);
+
+    for (size_t turn = 0; turn < 2 * COUNT_OF(starts); turn++) {
+        bool needs_gap = turn % 2 == 1;
+        struct abort_search search = search_of(&fixture, starts[turn / 2], undecided + needs_gap);
+
+        while (abort_search_next(&search, fixture.log.log)) {
+            abort_search_run(&search);
+        }
+
+        CHECK_INT(search.error.code, needs_gap ? PYR_ERR_CORRUPT : PYR_OK);
+        CHECK_INT(search.settled_end, undecided);
+        CHECK_INT(search.count, 0);
+        abort_search_deinit(&search, fixture.log.log);
+    }
+    teardown(&fixture);
+}
+
+/* Damage in a segment that has since left the log is no reason to give up. */
+TEST(abort_search, is_busy_while_its_segments_are_replaced)
+{
+    struct fixture fixture;
+    const int64_t undecided = setup_damaged_abort(&fixture);
+    struct segment_log *log = fixture.log.log;
+    struct abort_search stale = search_of(&fixture, undecided, undecided + 1);
+    struct abort_search waiting = stale;
+
+    segment_job_begin(log, SEGMENT_JOB_INSTALL);
+    CHECK(!abort_search_next(&waiting, log));
+    segment_job_end(log, SEGMENT_JOB_INSTALL);
+    CHECK(abort_search_next(&stale, log));
+    abort_search_run(&stale);
+    CHECK_INT(stale.error.code, PYR_ERR_CORRUPT);
+    segment_log_drop(log, 0, log->count - 1);
+    CHECK(!abort_search_next(&stale, log));
+
+    CHECK_INT(waiting.error.code, PYR_ERR_BUSY);
+    CHECK_INT(stale.error.code, PYR_ERR_BUSY);
+    abort_search_deinit(&waiting, log);
+    abort_search_deinit(&stale, log);
     teardown(&fixture);
 }
 
