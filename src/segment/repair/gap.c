@@ -84,10 +84,32 @@ static struct bytes step_batch(const struct interval *interval, struct digest_en
     return (struct bytes){header, batch.bytes};
 }
 
+/* Decode the header of @data, which step_batch() has returned. */
+static struct segment_batch stepped_header(struct bytes data)
+{
+    struct segment_batch batch;
+    const char *why = segment_batch_peek(data.data, (int64_t)data.count, &batch);
+
+    ASSERT(!why);
+    return batch;
+}
+
+/* Return whether the header of the damaged batch @data has too few offsets for its records. */
+static bool may_end_later(struct bytes data)
+{
+    const struct segment_batch batch = stepped_header(data);
+
+    if (batch.record_count == 0) {
+        return batch.bytes > BATCH_HEADER_BYTES;
+    }
+    return batch.record_count > batch.offset_end - batch.offset_base;
+}
+
 /* Return whether the headers from @point on are intact. If so, find the next gap by the CRCs. */
 static bool split_by_checksums(struct interval *interval, struct digest_entry point)
 {
     bool has_gap = false;
+    bool is_end_doubtful = false;
 
     interval->gap_start = interval->gap_end = interval->after;
     while (point.position < interval->after.position) {
@@ -95,6 +117,12 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
         const struct bytes batch = step_batch(interval, &point);
         if (batch.count == 0) {
             return false;
+        }
+        /* The hash includes where each batch begins, but not where it ends. In a compacted segment,
+         * the damaged batch's last records would pass for offsets that compaction has removed. */
+        if (is_end_doubtful) {
+            interval->gap_end.offset = stepped_header(batch).offset_base; /* LOS-1 */
+            is_end_doubtful = false;
         }
         bool has_gap_ended = has_gap && interval->gap_end.position < start.position;
         if (has_gap_ended || segment_batch_verify(batch, NULL) == PYR_OK) {
@@ -105,6 +133,7 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
             has_gap = true;
         }
         interval->gap_end = point;
+        is_end_doubtful = may_end_later(batch);
     }
     /* The hash includes each CRC, but not the fields that only the CRC protects. Compaction may
      * have removed the last offsets of the interval. */
@@ -304,11 +333,7 @@ static int64_t first_batch_offset(const struct interval *interval)
     if (!interval->has_intact_headers || point.position == interval->gap_end.position) {
         return point.offset;
     }
-    const struct bytes data = step_batch(interval, &point);
-    struct segment_batch batch;
-    const char *why = segment_batch_peek(data.data, (int64_t)data.count, &batch);
-    ASSERT(!why);
-    return batch.offset_base;
+    return stepped_header(step_batch(interval, &point)).offset_base;
 }
 
 static struct segment_gap interval_gap(const struct interval *interval)

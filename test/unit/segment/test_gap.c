@@ -553,6 +553,47 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     teardown(&fixture);
 }
 
+/* LOS-1. In a compacted segment, a batch that claims to end too early seems to be followed by
+ * offsets that compaction has removed. It may also be the last batch of its interval. */
+TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
+{
+    static const uint8_t zeros[BATCH_HEADER_BYTES - BATCH_LAST_OFFSET_DELTA_POSITION];
+    static const size_t zero_counts[] = {sizeof(int32_t), sizeof zeros};
+    struct fixture fixture;
+    size_t count = 0;
+    setup(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+    CHECK_INT(drop(&fixture, survey(&fixture)), SEGMENT_COMPACT_DONE);
+    const char *path = path_of(&fixture, 0);
+    uint8_t *file = log_case_load(fixture.log.io, path, &count);
+    struct batch_iter iter = {.rest = {file, count}};
+    CHECK(batch_iter_next(&iter) && batch_iter_next(&iter));
+    CHECK(sim_disk_flip(fixture.disk, path, 100, 0));
+
+    /* These are the other batches of the first interval. */
+    while (batch_iter_next(&iter) && iter.data.data - file <= SEGMENT_INDEX_INTERVAL_BYTES) {
+        const int64_t position = iter.data.data - file;
+        for (size_t index = 0; index < COUNT_OF(zero_counts); index++) {
+            struct segment_loss loss = {0};
+            int64_t intact_count = 0;
+            CHECK(sim_disk_poke(fixture.disk, path, position + BATCH_LAST_OFFSET_DELTA_POSITION,
+                                (struct bytes){zeros, zero_counts[index]}));
+
+            for (int64_t offset = 0; offset < RECORDS;) {
+                read_step(&fixture.log, &offset, &intact_count, &loss);
+            }
+
+            CHECK_INT(intact_count, RECORDS - (3 * BATCH_RECORDS));
+            CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
+            CHECK_INT(loss.end.value, batch_offset_end(&iter.header));
+        }
+        CHECK(sim_disk_poke(fixture.disk, path, position, iter.data));
+    }
+
+    free(file);
+    teardown(&fixture);
+}
+
 /* Fill the gap of the second batch with a transactional copy, and return how that ends. */
 static enum segment_compact_step fill(struct fixture *fixture, bool settles_transactions)
 {
