@@ -431,6 +431,7 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
 static bool close_ended_in_gap(struct producers *producers, int64_t stable)
 {
     struct producer_table *table = &producers->table;
+    bool has_closed = false;
 
     for (uint32_t index = producer_table_oldest_open(table); index != 0;) {
         struct producer_row row = producer_table_row(table, index);
@@ -446,7 +447,12 @@ static bool close_ended_in_gap(struct producers *producers, int64_t stable)
         if (!producer_table_put(table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
             return false;
         }
+        has_closed = true;
         index = producer_table_oldest_open(table);
+    }
+    if (has_closed) {
+        /* These producers have not written just now, so they do not belong at the queue's end. */
+        producer_table_sort(table);
     }
     return true;
 }

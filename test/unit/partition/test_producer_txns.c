@@ -138,6 +138,45 @@ TEST(producer_txns, become_stable_when_the_marker_commits)
     end();
 }
 
+/* Producers 7 and 8 lose their markers in damaged batches, and only 8 has written since. Producer 9
+ * then ends its transaction with a marker that says what was stable. */
+static void lose_markers(void)
+{
+    begin();
+    producers_commit(&table, INT64_MAX);
+    CHECK_INT(offer(8, 0, 0, 1), PRODUCER_ACCEPTED);
+    CHECK_INT(offer(7, 0, 0, 1), PRODUCER_ACCEPTED);
+    producers_apply_clock(&table, 60000, table.header.offset_end + 2);
+    table.gap_end = table.header.offset_end;
+    CHECK_INT(offer(9, 0, 0, 1), PRODUCER_ACCEPTED);
+    CHECK_INT(offer(8, 0, 1, 2), PRODUCER_ACCEPTED);
+    const struct marker marker = {.producer_id = 9, .number = 1, .stable.raw = table.gap_end + 1};
+    CHECK(producers_apply_marker(&table, &marker, table.header.offset_end + 1));
+}
+
+TEST(producer_txns, end_without_their_marker_once_they_are_stable)
+{
+    lose_markers();
+
+    CHECK(!producers_find(&table, 7).txn.is_open);
+    CHECK_INT(table.header.txns.open_count, 1);
+    CHECK_INT(producers_oldest_open(&table).id, 8);
+    CHECK(producers_may_lack_markers(&table));
+    end();
+}
+
+/* Expiry stops at the first producer of the queue that has written recently. */
+TEST(producer_txns, without_their_marker_expire_by_their_last_write)
+{
+    lose_markers();
+
+    producers_apply_expiry(&table, table.header.account, 30000, table.header.offset_end + 1);
+
+    CHECK_INT(producers_find(&table, 7).id, PRODUCER_NO_ID);
+    CHECK_INT(producers_find(&table, 9).id, 9);
+    end();
+}
+
 /* PRD-9 */
 TEST(producer_txns, keep_their_producer_while_open)
 {
