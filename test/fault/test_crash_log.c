@@ -21,6 +21,7 @@
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
+#include "partition/cleanup/cleanup.h"
 #include "partition/log/internal.h"
 #include "partition/offline/offline.h"
 #include "record/builder.h"
@@ -486,6 +487,96 @@ TEST(crash_log, recovers_from_truncation_during_checkpoint)
     CHECK_INT(replica->epoch_last, 1);
     shard_case_crash(&fixture);
     sim_disk_destroy(disk);
+}
+
+/* -- Refused operations -- */
+
+static enum pyr_err follow_one(int64_t offset, int32_t epoch)
+{
+    uint8_t data[1024];
+    size_t taken = 0;
+    size_t bytes = batch_build(data, sizeof data, offset, epoch);
+    return partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL);
+}
+
+TEST(crash_log, is_unchanged_by_refused_operations)
+{
+    const struct partition_reset_point head = {.offset = 20, .epoch = 2};
+    struct bytes_mut space;
+    assert_int_equal(log_open(sim_disk_create(), 5), PYR_OK);
+    assert_int_equal(partition_promise(replica, 3, NULL), PYR_OK);
+    follow_batch(5, 2);
+    uint64_t entry_number = replica->entry_number;
+
+    CHECK_INT(partition_promise(replica, 2, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(follow_one(4, 2), PYR_ERR_CONDITION);
+    CHECK_INT(follow_one(6, 2), PYR_ERR_CONDITION);
+    CHECK_INT(follow_one(5, 1), PYR_ERR_CONDITION); /* PAR-8 */
+    CHECK_INT(follow_one(5, 4), PYR_ERR_CONDITION);
+    CHECK_INT(partition_truncate(replica, 6, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(partition_truncate(replica, 3, NULL), PYR_ERR_INVALID);
+    CHECK_INT(partition_commit_to(replica, 6, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(partition_delete_before(replica, 0, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(partition_reserve(replica, BATCH_BYTES_MAX + 1, &space, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(replica->entry_number, entry_number);
+
+    CHECK_INT(partition_reserve(replica, 100, &space, NULL), PYR_OK);
+    int64_t offset_end = replica->offset_end; /* The reservation may add a clock record. */
+    CHECK_INT(partition_truncate(replica, 0, NULL), PYR_ERR_BUSY);
+    CHECK_INT(partition_reset(replica, &head, NULL), PYR_ERR_BUSY);
+    partition_unreserve(replica);
+
+    CHECK_INT(replica->offset_end, offset_end);
+    CHECK_INT(replica->offset_committed, 0);
+    CHECK_INT(replica->epoch, 3);
+    shard_case_destroy(&fixture);
+}
+
+/* -- Offline replay of a reset -- */
+
+/* No checkpoint covers the reset, so the offline tools must replay it as recovery does. They must
+ * list neither the batch before the reset nor the truncated one after it. */
+TEST(crash_log, offline_replay_follows_a_reset)
+{
+    const struct partition_reset_point head = {.offset = 20,
+                                               .epoch = 2,
+                                               .digest = 4711,
+                                               .internal_count = 3};
+    struct sim_disk *disk = sim_disk_create();
+    struct offline offline;
+    assert_int_equal(log_open(disk, 5), PYR_OK);
+    assert_int_equal(partition_promise(replica, 3, NULL), PYR_OK);
+    follow_batch(5, 1);
+    CHECK_INT(partition_reset(replica, &head, NULL), PYR_OK);
+    fixture.shard->checkpoint.is_requested = false;
+    follow_batch(4, 2);
+    follow_batch(2, 3);
+    CHECK_INT(partition_truncate(replica, 24, NULL), PYR_OK);
+    shard_case_run(&fixture, 50);
+    CHECK_INT(fixture.shard->checkpoint.count, 0);
+    shard_case_crash(&fixture);
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+
+    const struct offline_log *log = offline_log_find(&offline, "replica-0", NULL);
+    CHECK(!log->has_gap);
+    CHECK_INT(log->offset_start, 20);
+    CHECK_INT(log->record_start, 17);
+    CHECK_INT(log->digest, head.digest);
+    CHECK_INT(log->offset_end, 24);
+    CHECK_INT(offline_record_offset(log, 24), 21);
+    CHECK_INT(log->epoch, 2);
+    CHECK_INT(log->batch_count, 1);
+    CHECK_INT(log->batches[0].offset_end, 24);
+    verify_segments(&offline, log);
+    offline_close(&offline);
+    sim_destroy(sim);
+
+    assert_int_equal(log_open(disk, 6), PYR_OK);
+    CHECK_INT(partition_record_bounds(replica).start.value, 17);
+    CHECK_INT(partition_record_bounds(replica).end.value, 21);
+    shard_case_destroy(&fixture);
 }
 
 /* -- Cache space for restored replicas -- */
