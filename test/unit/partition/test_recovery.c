@@ -3,9 +3,13 @@
  * Tests WAL replay in partition/recovery/recovery.c with hand-written entries that normal operation
  * does not produce. Also covers partition/recovery/replay_rules.c.
  */
+#include <errno.h>
+
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
+#include "partition/log/wal_cursor.h"
+#include "partition/offline/offline.h"
 #include "partition/shard/internal.h"
 #include "partition/shard/shard.h"
 #include "record/batch.h"
@@ -81,32 +85,150 @@ TEST(recovery, refuses_to_truncate_an_unreplicated_log)
     shard_case_destroy(&life);
 }
 
-/* An append with a higher epoch would imply a truncation to its offset. */
-TEST(recovery, refuses_to_overwrite_an_unreplicated_log)
+/* Build a batch of one record in @space, and return its size. */
+static size_t build_batch(struct bytes_mut space, bool is_continued)
+{
+    struct builder builder;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    const struct record record = {.timestamp = 1, .value = {(const uint8_t *)"new", 3}};
+
+    if (is_continued) {
+        stamp.base_sequence = BATCH_SEQUENCE_CONTINUED;
+    }
+    builder_init(&builder, space);
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    return builder_seal(&builder, &stamp).count;
+}
+
+/* Return what the offline tools find for log 0 on @disk. Its pointers are invalid. */
+static struct offline_log inspect_log(struct sim_disk *disk)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct offline offline;
+
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    const struct offline_log log = *offline_log_find(&offline, shard_case_name(0), NULL);
+    offline_close(&offline);
+    sim_destroy(sim);
+    return log;
+}
+
+/* The log has 5 records. The offline tools must notice what recovery refuses. */
+TEST(recovery, refuses_an_append_that_does_not_continue_the_log)
+{
+    static const struct {
+        int64_t offset;
+        uint64_t entries_skipped;
+        const char *message;
+    } rows[] = {
+        {2, 0, "is not replicated"}, /* The higher epoch would imply a truncation. */
+        {6, 0, "the WAL continues at offset 6, but the log ends at 5"},
+        {5, 1, "the WAL has entry 8 after entry 6"},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
+        struct sim_disk *disk = sim_disk_create();
+        struct shard_fixture life;
+        uint8_t space[BATCH_SPACE];
+        CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+        append_each(&life, 5);
+        size_t bytes = build_batch((struct bytes_mut){space, sizeof space}, false);
+        struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND, rows[index].offset);
+        batch_set_offset_and_epoch((struct bytes_mut){space, bytes}, entry.offset, entry.epoch);
+        entry.number += rows[index].entries_skipped;
+        entry.parts[0] = (struct bytes){space, BATCH_HEADER_BYTES};
+        entry.parts[1] = (struct bytes){space + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
+        entry.checked_bytes = BATCH_HEADER_BYTES;
+        write_entry_and_crash(&life, &entry);
+        CHECK(inspect_log(disk).has_gap);
+
+        enum pyr_err err = open_store(&life, disk, 0);
+
+        CHECK_INT(err, PYR_ERR_CORRUPT);
+        CHECK(strstr(life.error.message, rows[index].message) != NULL);
+        shard_case_destroy(&life);
+    }
+}
+
+TEST(recovery, refuses_a_reset_without_its_payload)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
     CHECK_INT(open_store(&life, disk, 0), PYR_OK);
-    append_each(&life, 5);
-    uint8_t space[BATCH_SPACE];
-    struct builder builder;
-    builder_init(&builder, (struct bytes_mut){space, sizeof space});
-    struct record record = {.timestamp = 1, .value = {(const uint8_t *)"new", 3}};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
-    size_t bytes = builder_seal(&builder, &stamp).count;
-    struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND, 2);
-    batch_set_offset_and_epoch((struct bytes_mut){space, bytes}, entry.offset, entry.epoch);
-    entry.parts[0] = (struct bytes){space, BATCH_HEADER_BYTES};
-    entry.parts[1] = (struct bytes){space + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
-    entry.checked_bytes = BATCH_HEADER_BYTES;
+    const struct wal_entry entry =
+        entry_above(shard_case_open_replica(&life), WAL_ENTRY_RESTART, 9);
     write_entry_and_crash(&life, &entry);
 
     enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "is not replicated") != NULL);
+    CHECK(strstr(life.error.message, "restart the log at offset 9") != NULL);
     shard_case_destroy(&life);
+}
+
+/* The segments can still be read, so neither is an error for the offline tools. */
+TEST(offline_open, reports_a_renamed_log_and_a_corrupt_checkpoint)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    struct offline offline;
+    shard_case_open_logs(&life, disk, 5, 1);
+    append_each(&life, 1);
+    shard_case_end(&life);
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+
+    CHECK_INT(disk_rename(disk, "/data/orders-0", "/data/other-0"), 0);
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    CHECK_TEXT(offline_log_find(&offline, "other-0", NULL)->name_wanted, "orders-0");
+    CHECK(!offline.wals[0].end.is_corrupt);
+    offline_close(&offline);
+
+    CHECK(sim_disk_flip(disk, "/data/wal/1.0/checkpoint", 100, 1));
+    CHECK(sim_disk_flip(disk, "/data/wal/1.0/checkpoint.copy", 100, 1));
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    CHECK(offline.wals[0].end.is_corrupt);
+    CHECK(!offline_log_find(&offline, "other-0", NULL)->has_row);
+    offline_close(&offline);
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+}
+
+/* PAR-14: the batches share one WAL entry. A repair looks for them one at a time. */
+TEST(recovery, finds_each_batch_of_an_atomic_append)
+{
+    enum { BATCHES = 3 };
+
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    struct bytes_mut space;
+    size_t bytes = 0;
+    int64_t first = 0;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+    CHECK_INT(partition_reserve(life.logs[0], BATCH_SPACE, &space, NULL), PYR_OK);
+    for (int count = 1; count <= BATCHES; count++) {
+        const struct bytes_mut rest = {space.data + bytes, space.count - bytes};
+        bytes += build_batch(rest, count < BATCHES);
+    }
+    CHECK_INT(partition_append(life.logs[0], bytes, 0, &first, NULL), PYR_OK);
+    append_each(&life, 1);
+
+    struct wal_cursor cursor = {.dir = &life.dir, .log = life.logs[0]->id};
+    for (int64_t offset = 0; offset <= BATCHES; offset++) {
+        const struct bytes batch = wal_cursor_find(&cursor, offset);
+        struct batch_header header;
+        CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+        CHECK_INT(header.base_offset, offset);
+        CHECK_INT(header.bytes, batch.count);
+    }
+    CHECK_INT(wal_cursor_find(&cursor, BATCHES + 1).count, 0);
+    wal_cursor_close(&cursor);
+    shard_case_crash(&life);
+
+    const struct offline_log log = inspect_log(disk);
+    CHECK(!log.has_gap);
+    CHECK_INT(log.batch_count, BATCHES + 1);
+    CHECK_INT(log.offset_end, BATCHES + 1);
+    sim_disk_destroy(disk);
 }
 
 /* Return how many records of all logs are in segments. */
@@ -151,6 +273,40 @@ TEST(recovery, replays_more_than_the_cache_holds)
         CHECK_INT(life.logs[cached[index]]->offset_end, 60);
         CHECK(shard_case_check(&life, cached[index], false));
     }
+    shard_case_destroy(&life);
+}
+
+/* Nothing can be flushed, so the cache has to exceed its limit. */
+TEST(recovery, replays_more_than_the_cache_holds_on_a_full_disk)
+{
+    enum { CACHE_BYTES = CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN, BATCHES = 10 };
+
+    const struct sim_fault full = {.kind = SIM_WRITE,
+                                   .name = "orders-0",
+                                   .times = UINT64_MAX,
+                                   .error = ENOSPC};
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 1 << 20), PYR_OK);
+    sim_fault_add(life.sim, &full);
+    for (int count = 0; count < BATCHES; count++) {
+        CHECK_INT(shard_case_append(&life, 0, 30), PYR_OK);
+        shard_case_run(&life, 10);
+    }
+    CHECK_INT(life.logs[0]->offset_durable, 30 * BATCHES);
+    CHECK(life.shard->cache.bytes_unwritten > CACHE_BYTES);
+    shard_case_crash(&life);
+    shard_case_init(&life, disk, 6);
+    life.cache_bytes_max = CACHE_BYTES;
+    life.wal_files_max = 16;
+    life.mask = 1;
+    sim_fault_add(life.sim, &full);
+
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+
+    CHECK_INT(life.logs[0]->offset_end, 30 * BATCHES);
+    CHECK(shard_case_check(&life, 0, false));
+    sim_faults_clear(life.sim);
     shard_case_destroy(&life);
 }
 
