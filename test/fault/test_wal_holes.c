@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that logs without another copy recover from damage to any part of the WAL. Covers
- * partition/recovery/holes.c.
+ * Tests that logs without another copy recover from damage to any part of the WAL, and what a
+ * replica keeps before it asks its peers. Covers partition/recovery/holes.c.
  */
 #include <stdio.h>
 
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "wal/internal.h"
 
 enum { BATCH_RECORDS = 3, ROUNDS = 5, LOGS = 3, IDLE_TURNS = 60, WAL_FILE_BYTES = 256 << 10 };
@@ -238,4 +238,162 @@ TEST(wal_holes, cost_no_more_if_recovery_crashes)
     }
     sim_disk_destroy(disk);
     sim_disk_destroy(store.disk);
+}
+
+/* -- Replicated logs -- */
+
+enum { EPOCH = 1025 };
+
+static struct partition *replica;
+
+static void replica_begin(bool is_only_copy, uint64_t buffer_time_ns)
+{
+    CHECK_INT(open_store(sim_disk_create(), buffer_time_ns), PYR_OK);
+    replica = shard_case_open_replica(&fixture);
+    segment_log_set_only_copy(replica->segments, is_only_copy);
+    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+}
+
+/* Finish the current WAL write, and return where the next one starts in FIRST_FILE. */
+static int64_t next_write(void)
+{
+    CHECK_INT(shard_case_settle(&fixture), PYR_OK);
+    shard_case_run(&fixture, IDLE_TURNS);
+    return (int64_t)(wal_durable_position(fixture.shard->wal) % WAL_FILE_BYTES);
+}
+
+static void follow_record(void)
+{
+    uint8_t data[1024];
+    size_t taken = 0;
+    size_t bytes = shard_case_build(&fixture, 0, 0, 1, (struct bytes_mut){data, sizeof data});
+
+    batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, EPOCH);
+    CHECK_INT(partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL),
+              PYR_OK);
+}
+
+static void follow_committed_record(void)
+{
+    follow_record();
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+}
+
+/* Crash, zero FIRST_FILE from @first up to @end, and recover. */
+static void recover_with_hole(int64_t first, int64_t end)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    (void)next_write();
+    struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_ALL, 1);
+    shard_case_crash(&fixture);
+    sim_disk_destroy(fixture.disk);
+
+    for (int64_t at = first; at < end; at += BLOCK_BYTES) {
+        CHECK(sim_disk_poke(image, FIRST_FILE, at, (struct bytes){zeros, sizeof zeros}));
+    }
+    CHECK_INT(open_store(image, 0), PYR_OK);
+    replica = shard_case_open_replica(&fixture);
+}
+
+/* The hole has replaced the uncommitted batch at offset 1. The truncation after the hole does not
+ * reach that batch, and says nothing about it. */
+TEST(wal_holes, before_a_truncation_cost_a_replica_its_uncommitted_batches)
+{
+    replica_begin(false, UINT64_C(3600000000000));
+    follow_committed_record();
+    follow_record();
+    int64_t first = next_write();
+    CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
+    shard_case_follow_clock(replica, EPOCH + 1, 1);
+    shard_case_follow_clock(replica, EPOCH + 1, 2);
+    int64_t end = next_write();
+    CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
+    (void)next_write();
+
+    recover_with_hole(first, end);
+
+    CHECK_INT(replica->offset_end, 1);
+    CHECK(lost_tail_is_unknown(replica)); /* HOL-1 */
+    CHECK(lost_tail_bound(replica).offset >= 2);
+    shard_case_destroy(&fixture);
+}
+
+/* HOL-1: the bound from the first loss still holds, although the second is known to be smaller. */
+TEST(wal_holes, never_lower_the_bound_of_an_earlier_loss)
+{
+    replica_begin(false, 0);
+    lost_tail_set_unknown(replica, (struct consensus_lost_end){.offset = 1000, .is_margin = true});
+    CHECK_INT(shard_save(fixture.shard, NULL), PYR_OK);
+    follow_committed_record();
+    int64_t first = next_write();
+    follow_record();
+    int64_t end = next_write();
+    follow_record();
+
+    recover_with_hole(first, end);
+
+    CHECK_INT(replica->offset_end, 1);
+    CHECK_INT(lost_tail_bound(replica).offset, 1000);
+    CHECK(lost_tail_bound(replica).is_margin);
+    shard_case_destroy(&fixture);
+}
+
+/* Consumers' offsets do not count the internal entry, so a placeholder must stand in for it. */
+TEST(wal_holes, keep_the_record_offsets_of_an_only_replica)
+{
+    replica_begin(true, UINT64_C(3600000000000));
+    follow_committed_record();
+    int64_t first = next_write();
+    follow_committed_record();
+    shard_case_follow_clock(replica, EPOCH, 1);
+    follow_committed_record();
+    int64_t end = next_write();
+    follow_committed_record();
+
+    recover_with_hole(first, end);
+
+    CHECK_INT(replica->offset_end, 5);
+    CHECK_INT(partition_record_bounds(replica).end.value, 4);
+    CHECK_INT(fixture.report.logs_with_loss, 1);
+    shard_case_destroy(&fixture);
+}
+
+/* HOL-2. The log gains peers after the hole, and they have not committed its last batch. */
+TEST(wal_holes, from_before_a_replica_had_peers_make_it_ask_them)
+{
+    replica_begin(true, UINT64_C(3600000000000));
+    follow_committed_record();
+    int64_t first = next_write();
+    follow_committed_record();
+    int64_t end = next_write();
+    follow_committed_record();
+    segment_log_set_only_copy(replica->segments, false);
+    follow_record();
+
+    recover_with_hole(first, end);
+
+    CHECK_INT(replica->offset_committed, 3);
+    CHECK_INT(replica->offset_end, 3);
+    CHECK(lost_tail_is_unknown(replica));
+    CHECK(lost_tail_bound(replica).offset >= 4);
+    shard_case_destroy(&fixture);
+}
+
+/* The zeros look like the end of the WAL. Only the segments show that it was longer, and then the
+ * other logs may have lost records too. */
+TEST(wal_holes, that_look_like_the_end_are_revealed_by_an_only_replica)
+{
+    replica_begin(true, 0);
+    follow_committed_record();
+    int64_t first = next_write();
+    follow_committed_record();
+    (void)next_write();
+    CHECK_INT(replica->offset_written, 2);
+
+    recover_with_hole(first, WAL_FILE_BYTES);
+
+    CHECK(replica->offset_end > 2); /* No offset is reused. */
+    CHECK_INT(fixture.report.logs_with_loss, LOGS + 1);
+    CHECK(strstr(fixture.report.damage, "the WAL has lost its end"));
+    shard_case_destroy(&fixture);
 }
