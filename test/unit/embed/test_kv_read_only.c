@@ -205,6 +205,64 @@ TEST(kv_read_only, reports_a_damaged_segment)
     CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
 }
 
+/* Create a table with three segments or more. Return the path of the first. */
+static const char *make_segments(const char *dir)
+{
+    static const char value[3000];
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_kv_options options;
+    struct pyr_kv *kv = NULL;
+
+    pyr_kv_options_init(&options);
+    options.segment_bytes = 4096;
+    CHECK_OK(pyr_kv_open(store, "users", &options, &kv, &error), error);
+    for (int key = 0; key < 4; key++) {
+        CHECK_OK(pyr_kv_put(kv, &key, sizeof key, value, sizeof value, &error), error);
+    }
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+    return embed_path(dir, "users-0/00000000000000000000.log");
+}
+
+/* The later segments are intact, but a view of them alone would lack keys. */
+SLOW_TEST(kv_read_only, reports_an_older_segment_that_is_damaged_empty_or_missing)
+{
+    const char *dir = case_dir();
+    const char *path = make_segments(dir);
+    struct pyr_kv *view = NULL;
+    pyr_kv_close(open_view(dir));
+
+    damage_byte(path, 66);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK_INT(truncate(path, 0), 0);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK_INT(unlink(path), 0);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK(strstr(error.message, "cannot be read from offset 0 on"));
+}
+
+/* Segments are read in pieces of 1 MiB. */
+SLOW_TEST(kv_read_only, reads_a_batch_that_is_larger_than_one_read)
+{
+    static const char value[1500000];
+    const char *dir = case_dir();
+    struct pyr_store_options options;
+    struct pyr_store *store = NULL;
+    embed_store_options(&options);
+    options.wal_file_bytes = 2 << 20;
+    CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
+    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
+    CHECK_OK(pyr_kv_put(kv, "large", 5, value, sizeof value, &error), error);
+    put_text(kv, "ada", "1815");
+    pyr_kv_close(kv);
+    pyr_store_close(store);
+
+    struct pyr_kv *view = open_view(dir);
+
+    CHECK(has_key(view, "large") && has_key(view, "ada"));
+    pyr_kv_close(view);
+}
+
 enum { WINDOW = 50, PADDING_BYTES = 3000, LARGE_BYTES = 300000, LARGE_EVERY = 64 };
 
 /* Step n atomically sets "last" and the key n to n, and deletes the key n - WINDOW. */
