@@ -222,6 +222,22 @@ TEST(partition_delete, fails_the_shard_if_the_directory_sync_fails)
     }
 }
 
+TEST(partition_delete, keeps_the_name_until_it_is_done)
+{
+    struct shard_fixture life;
+    struct partition *log = NULL;
+    const struct partition_options options = {.is_cached = true};
+    open_store(&life, sim_disk_create());
+    fill(&life, LOG, 30);
+    release_log(&life);
+    CHECK_INT(shard_partition_delete(life.shard, "orders-0", NULL), PYR_ERR_BUSY);
+
+    CHECK_INT(shard_partition_open(life.shard, "orders-0", &options, &log, NULL), PYR_ERR_BUSY);
+
+    CHECK_INT(delete_log(&life), PYR_OK);
+    shard_case_destroy(&life);
+}
+
 /* Includes records that were only cached, with and without a crash before the restore. */
 TEST(partition_restore, brings_every_record_back)
 {
@@ -283,6 +299,21 @@ TEST(partition_restore, refuses_a_name_in_use)
     CHECK_INT(restore_log(&life, &first), PYR_OK);
     open_log(&life);
     CHECK_INT(life.logs[LOG]->offset_end, 30);
+    shard_case_destroy(&life);
+}
+
+TEST(partition_restore, does_not_replace_a_stray_directory)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create());
+    CHECK_INT(delete_log(&life), PYR_OK);
+    release_log(&life);
+    CHECK_INT(disk_make(life.disk, "/data/orders-0", true, &(uint32_t){0}), 0);
+
+    CHECK_INT(restore_log(&life, NULL), PYR_ERR_EXISTS);
+
+    CHECK_INT(disk_remove(life.disk, "/data/orders-0"), 0);
+    CHECK_INT(restore_log(&life, NULL), PYR_OK);
     shard_case_destroy(&life);
 }
 
@@ -448,6 +479,39 @@ TEST(deleted, is_removed_after_the_grace_period)
     sim_disk_destroy(image);
     shard_case_end(&life);
     sim_disk_destroy(disk);
+}
+
+/* FLD-3: a directory that only has the name of a deleted log may hold anything, so it is not
+ * removed. It has the metadata of another log, or files but no metadata. */
+TEST(deleted, is_quarantined_unless_its_metadata_matches)
+{
+    for (int round = 0; round < 2; round++) {
+        struct sim_disk *disk = sim_disk_create();
+        struct shard_fixture life;
+        char name[DELETED_NAME_BYTES_MAX];
+        char path[PATH_BYTES_MAX];
+        const struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
+        const struct log_id id = {{2}};
+        open_store(&life, disk);
+        deleted_name_format(shard_case_name(LOG), &id, name);
+        dir_path(&life.dir, name, path);
+        if (round == 0) {
+            CHECK_INT(segment_log_create(life.io, path, &other, NULL), PYR_OK);
+        } else {
+            char file[PATH_BYTES_MAX];
+            segment_path_join(file, path, "notes");
+            CHECK_INT(disk_make(disk, path, true, &(uint32_t){0}), 0);
+            CHECK_INT(disk_make(disk, file, false, &(uint32_t){0}), 0);
+        }
+        shard_case_end(&life);
+
+        open_store(&life, disk);
+
+        CHECK_INT(life.report.quarantined, 1);
+        CHECK_INT(shard_partitions_deleted(life.shard), 0);
+        CHECK(!dir_is_there(&life, &id));
+        shard_case_destroy(&life);
+    }
 }
 
 /* -- Crashes -- */

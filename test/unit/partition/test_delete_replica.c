@@ -4,6 +4,7 @@
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
 #include "partition/log/internal.h"
@@ -60,6 +61,76 @@ TEST(replica_delete, keeps_uncommitted_batches)
         sim_disk_destroy(image);
         sim_disk_destroy(disk);
     }
+}
+
+/* Create a replica with @count batches, most of them uncommitted, and delete it. The shard also has
+ * log 0, and flushes only when its cache is short. */
+static void delete_new_replica(int count)
+{
+    shard_case_init(&life, sim_disk_create(), 5);
+    life.mask = 1;
+    life.buffer_time_ns = UINT64_C(3600000000000);
+    life.wal_file_bytes = 512 * KIB;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    struct partition *replica = shard_case_open_replica(&life);
+    for (int batch = 0; batch < count; batch++) {
+        shard_case_follow_clock(replica, EPOCH, partition_now_ms(replica));
+    }
+    CHECK_INT(partition_commit_to(replica, COMMITTED, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, PROMISE, &life.error), PYR_OK);
+    CHECK_INT(shard_case_delete(&life, NAME), PYR_OK);
+    shard_partition_release(replica);
+    shard_case_run(&life, 50);
+}
+
+/* The directory is in place by the time that the shard refuses the log, and must be moved back. */
+TEST(replica_delete, undoes_a_restore_that_the_shard_refuses)
+{
+    struct io_stat stat;
+    delete_new_replica(BATCHES);
+    uint32_t count = life.shard->partition_count;
+    life.shard->partition_count = SHARD_PARTITIONS_MAX;
+
+    enum pyr_err err = PYR_ERR_BUSY;
+    for (int turn = 0; turn < 1000 && !strstr(life.error.message, "holds at most"); turn++) {
+        life.shard->partition_count = count;
+        shard_case_tick(&life);
+        life.shard->partition_count = SHARD_PARTITIONS_MAX;
+        err = shard_partition_restore(life.shard, NAME, NULL, &life.error);
+    }
+    life.shard->partition_count = count;
+
+    CHECK_INT(err, PYR_ERR_BUSY);
+    CHECK(strstr(life.error.message, "holds at most"));
+    CHECK(io_stat(life.io, "/data/" NAME, &stat) != 0);
+    CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+    replica_check(shard_case_open_replica(&life));
+    shard_case_destroy(&life);
+    CHECK_INT(life.allocations_live, 0);
+}
+
+/* The restore waits until a flush has made space for the uncommitted batches. */
+TEST(replica_delete, flushes_the_cache_for_a_restore)
+{
+    enum { COUNT = 100 };
+
+    delete_new_replica(COUNT);
+    const struct cache *cache = &life.shard->cache;
+    uint64_t nearly_half = cache->bytes_max / 2 - (uint64_t)COUNT * BATCH_HEADER_BYTES;
+    for (int turn = 0; cache->bytes_unwritten < nearly_half; turn++) {
+        struct bytes_mut space;
+        CHECK(turn < 1000);
+        CHECK_INT(partition_reserve(life.logs[0], BLOCK_BYTES, &space, NULL), PYR_OK);
+        size_t bytes = shard_case_build(&life, 0, life.logs[0]->offset_end, 5, space);
+        CHECK_INT(partition_append(life.logs[0], bytes, 0, &(int64_t){0}, NULL), PYR_OK);
+        shard_case_tick(&life);
+    }
+
+    CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+
+    CHECK(cache->bytes_unwritten <= cache->bytes_max / 2);
+    CHECK_INT(shard_case_open_replica(&life)->offset_end, COUNT);
+    shard_case_destroy(&life);
 }
 
 /* The assignment epoch survives deletion, and a request to expire an older assignment is
