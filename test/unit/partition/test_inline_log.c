@@ -150,6 +150,50 @@ TEST(inline_log, uses_a_directory_that_is_newer_than_the_checkpoint)
     end(disk);
 }
 
+/* A log cannot be inline beside a directory of its name, which the next startup would open. */
+TEST(inline_log, is_not_created_if_its_directory_exists)
+{
+    struct sim_disk *disk = begin(0);
+    struct partition *other = NULL;
+    options.id.value[0]++;
+    CHECK_INT(disk_make(disk, "/data/other-0", true, &(uint32_t){0}), 0);
+
+    enum pyr_err err = shard_partition_open(life.shard, "other-0", &options, &other, &life.error);
+
+    CHECK_INT(err, PYR_OK);
+    CHECK(!other->is_inline);
+    end(disk);
+}
+
+/* An attempt can fail after it has created the directory, for example for lack of memory. */
+TEST(inline_log, uses_the_directory_of_an_earlier_attempt)
+{
+    struct sim_disk *disk = begin(0);
+    CHECK_INT(inline_create_dir(replica, NULL), PYR_OK);
+
+    shard_flush_request(life.shard);
+    run();
+
+    CHECK(!replica->is_inline);
+    CHECK_INT(replica->offset_written, 1);
+    end(disk);
+}
+
+TEST(inline_log, does_not_use_the_directory_of_another_log)
+{
+    const struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
+    struct sim_disk *disk = begin(0);
+    CHECK_INT(segment_log_create(life.io, PATH, &other, NULL), PYR_OK);
+
+    shard_flush_request(life.shard);
+    run();
+
+    CHECK(replica->is_inline);
+    CHECK_INT(shard_health(life.shard, &life.error), PYR_ERR_FAILED);
+    CHECK(strstr(life.error.message, "cannot create log '" NAME "'"));
+    end(disk);
+}
+
 /* INL-1. The directory is lost after a checkpoint, or after a reset that only the WAL records. */
 TEST(inline_log, is_not_confused_with_a_lost_directory)
 {
