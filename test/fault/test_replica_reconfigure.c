@@ -6,6 +6,8 @@
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"
+#include "partition/replica/internal.h"
+#include "partition/replica/read_queue.h"
 
 /* Request configuration @wanted from the current leader until it takes effect. */
 static void change_wait(const struct quorum_config *wanted)
@@ -99,6 +101,72 @@ TEST(config, does_not_promote_absent_learner)
     CHECK_INT(trio_append(leader, 1, &proposal), PYR_OK);
     trio_await_sync();
     trio_start(2);
+    change_wait(&wanted);
+    trio_deinit();
+}
+
+/* The leader is still reading a segment for a learner when the change is canceled. The read must
+ * stay allocated until it finishes. */
+TEST(config, removes_a_learner_during_a_segment_read)
+{
+    trio_init(2, 128 << 10);
+    int late = (trio_await_leader() + 1) % REPLICAS;
+    trio_await_sync();
+    trio_stop(late, true);
+    trio_replace_disk(late);
+    trio_start(late);
+    trio_run(500);
+    int leader = trio_await_leader();
+    const struct quorum_config before = trio.config;
+    struct replica *replica = trio.nodes[leader].replica;
+    struct shard *shard = trio.nodes[leader].fixture.shard;
+    trio_append_many(leader, 0, 60);
+    shard->read_queue.running_count++; /* The read has to wait for another log's. */
+    shard->read_queue.bytes += REPLICA_READS_BYTES_MAX;
+    const struct quorum_config wanted = replaced(late);
+    for (int round = 0; round < GROUP_TICKS_MAX && replica->reads == 0; round++) {
+        CHECK_INT(replica_reconfigure(replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        trio_tick();
+    }
+
+    change_wait(&before);
+
+    CHECK(replica->orphaned_reads);
+    shard->read_queue.running_count--;
+    shard->read_queue.bytes -= REPLICA_READS_BYTES_MAX;
+    read_queue_start_waiting(shard);
+    for (int round = 0; round < GROUP_TICKS_MAX && replica->orphaned_reads; round++) {
+        trio_tick();
+    }
+    CHECK(!replica->orphaned_reads);
+    change_wait(&wanted);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
+    CHECK_INT(trio.nodes[leader].fixture.allocations_live, 0);
+}
+
+/* The configuration record would take the space in which a client's batch is being built. */
+TEST(config, waits_for_an_append_that_is_under_way)
+{
+    struct bytes_mut space;
+    struct pyr_error error = {0};
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct replica *replica = trio.nodes[leader].replica;
+    struct quorum_config wanted = trio.config;
+    wanted.rules.write_quorum = 3;
+    CHECK_INT(replica_reserve(replica, 100, &space, NULL), PYR_OK);
+
+    for (int round = 0; round < 500 && !strstr(error.message, "append is under way"); round++) {
+        trio_tick();
+        CHECK_INT(replica_reconfigure(replica, &wanted, -1, &error), PYR_ERR_BUSY);
+    }
+
+    CHECK(strstr(error.message, "append is under way"));
+    CHECK(!config_of(leader).is_changing);
+    replica_unreserve(replica);
     change_wait(&wanted);
     trio_deinit();
 }
