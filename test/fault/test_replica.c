@@ -173,6 +173,59 @@ TEST(replica, truncates_unreported_clock_record)
     trio_deinit();
 }
 
+/* Let a newer leader overwrite @offset on replica @number. Return the replica's error. */
+static const char *overwrite_committed(int number, int64_t offset)
+{
+    static struct pyr_error error;
+    uint8_t data[CONTROL_BATCH_BYTES_MAX];
+    struct test_replica *node = &trio.nodes[number];
+    int64_t offset_end = node->log->offset_end;
+    const struct peer_msg msg = build_newer_epoch_append((number + 1) % REPLICAS, number, offset,
+                                                         (struct bytes_mut){data, sizeof data});
+
+    CHECK(offset < node->log->offset_committed);
+    (void)!replica_receive(node->replica, &msg, NULL);
+    CHECK(replica_health(node->replica, &error) != PYR_OK);
+    CHECK_INT(node->log->offset_end, offset_end); /* RPL-4 */
+    return error.message;
+}
+
+/* The replica stops, and says which of its records the others lack, even if they are on disk. */
+TEST(replica, reports_the_committed_records_that_a_leader_lacks)
+{
+    struct replica_proposal last = {0};
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_append_many(leader, 0, 4);
+    assert_int_equal(trio_append(leader, 4, &last), PYR_OK);
+    trio_await_sync();
+    for (int number = 0; number < REPLICAS; number++) {
+        shard_flush_request(trio.nodes[number].fixture.shard);
+    }
+    trio_run(100);
+    CHECK(trio.nodes[0].log->offset_written > last.offset);
+
+    CHECK(strstr(overwrite_committed(0, 0), "5 records from offset 0 on"));
+    CHECK(strstr(overwrite_committed(1, last.offset), "1 record from offset 4 on"));
+    trio_deinit();
+}
+
+TEST(replica, reports_that_a_leader_lacks_only_internal_entries)
+{
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_append_many(leader, 0, 2);
+    trio_await_sync();
+    int64_t offset = trio.nodes[leader].log->offset_end;
+    (void)trio_elect_next(leader);
+    while (trio.nodes[leader].log->offset_committed == offset) {
+        trio_tick();
+    }
+
+    CHECK(strstr(overwrite_committed(leader, offset), "at offset 2; they lack none"));
+    trio_deinit();
+}
+
 /* An isolated leader's appends are truncated from its WAL and cache, and reported as lost. */
 TEST(replica, truncates_divergent_tail)
 {
@@ -421,6 +474,39 @@ TEST(replica, throttles_catch_up_only_under_load)
 {
     CHECK(count_catch_up_pauses(true) > 0);
     CHECK_INT(count_catch_up_pauses(false), 0);
+}
+
+/* A pause that a learner has earned at 1000 bytes per second only ever gets shorter. */
+TEST(replica, shortens_a_pause_when_the_copy_rate_rises)
+{
+    static const struct {
+        uint32_t bytes_per_s;
+        uint64_t pause_ns;
+    } rows[] = {{0, 0}, {500, 8000}, {1000, 8000}, {4000, 2000}};
+
+    const struct node_id learner = {9};
+    trio_init(2, 0);
+    struct replica *replica = trio.nodes[0].replica;
+    uint64_t now_ns = replica_now_ns(replica);
+    replica_set_copy_rates(replica, &(struct copy_rates){.rows = {{learner, 1000}}});
+
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
+        const struct copy_rates rates = {.rows = {{learner, rows[index].bytes_per_s}}};
+        CHECK_INT(replicator_rescale_ns(replica, learner, now_ns + 8000, &rates) - now_ns,
+                  rows[index].pause_ns);
+    }
+    trio_deinit();
+}
+
+TEST(replica, refuses_a_quorum_read_if_the_quorums_do_not_overlap)
+{
+    struct replica_read read = {0};
+    trio_init_unclean();
+    struct replica *replica = trio.nodes[trio_await_leader()].replica;
+
+    CHECK_INT(replica_read_start(replica, &read, NULL), PYR_ERR_UNSUPPORTED);
+
+    trio_deinit();
 }
 
 /* A follower with a full cache frees space by applying the high watermark from the same message. */

@@ -9,6 +9,7 @@
 #include "fault/replica_case.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/log_start.h"
 #include "partition/shard/internal.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 4096, TOKEN = 42 };
@@ -128,6 +129,24 @@ TEST(replica_log_start, advances_everywhere_and_keeps_state)
     leader = trio_await_leader();
     trio_await_sync();
     check_replicas(leader);
+    trio_deinit();
+}
+
+/* A request names the offset in both forms, and may be repeated. */
+TEST(replica_log_start, is_advanced_once_and_only_if_both_offsets_agree)
+{
+    int leader = begin(5);
+    struct replica *replica = node_of(leader)->replica;
+    int64_t offset = node_of(leader)->log->offset_committed - 1;
+    int64_t count = -1;
+
+    CHECK_INT(replica_delete_segments(replica, offset, (struct record_offset){3}, &count, NULL),
+              PYR_ERR_OUT_OF_RANGE);
+    for (int round = 0; round < 2; round++) {
+        CHECK_INT(replica_delete_segments(replica, offset, (struct record_offset){4}, &count, NULL),
+                  PYR_OK);
+        CHECK_INT(count, round == 0 ? 4 : 0);
+    }
     trio_deinit();
 }
 
