@@ -7,6 +7,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
 #include "segment/state_file.h"
 #include "sim/cluster/txn_client.h"
@@ -413,6 +414,43 @@ TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_memory)
     fixture_run_s(fixture, 1);
 
     workload_finish(&load, 0);
+}
+
+static bool is_examining_loss(struct fixture *fixture)
+{
+    const struct broker_shard *broker = cluster_sim_broker(fixture->cluster, 0, 0);
+    const struct hosted_partition *hosted = broker ? hosted_find(broker, &fixture->log) : NULL;
+
+    return hosted && hosted->replica && hosted->replica->loss;
+}
+
+/* The state is built around the marker, which is readable again when the loss is measured. */
+TEST(loss, a_transaction_stays_committed_if_its_marker_becomes_readable)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[0]);
+    end_transaction(&load, &load.writers[0], true);
+    fixture->end += 2;
+    int64_t position = find_batch(&load, BATCH_MARKER, path);
+    fixture_produce(fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    cluster_sim_start(fixture->cluster, 0);
+    for (int turn = 0; !is_examining_loss(fixture); turn++) {
+        CHECK(turn < 100000);
+        cluster_sim_run(fixture->cluster, 20000);
+    }
+
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    fixture_run_s(fixture, 3);
+
+    CHECK_INT(count_missing(&load), 0);
+    workload_finish(&load, 0);
+    CHECK(!fixture->has_aborted);
 }
 
 TEST(loss, a_transaction_stays_committed_if_the_last_marker_is_lost)
