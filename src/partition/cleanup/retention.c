@@ -222,7 +222,7 @@ static void removal_apply(struct shard *shard, struct work *work)
     shard_report_job(shard, partition, "deleting old segments",
                      err == PYR_OK ? NULL : error.message);
     if (err != PYR_OK) {
-        /* The segment removal is retried when the log start advances or the log is reopened. */
+        /* The next startup deletes these segments. Later ones wait until the log start advances. */
         partition->has_removal = false;
         return;
     }

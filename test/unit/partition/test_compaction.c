@@ -254,6 +254,25 @@ TEST(compaction, purges_an_untimed_tombstone_after_a_restart)
     teardown(&life);
 }
 
+TEST(compaction, checks_its_settings)
+{
+    static const struct {
+        struct pyr_compaction settings;
+        enum pyr_err err;
+    } rows[] = {
+        {{.min_cleanable_dirty_ratio = 1}, PYR_OK},
+        {{.min_cleanable_dirty_ratio = 1.5}, PYR_ERR_INVALID},
+        {{.min_cleanable_dirty_ratio = -0.5}, PYR_ERR_INVALID},
+        {{.min_compaction_lag_ms = 5}, PYR_OK},
+        {{.min_compaction_lag_ms = 5, .max_compaction_lag_ms = 5}, PYR_OK},
+        {{.min_compaction_lag_ms = 5, .max_compaction_lag_ms = 4}, PYR_ERR_INVALID},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
+        CHECK_INT(compaction_settings_check(&rows[index].settings, NULL), rows[index].err);
+    }
+}
+
 /* -- Failures -- */
 
 /* Make writes to new segment files fail for @seconds, and check that a compaction has failed. */
@@ -268,6 +287,7 @@ static void fail_compactions(struct shard_fixture *life, uint64_t seconds)
     (void)shard_case_idle(life, seconds);
     sim_faults_clear(life->sim);
     CHECK(life->shard->counters.compaction_errors > 0);
+    CHECK(strstr(shard_compaction_error(life->shard), life->logs[0]->name));
 }
 
 TEST(compaction, repeats_a_failed_purge_of_tombstones)
@@ -396,6 +416,24 @@ TEST(compaction, keeps_to_the_rate_limit)
     for (size_t index = 0; index < LOGS; index++) {
         CHECK(!is_readable(life.logs[index], firsts[index]));
     }
+    teardown(&life);
+}
+
+/* The pause that the old rate has earned ends with it. */
+TEST(compaction, resumes_when_the_rate_limit_is_lifted)
+{
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){0});
+    shard_set_rates(life.shard, 1, 0);
+    int64_t first = put_keys(&life, log, 0, 10);
+    (void)put_keys(&life, log, 0, 60);
+    (void)shard_case_idle(&life, 20);
+    CHECK(is_readable(log, first));
+
+    shard_set_rates(life.shard, 0, 0);
+    (void)shard_case_idle(&life, 20);
+
+    CHECK(!is_readable(log, first));
     teardown(&life);
 }
 

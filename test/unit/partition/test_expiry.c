@@ -5,6 +5,7 @@
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/by_path.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 
@@ -61,6 +62,38 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
     shard_case_end(&life);
     sim_disk_destroy(image);
     sim_disk_destroy(disk);
+}
+
+/* The oldest files stay, and a later deletion leaves a gap behind them. That is no damage. */
+TEST(partition_delete_before, leaves_the_files_of_a_failed_removal_to_the_next_startup)
+{
+    const struct sim_fault refusal = {.kind = SIM_RENAME, .name = "orders-0"};
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    shard_case_open_logs(&life, disk, 5, 1);
+    fill(&life, 30);
+    sim_fault_add(life.sim, &refusal);
+    for (int64_t start = 100; start <= 200; start += 100) {
+        CHECK_INT(partition_delete_before(life.logs[0], start, NULL), PYR_OK);
+        run_for(&life, 2);
+    }
+    CHECK_INT(sim_fault_count(life.sim), 1);
+    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    shard_case_end(&life);
+
+    shard_case_open_logs(&life, disk, 6, 1);
+    run_for(&life, 2);
+
+    CHECK_INT(life.report.quarantined, 0);
+    CHECK_INT(life.logs[0]->offset_start, 200);
+    struct io_entries entries;
+    CHECK_INT(io_dir_list(life.io, "/data/orders-0", &entries, NULL), PYR_OK);
+    for (size_t index = 0; index < entries.count; index++) {
+        CHECK(!strstr(entries.rows[index].name, "00000000000000000000."));
+    }
+    io_entries_free(life.io, &entries);
+    CHECK(shard_case_check(&life, 0, false));
+    shard_case_destroy(&life);
 }
 
 TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)

@@ -72,6 +72,21 @@ static const char *log_path(const struct shard_fixture *life, size_t index, int 
     return path;
 }
 
+/* -- Settings -- */
+
+TEST(scrub, starts_when_it_is_given_a_rate)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create(), 0, 1);
+    fill(&life, 0, 3);
+    CHECK_INT(report_of(&life).passes, 0);
+
+    shard_set_rates(life.shard, 0, 10 * MIB);
+
+    run_passes(&life, 1);
+    shard_case_destroy(&life);
+}
+
 /* -- Detection -- */
 
 TEST(scrub, reads_everything_that_is_synced)
