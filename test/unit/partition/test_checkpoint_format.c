@@ -166,6 +166,28 @@ TEST(checkpoint_entry, refuses_every_truncation)
     }
 }
 
+/* The entry's own length is intact, but a count inside it may point anywhere. */
+TEST(checkpoint_entry, stays_in_bounds_whichever_byte_is_wrong)
+{
+    uint8_t body[BODY_BYTES];
+    const struct log_state put = state_sample();
+    size_t bytes = body_build(body, &put);
+
+    for (size_t at = checkpoint_header_bytes(); at < bytes; at++) {
+        uint8_t *copy = malloc(bytes);
+        assert_non_null(copy);
+        memcpy(copy, body, bytes);
+        copy[at] ^= 0xff;
+        struct log_state got;
+        size_t position = checkpoint_header_bytes();
+        enum pyr_err err =
+            checkpoint_entry_decode((struct bytes){copy, bytes}, &position, &got, NULL);
+        free(copy);
+        CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
+        CHECK(err != PYR_OK || (position == bytes && got.epoch_count == put.epoch_count));
+    }
+}
+
 /* PAR-9: uncommitted batches are in no segment, so the entry must hold them. */
 TEST(checkpoint_entry, includes_uncommitted_batches)
 {
@@ -206,4 +228,15 @@ TEST(checkpoint_header, refuses_a_newer_version_by_number)
 
     CHECK_INT(err, PYR_ERR_VERSION);
     CHECK(strstr(error.message, "version 99") != NULL);
+}
+
+TEST(checkpoint_header, refuses_a_wrong_magic_number)
+{
+    uint8_t body[BODY_BYTES];
+    const struct log_state put = state_sample();
+    size_t bytes = body_build(body, &put);
+    uint32_t count = 0;
+    body[0] ^= 1;
+
+    CHECK_INT(checkpoint_header_decode((struct bytes){body, bytes}, &count, NULL), PYR_ERR_CORRUPT);
 }

@@ -10,6 +10,7 @@
 #include "base/checksum.h"
 #include "lib/case.h"
 #include "partition/datadir/datadir.h"
+#include "partition/datadir/marked_dir.h"
 #include "segment/writer.h"
 #include "sim/io/io.h"
 
@@ -160,6 +161,36 @@ SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
         CHECK(err == PYR_ERR_CORRUPT || err == PYR_ERR_VERSION);
         text[bit / 8] = (char)(text[bit / 8] ^ (1 << (bit % 8)));
     }
+    fixture_close(&fixture);
+}
+
+TEST(dir_open, refuses_a_file)
+{
+    struct fixture fixture = fixture_open();
+    struct dir dir;
+    struct pyr_error error;
+    FILE *file = fopen(fixture.path, "w");
+    CHECK(file && fclose(file) == 0);
+
+    CHECK_INT(dir_try(&fixture, &dir, &error), PYR_ERR_INVALID);
+
+    CHECK(strstr(error.message, "is not a directory"));
+    fixture_close(&fixture);
+}
+
+TEST(dir_open, refuses_the_first_format)
+{
+    struct fixture fixture = fixture_open();
+    struct dir dir;
+    struct pyr_error error;
+    char text[DIR_MARKER_BYTES_MAX] = "pyralog-store 1\n";
+    (void)marker_add_checksum(text);
+    CHECK_INT(mkdir(fixture.path, 0700), 0);
+    file_write(fixture.path, "pyralog.store", text);
+
+    CHECK_INT(dir_try(&fixture, &dir, &error), PYR_ERR_VERSION);
+
+    CHECK(strstr(error.message, "has format 1, which this program no longer reads"));
     fixture_close(&fixture);
 }
 
