@@ -94,15 +94,13 @@ static struct segment_batch stepped_header(struct bytes data)
     return batch;
 }
 
-/* Return whether the header of the damaged batch @data has too few offsets for its records. */
-static bool may_end_later(struct bytes data)
+/* Return the first offset that the batch @data stands for. A placeholder also stands for the
+ * internal entries before it. */
+static int64_t first_covered_offset(struct bytes data)
 {
     const struct segment_batch batch = stepped_header(data);
 
-    if (batch.record_count == 0) {
-        return batch.bytes > BATCH_HEADER_BYTES;
-    }
-    return batch.record_count > batch.offset_end - batch.offset_base;
+    return MIN(batch.offset_base, batch.offset_end - batch_internal_count(data.data));
 }
 
 /* Return whether the headers from @point on are intact. If so, find the next gap by the CRCs. */
@@ -121,7 +119,7 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
         /* The hash includes where each batch begins, but not where it ends. In a compacted segment,
          * the damaged batch's last records would pass for offsets that compaction has removed. */
         if (is_end_doubtful) {
-            interval->gap_end.offset = stepped_header(batch).offset_base; /* LOS-1 */
+            interval->gap_end.offset = MAX(start.offset, first_covered_offset(batch)); /* LOS-1 */
             is_end_doubtful = false;
         }
         bool has_gap_ended = has_gap && interval->gap_end.position < start.position;
@@ -133,14 +131,15 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
             has_gap = true;
         }
         interval->gap_end = point;
-        is_end_doubtful = may_end_later(batch);
+        is_end_doubtful = batch_read_verified(batch, &(struct batch_header){0}, NULL) != PYR_OK;
+    }
+    if (is_end_doubtful) {
+        interval->gap_end.offset = interval->after.offset;
     }
     /* The hash includes each CRC, but not the fields that only the CRC protects. Compaction may
      * have removed the last offsets of the interval. */
-    bool ends_intact = !has_gap || interval->gap_end.position < point.position;
-    bool may_end_early = interval->view->info.is_cleaned && ends_intact;
     return point.digest == interval->after.digest &&
-           (point.offset == interval->after.offset || may_end_early) &&
+           (point.offset == interval->after.offset || interval->view->info.is_cleaned) &&
            point.internal_count == interval->after.internal_count;
 }
 
