@@ -8,6 +8,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
+#include "segment/chain.h"
 #include "segment/repair/reconstruct.h"
 
 /* Maximum response size, unless a single batch is larger. */
@@ -120,8 +121,8 @@ static void send_missing(struct replica *replica, const struct peer_msg *request
     replica_send_to(replica, &request->envelope.from, &response, (struct bytes){0});
 }
 
-/* Respond to @request, which is for a range, with batches that are not known to be committed. The
- * requester verifies them against its own index (SEG-15). */
+/* Respond to @request, which is for a range, with a batch that is not known to be committed. The
+ * requester verifies it against its own index (SEG-15). */
 static void send_uncommitted(struct replica *replica, const struct peer_msg *request)
 {
     const struct consensus_repair *wanted = &request->message.as.repair;
@@ -129,11 +130,12 @@ static void send_uncommitted(struct replica *replica, const struct peer_msg *req
 
     struct bytes batches = cache_slice(&replica->partition->cached, wanted->offset,
                                        wanted->offset_end, &(struct cache_cursor){0});
-    if (batches.count == 0 || batch_header_of(batches).base_offset != wanted->offset) {
+    if (batches.count == 0 || batch_header_of(batches).base_offset != wanted->offset ||
+        segment_batch_verify(batches, NULL) != PYR_OK) {
         send_missing(replica, request);
         return;
     }
-    response.as.repair.offset_end = batches_limit(&batches, RESPONSE_BYTES);
+    response.as.repair.offset_end = batches_limit(&batches, 0); /* The next may be a lost batch. */
     replica_send_to(replica, &request->envelope.from, &response, batches);
 }
 
