@@ -271,6 +271,13 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
         return;
     }
     bool wants_batches = repair->next < repair->place.after.offset;
+    if (!wants_batches && !replica->is_config_unknown) {
+        /* The state was built meanwhile, so start over with the damaged batches. */
+        repair_release_buffers(replica);
+        replica->repair_ns = 0;
+        replica_schedule(replica);
+        return;
+    }
     bool needs_copy = wants_batches && (repair_is_probe(repair) || response->is_compacted);
     if (response->is_missing || (needs_copy && copy_conflict_is_excluded(replica, msg))) {
         repair_on_missing(replica, msg);
