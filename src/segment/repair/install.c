@@ -331,6 +331,14 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
     return PYR_OK;
 }
 
+/* Return whether the internal entries between @first and @second fit between their offsets. */
+static bool may_follow(const struct digest_entry *first, const struct digest_entry *second)
+{
+    int64_t internal_count = second->internal_count - first->internal_count;
+
+    return internal_count >= 0 && internal_count <= second->offset - first->offset;
+}
+
 /* Write the first batch of *@batches to the new segment files, and advance *@batches past it.
  * *@internal_count is a running count of the log's control entries, which consumers never see; any
  * in this batch are added to it. */
@@ -359,9 +367,11 @@ static enum pyr_err batch_write(struct segment_install *install,
     bool has_right_epoch =
         epoch_range_has(segment_manifest_epochs(manifest, batch.offset_base), batch.epoch) &&
         batch.epoch >= install->writer.info->end.epoch && batch.epoch <= end.epoch;
-    int64_t later_internal = end.internal_count - *internal_count;
-    bool fits = internal_before >= install->writer.info->end.internal_count &&
-                later_internal >= 0 && later_internal <= end.offset - batch.offset_end;
+    const struct digest_entry before = {.offset = batch.offset_base,
+                                        .internal_count = internal_before};
+    const struct digest_entry after = {.offset = batch.offset_end,
+                                       .internal_count = *internal_count};
+    bool fits = may_follow(&install->writer.info->end, &before) && may_follow(&after, &end);
     if (!has_right_epoch || !fits) {
         /* The empty batch for a gap can span two local segments, and its source had to guess its
          * epoch and the order of the gap's internal entries. Readers do not need it. */
