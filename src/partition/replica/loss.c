@@ -135,6 +135,7 @@ static void announce_loss(struct replica *replica)
 
     loss->state = LOSS_FOUND;
     marks->loss = *found;
+    marks->is_measured = true;
     bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count;
     if (is_margin && replica->damage_queue.check == LOG_CHECK_WANTED) {
         /* No record is known to be corrupt. Recovery only skipped these offsets as a precaution,
@@ -231,6 +232,7 @@ static void measure_step(struct replica *replica)
         return;
     }
     loss_scan_end(replica->partition, &loss->scan);
+    segment_damage_at(replica->partition->segments, loss->offset)->is_measured = true;
     if (loss->error.code != PYR_OK) {
         announce_loss(replica);
     } else if (loss->scan.found.record_count == 0) {
@@ -655,6 +657,24 @@ static bool is_loss_obsolete(const struct replica *replica)
     return !segment_damage_has_gaps(segments, loss->offset);
 }
 
+/* Start to drop the accepted loss, or turn to other damage that keeps the state from being saved. */
+static void accepted_step(struct replica *replica)
+{
+    struct replica_loss *loss = replica->loss;
+    const struct producers *producers = &replica->state.producers;
+    int64_t unmeasured_offset = replica_damage(replica).unmeasured_offset;
+
+    if (producers->gap_end > 0 && unmeasured_offset >= 0) { /* LOS-5 */
+        turn_to_damage(replica, unmeasured_offset);
+    } else if (!loss_is_accepted(replica) && producers_may_lack_markers(producers)) {
+        turn_to_gap(replica, producers->gap_end - 1);
+    } else if (replica_may_drop_loss(replica) && prepare_drop(replica)) {
+        ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */
+        loss->state = LOSS_DROPPING;
+        loss_request_drop(replica->partition, &loss->drop);
+    }
+}
+
 void loss_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -692,18 +712,10 @@ void loss_step(struct replica *replica)
     if (loss->state == LOSS_EVICTING) {
         evict_step(replica);
     }
-    const struct producers *producers = &replica->state.producers;
-    bool drops_nothing = loss->state == LOSS_ACCEPTED && !loss_is_accepted(replica);
-    if (drops_nothing && producers_may_lack_markers(producers)) {
-        turn_to_gap(replica, producers->gap_end - 1);
-        return;
-    }
-    if (loss->state == LOSS_ACCEPTED && replica_may_drop_loss(replica) && prepare_drop(replica)) {
-        ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */
-        loss->state = LOSS_DROPPING;
-        loss_request_drop(partition, &loss->drop);
-    }
     loss->due_ns = replica_now_ns(replica) + LOSS_POLL_NS;
+    if (loss->state == LOSS_ACCEPTED) {
+        accepted_step(replica);
+    }
 }
 
 uint64_t loss_due_ns(const struct replica *replica)

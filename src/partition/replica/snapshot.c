@@ -547,11 +547,14 @@ static bool has_outlived_gap(const struct replica *replica)
 
 bool replica_state_is_provisional(const struct replica *replica)
 {
+    if (replica->state.producers.gap_end == 0) {
+        return false;
+    }
+    /* A peer, the last block in memory or the WAL may still have some of the skipped batches. */
     bool may_shrink = replica->damage_queue.gaps != GAPS_CONFIRMED ||
-                      segment_recreate_is_due(replica->partition->segments);
-    bool has_unconfirmed_gap =
-        replica->state.producers.gap_end > 0 && may_shrink && !MUTANT(unconfirmed_gap_is_trusted);
-    return has_unconfirmed_gap || has_outlived_gap(replica);
+                      segment_recreate_is_due(replica->partition->segments) ||
+                      replica_damage(replica).unmeasured_offset >= 0;
+    return (may_shrink && !MUTANT(unconfirmed_gap_is_trusted)) || has_outlived_gap(replica);
 }
 
 bool replica_may_snapshot(const struct replica *replica)

@@ -46,6 +46,9 @@ static void summarize_gaps(struct segment_damage_summary *sum, const struct segm
     if (sum->gap_segment_count++ == 0) {
         sum->gap_offset = damage->gap_offset;
     }
+    if (!damage->is_measured && sum->unmeasured_offset < 0) {
+        sum->unmeasured_offset = damage->gap_offset;
+    }
     if (damage->loss.record_count == 0) {
         return;
     }
@@ -61,7 +64,9 @@ static void summarize_gaps(struct segment_damage_summary *sum, const struct segm
 
 struct segment_damage_summary segment_damage_summarize(const struct segment_log *log)
 {
-    struct segment_damage_summary sum = {.check_offset = -1, .gap_offset = -1};
+    struct segment_damage_summary sum = {.check_offset = -1,
+                                         .gap_offset = -1,
+                                         .unmeasured_offset = -1};
 
     for (size_t index = 0; index < log->count; index++) {
         const struct segment *segment = log->rows[index];

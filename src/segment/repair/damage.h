@@ -31,13 +31,15 @@ struct segment_damage {
     bool needs_check;         /* The whole segment must be scanned. */
     bool has_gaps;            /* No replica can supply some batches, so reads pass around them. */
     int64_t gap_offset;       /* With `has_gaps`: where a scan first fails. */
+    bool is_measured;         /* With `has_gaps`: the WAL was searched for them. */
     struct segment_loss loss; /* What the gaps hold; zeros until they are measured. */
 };
 
 /* The marks of a whole log. Each offset is -1 if there is no such segment. */
 struct segment_damage_summary {
-    int64_t check_offset; /* The start of the first segment that needs a check. */
-    int64_t gap_offset;   /* That of the first segment with lost records, or else with gaps. */
+    int64_t check_offset;      /* The start of the first segment that needs a check. */
+    int64_t gap_offset;        /* That of the first segment with lost records, or else with gaps. */
+    int64_t unmeasured_offset; /* That of the first segment whose gaps are not measured. */
     uint32_t gap_segment_count;
     struct segment_loss loss;
 };
