@@ -657,7 +657,7 @@ static bool is_loss_obsolete(const struct replica *replica)
     return !segment_damage_has_gaps(segments, loss->offset);
 }
 
-/* Start to drop the accepted loss, or turn to other damage that keeps the state from being saved. */
+/* Start to drop the accepted loss, or turn to other damage that prevents a snapshot. */
 static void accepted_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
