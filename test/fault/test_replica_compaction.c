@@ -116,6 +116,18 @@ static void put_cold_keys(struct written *keys, int leader, bool is_deleted)
     }
 }
 
+/* CMP-4: a crash may come at any time, so the snapshot must be saved before compaction begins. */
+static void expect_snapshots_cover_compaction(void)
+{
+    for (int number = 0; number < REPLICAS; number++) {
+        const struct test_replica *node = node_of(number);
+        if (node->replica && node->log->compaction.job) {
+            CHECK(node->replica->snapshot_offset > node->log->offset_start);
+            CHECK(node->replica->snapshot_offset >= segment_log_cleaned_end(node->log->segments));
+        }
+    }
+}
+
 /* Overwrite and delete hot keys on @leader until *@mark has passed the current log end. */
 static void write_until_past(struct written *keys, int leader, const int64_t *mark)
 {
@@ -131,6 +143,7 @@ static void write_until_past(struct written *keys, int leader, const int64_t *ma
             put(keys, leader, (uint8_t)prng_below(&keys->prng, KEYS_HOT), round % 5 == 0);
         }
         tick();
+        expect_snapshots_cover_compaction();
     }
 }
 
