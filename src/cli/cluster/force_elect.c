@@ -436,7 +436,7 @@ static enum pyr_err elect_leaderless(struct cli_session *session,
                                      uint32_t count,
                                      struct pyr_error *reterr)
 {
-    struct rewind_log *logs = calloc(count, sizeof *logs);
+    struct rewind_log *logs = calloc(MAX(count, 1), sizeof *logs);
     uint32_t leaderless_count = 0;
     enum pyr_err err = PYR_OK;
 

@@ -499,7 +499,7 @@ TEST(deleted, is_quarantined_unless_its_metadata_matches)
             CHECK_INT(segment_log_create(life.io, path, &other, NULL), PYR_OK);
         } else {
             char file[PATH_BYTES_MAX];
-            segment_path_join(file, path, "notes");
+            CHECK(snprintf(file, sizeof file, "%s/notes", path) > 0);
             CHECK_INT(disk_make(disk, path, true, &(uint32_t){0}), 0);
             CHECK_INT(disk_make(disk, file, false, &(uint32_t){0}), 0);
         }

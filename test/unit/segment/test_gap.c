@@ -553,6 +553,20 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     teardown(&fixture);
 }
 
+/* Check that one batch was dropped, and that two are in gaps, the last of which ends at @end. */
+static void expect_two_lost_batches(struct fixture *fixture, int64_t end)
+{
+    struct segment_loss loss = {0};
+    int64_t intact_count = 0;
+
+    for (int64_t offset = 0; offset < RECORDS;) {
+        read_step(&fixture->log, &offset, &intact_count, &loss);
+    }
+    CHECK_INT(intact_count, RECORDS - (3 * BATCH_RECORDS));
+    CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
+    CHECK_INT(loss.end.value, end);
+}
+
 /* LOS-1. In a compacted segment, a batch that claims to end too early seems to be followed by
  * offsets that compaction has removed. It may also be the last batch of its interval. */
 TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
@@ -574,18 +588,10 @@ TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
     while (batch_iter_next(&iter) && iter.data.data - file <= SEGMENT_INDEX_INTERVAL_BYTES) {
         const int64_t position = iter.data.data - file;
         for (size_t index = 0; index < COUNT_OF(zero_counts); index++) {
-            struct segment_loss loss = {0};
-            int64_t intact_count = 0;
             CHECK(sim_disk_poke(fixture.disk, path, position + BATCH_LAST_OFFSET_DELTA_POSITION,
                                 (struct bytes){zeros, zero_counts[index]}));
 
-            for (int64_t offset = 0; offset < RECORDS;) {
-                read_step(&fixture.log, &offset, &intact_count, &loss);
-            }
-
-            CHECK_INT(intact_count, RECORDS - (3 * BATCH_RECORDS));
-            CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
-            CHECK_INT(loss.end.value, batch_offset_end(&iter.header));
+            expect_two_lost_batches(&fixture, batch_offset_end(&iter.header));
         }
         CHECK(sim_disk_poke(fixture.disk, path, position, iter.data));
     }

@@ -141,7 +141,7 @@ TEST(holes, are_described_only_if_the_summary_had_space_for_their_logs)
     for (size_t row = 0; row < COUNT_OF(table); row++) {
         struct wal_case c;
         wal_case_init(&c);
-        c.options.file_bytes = 4 * CASE_FILE_BYTES;
+        c.options.file_bytes = UINT64_C(4) * CASE_FILE_BYTES;
         wal_case_start(&c);
         flush_logs(&c, 1, table[row].earlier_count);
         int64_t position = (int64_t)(wal_durable_position(c.wal) % c.options.file_bytes);
