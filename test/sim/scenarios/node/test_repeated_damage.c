@@ -471,6 +471,27 @@ TEST(repeated_damage, an_index_from_before_segments_were_merged_costs_no_records
     cluster_sim_destroy(fixture.cluster);
 }
 
+TEST(repeated_damage, an_index_from_before_a_gap_was_dropped_costs_no_records)
+{
+    struct fixture fixture;
+    start_with_records(&fixture, RECORDS);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    const struct bytes_mut original = sim_damage_read(disk_of(&fixture), first.digest);
+    fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, 5000);
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    fixture_stop(&fixture);
+
+    fixture_put_back(&fixture, first.digest, original);
+    fixture_resume(&fixture);
+
+    for (int64_t offset = 0; offset < SEGMENT_RECORDS; offset++) {
+        CHECK_INT(fetch_error_at(&fixture, offset), PYR_OK);
+    }
+    CHECK_INT(fixture_accept_loss(&fixture), 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* Its batches have the right offsets, epochs and checksums. Only the running hash tells. */
 TEST(repeated_damage, the_last_segment_of_another_log_is_not_served)
 {
