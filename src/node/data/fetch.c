@@ -48,8 +48,7 @@ void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enu
         hosted->broker->remote_log->end_fetch(fetch);
     }
     fetch->bounds = hosted_bounds(hosted);
-    fetch->stable = replica_may_have_transactions(hosted->replica) ? stable_offset(hosted).record
-                                                                   : fetch->bounds.committed;
+    fetch->stable = replica_reported_stable_offset(hosted->replica);
     if (fetch->offset_next.value == fetch->offset.value) {
         fetch->cleaned_to = fetch->cleaned_to_given;
     }
@@ -365,6 +364,12 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
     const struct fetch_op *fetch = read->ctx;
     const struct segment_run run = read->reader.run;
 
+    if (fetch->stable.value < 0 && replica_damage(hosted->replica).loss.record_count > 0) {
+        return err_set(&read->error, PYR_ERR_CORRUPT,
+                       "log '%s' cannot tell which transactions have committed until its damaged "
+                       "records are repaired or given up; run 'pyralog why'",
+                       hosted->name);
+    }
     if (fetch->stable.value < 0) {
         return err_set(&read->error, PYR_ERR_TIMEOUT,
                        "log '%s' is still loading its open transactions; retry", hosted->name);

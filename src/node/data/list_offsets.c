@@ -53,18 +53,18 @@ static void complete_with_offset(struct hosted_partition *hosted,
                                  struct record_offset offset,
                                  int64_t timestamp_ms)
 {
-    struct offset_pair stable;
+    const struct record_offset stable = replica_reported_stable_offset(hosted->replica);
     bool is_limited = find->isolation != ISOLATION_UNCOMMITTED && !ignores_end(find) &&
                       find->query != OFFSET_TIME_END;
-    bool is_known = is_limited && replica_stable_offset(hosted->replica, &stable);
+    bool is_known = is_limited && stable.value >= 0;
 
     if (is_limited && !is_known && find->needs_leader) {
         find->op.leader = hosted_leader(hosted);
         op_complete(hosted->broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return;
     }
-    if (is_known && offset.value >= stable.record.value) {
-        offset = stable.record;
+    if (is_known && offset.value >= stable.value) {
+        offset = stable;
         timestamp_ms = -1;
     }
     find->offset = offset;

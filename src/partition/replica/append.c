@@ -265,7 +265,13 @@ static enum pyr_err append_marker(struct replica *replica,
     struct replica_proposal proposal;
 
     TRY(replica_check_serving(replica, reterr));
-    if (replica_state_is_provisional(replica)) { /* LOS-5 */
+    if (loss_may_return(replica)) { /* LOS-5 */
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "log '%s' cannot end a transaction until its damaged records are repaired "
+                       "or given up; run 'pyralog why'",
+                       partition->name);
+    }
+    if (replica_state_is_provisional(replica)) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s' cannot end a transaction until its damage is examined; retry",
                        partition->name);

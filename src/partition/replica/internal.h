@@ -862,6 +862,10 @@ void loss_step(struct replica *replica);
  * their segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
 
+/** Return whether the state of @replica was built around lost records that nobody has given up, so
+ * that they may become readable again (LOS-5). */
+bool loss_may_return(const struct replica *replica);
+
 /** Fail with PYR_ERR_CORRUPT if the outcome of the last transaction of @producer_id is unknown,
  * because its marker may be among corrupt batches that could not be read. */
 MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,

@@ -39,7 +39,9 @@
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
  *   LOS-5  a state that was built around batches that may still come back can lack a whole
- *          transaction. It yields no marker, no last stable offset and no snapshot.
+ *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
+ *          is required and the log shows no transactions. A sector can become readable at any time,
+ *          so this lasts until the batches are repaired, given up or deleted.
  */
 #include <inttypes.h>
 
@@ -189,6 +191,10 @@ static void accept_records(struct replica_loss *loss, int64_t record_count)
                                           .copies = {loss->copies.data, loss->copies.count}}};
     loss->drop.permission.accepted.record_count = record_count;
     loss->state = LOSS_ACCEPTED;
+    /* LOS-5: the rewrite keeps the batches that have become readable since the state was built. */
+    if (loss->scan.found.record_count > 0) {
+        loss->replica->has_closed_gap = true;
+    }
     replica_schedule(loss->replica);
 }
 
@@ -258,7 +264,7 @@ static void evict_step(struct replica *replica)
         return;
     }
     const struct record_offset uploaded_end = replica_uploaded_end(replica);
-    bool can_trim = !producers_may_lack_markers(&replica->state.producers); /* LOS-3 */
+    bool can_trim = !replica_loss_holds_transactions(replica); /* Trimming needs a snapshot. */
     if (uploaded_end.value > found->first.value && can_trim) {
         replica_tier_evict(replica,
                            (struct record_offset){MIN(uploaded_end.value, found->end.value)});
@@ -454,6 +460,25 @@ bool loss_is_accepted(const struct replica *replica)
 }
 
 /* -- Transactions -- */
+
+bool loss_may_return(const struct replica *replica)
+{
+    const struct partition_state *state = &replica->state;
+    const struct replica_loss *loss = replica->loss;
+
+    if (state->producers.gap_end == 0 || MUTANT(reported_gap_is_trusted)) {
+        return false;
+    }
+    bool is_deleted = state->producers.gap_end <= conditions_start(&state->conditions);
+    bool is_given_up = loss && loss->state >= LOSS_ACCEPTED && loss->scan.found.record_count > 0;
+    return !is_deleted && !is_given_up && replica_damage(replica).loss.record_count > 0;
+}
+
+bool replica_loss_holds_transactions(const struct replica *replica)
+{
+    return producers_may_lack_markers(&replica->state.producers) || /* LOS-3 */
+           (replica_may_have_transactions(replica) && loss_may_return(replica));
+}
 
 bool replica_loss_may_abort(const struct replica *replica)
 {
@@ -666,7 +691,7 @@ static void accepted_step(struct replica *replica)
 
     if (producers->gap_end > 0 && unmeasured_offset >= 0) { /* LOS-5 */
         turn_to_damage(replica, unmeasured_offset);
-    } else if (!loss_is_accepted(replica) && producers_may_lack_markers(producers)) {
+    } else if (!loss_is_accepted(replica) && replica_loss_holds_transactions(replica)) {
         turn_to_gap(replica, producers->gap_end - 1);
     } else if (replica_may_drop_loss(replica) && prepare_drop(replica)) {
         ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */

@@ -725,6 +725,10 @@ MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct
  * replica_check_loss(). */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
+/** Return whether the transactions of @replica cannot end until its lost records are repaired or
+ * given up, because those may hold a transaction's first batch or its marker. */
+bool replica_loss_holds_transactions(const struct replica *replica);
+
 /** Return whether transactions may be aborted if an operator gives up the unrepairable records of
  * @replica. That is the case if their commit or abort markers may be among those records. */
 bool replica_loss_may_abort(const struct replica *replica);

@@ -545,7 +545,8 @@ static bool has_outlived_gap(const struct replica *replica)
            (replica->has_closed_gap || replica->partition->has_recreated_files);
 }
 
-bool replica_state_is_provisional(const struct replica *replica)
+/* Return whether the state was built around batches that repair has yet to look for, or has found. */
+static bool awaits_repair(const struct replica *replica)
 {
     if (replica->state.producers.gap_end == 0) {
         return false;
@@ -557,13 +558,17 @@ bool replica_state_is_provisional(const struct replica *replica)
     return (may_shrink && !MUTANT(unconfirmed_gap_is_trusted)) || has_outlived_gap(replica);
 }
 
+bool replica_state_is_provisional(const struct replica *replica)
+{
+    return awaits_repair(replica) || loss_may_return(replica);
+}
+
 bool replica_may_snapshot(const struct replica *replica)
 {
-    if (!replica->state.is_known || replica_state_is_provisional(replica)) { /* LOS-5 */
+    if (!replica->state.is_known || awaits_repair(replica)) { /* LOS-5 */
         return false;
     }
-    return !producers_may_lack_markers(&replica->state.producers) ||
-           MUTANT(snapshot_of_unknown_outcome);
+    return !replica_loss_holds_transactions(replica);
 }
 
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
@@ -703,8 +708,9 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
                       replica->failure.code == PYR_OK && !partition->is_deleting;
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
-    return is_healthy && is_durable && replica_may_snapshot(replica) && !replica->saving &&
-           !partition->is_inline;
+    /* Even a log that seems to have no transactions may have its first one in a gap (LOS-5). */
+    bool is_certain = replica_may_snapshot(replica) && !loss_may_return(replica);
+    return is_healthy && is_durable && is_certain && !replica->saving && !partition->is_inline;
 }
 
 static uint64_t save_bytes(const struct replica *replica)

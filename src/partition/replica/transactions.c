@@ -22,6 +22,16 @@ bool replica_stable_offset(const struct replica *replica, struct offset_pair *re
     return true;
 }
 
+struct record_offset replica_reported_stable_offset(const struct replica *replica)
+{
+    struct offset_pair stable;
+
+    if (!replica_may_have_transactions(replica)) {
+        return partition_record_bounds(replica->partition).committed;
+    }
+    return replica_stable_offset(replica, &stable) ? stable.record : (struct record_offset){-1};
+}
+
 bool replica_may_have_transactions(const struct replica *replica)
 {
     return !replica->state.is_known || replica->state.producers.header.txns.is_used;

@@ -19,6 +19,10 @@
 MUST_CHECK bool replica_stable_offset(const struct replica *replica,
                                       struct offset_pair *ret_stable);
 
+/** Return the last stable offset that clients are told, or -1 while it is unknown. In a log that
+ * shows no transactions, it is always the high watermark. */
+struct record_offset replica_reported_stable_offset(const struct replica *replica);
+
 /** Return whether the log of @replica has ever had a transaction, or this is not known yet. */
 bool replica_may_have_transactions(const struct replica *replica);
 

@@ -194,14 +194,16 @@ static bool reads_committed(const struct hosted_share *share)
 static bool has_records_to_acquire(struct hosted_share *share)
 {
     const struct record_bounds bounds = hosted_bounds(share->hosted);
-    struct offset_pair end = {.record = bounds.committed};
 
     if (!share->is_loaded) {
         return false;
     }
     share_partition_trim(&share->state, bounds.start.value);
-    return (!reads_committed(share) || replica_stable_offset(share->hosted->replica, &end)) &&
-           share->state.available < end.record.value && !share_partition_is_full(&share->state);
+    struct record_offset end = bounds.committed;
+    if (reads_committed(share)) {
+        end = replica_reported_stable_offset(share->hosted->replica);
+    }
+    return share->state.available < end.value && !share_partition_is_full(&share->state);
 }
 
 /* Return whether the state of @share has been confirmed since the session of @op joined. */

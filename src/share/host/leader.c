@@ -650,11 +650,10 @@ static bool update_offsets(const struct hosted_partition *hosted, struct readabl
 {
     const struct record_bounds bounds = hosted_bounds(hosted);
     const struct readable_offsets before = *offsets;
-    struct offset_pair stable;
 
     offsets->start = bounds.start.value;
     offsets->committed = bounds.committed.value;
-    offsets->stable = replica_stable_offset(hosted->replica, &stable) ? stable.record.value : -1;
+    offsets->stable = replica_reported_stable_offset(hosted->replica).value;
     return offsets->start != before.start || offsets->committed != before.committed ||
            offsets->stable != before.stable;
 }

@@ -195,13 +195,13 @@ static void workload_finish(struct workload *load, uint64_t abort_percent)
     int64_t lost_count = 0;
 
     run_writers(load, 12, abort_percent);
-    for (int64_t failed = read_committed(load, 0, 1); failed >= 0 && failed < TXN_STEPS;) {
-        failed = read_committed(load, failed + 1, 1);
-    }
     for (uint32_t index = 0; index < WRITERS; index++) {
         if (load->writers[index].first > 0 && !load->writers[index].has_failed) {
             end_transaction(load, &load->writers[index], true);
         }
+    }
+    for (int64_t failed = read_committed(load, 0, 1); failed >= 0 && failed < TXN_STEPS;) {
+        failed = read_committed(load, failed + 1, 1);
     }
     for (int turn = 0; turn < 3; turn++) { /* A read finds the next damaged segment. */
         (void)read_committed(load, 0, MIB);
@@ -367,6 +367,61 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_unreadable_at_startup)
 
         CHECK_INT(count_missing(&load), 0);
         workload_finish(&load, 0);
+    }
+}
+
+/* What happens between the report of a gap and the moment at which it is readable again. */
+enum interlude { INTERLUDE_NONE, INTERLUDE_RESTART, INTERLUDE_OTHER_GAP, INTERLUDE_COUNT };
+
+static void check_returning_batch(enum interlude interlude, bool is_first_transaction)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[0]);
+    fixture->end++;
+    int64_t position = find_batch(&load, BATCH_DATA, path);
+    if (!is_first_transaction) {
+        write_record(&load, &load.writers[1]);
+        end_transaction(&load, &load.writers[1], true);
+        fixture->end += 2;
+    }
+    fixture_produce(fixture, 3 * BLOCK_RECORDS);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    if (interlude == INTERLUDE_OTHER_GAP) {
+        fixture_inflict(fixture, path, DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
+    }
+    fixture_resume(fixture);
+
+    end_transaction(&load, &load.writers[0], false);
+    fixture_run_s(fixture, 5);
+    CHECK_INT(strstr(fixture->message, "transactions cannot end") == NULL, is_first_transaction);
+    if (interlude == INTERLUDE_RESTART) {
+        fixture_stop(fixture);
+    }
+    fixture_inflict(fixture, path, DAMAGE_BIT, position); /* The sector is readable again. */
+    if (interlude == INTERLUDE_RESTART) {
+        fixture_resume(fixture);
+    }
+
+    (void)read_committed(&load, 0, 1); /* The node may not have noticed yet. */
+    if (interlude != INTERLUDE_OTHER_GAP) {
+        fixture_run_s(fixture, 60);
+        CHECK_INT(count_missing(&load), 0);
+    }
+    load.writers[0].has_failed = load.writers[1].has_failed = load.writers[2].has_failed = true;
+    workload_finish(&load, 0);
+}
+
+/* LOS-5: a marker from a state without the batch would not cover it. */
+TEST(loss, a_transaction_stays_aborted_if_its_reported_gap_is_readable_again)
+{
+    for (enum interlude interlude = 0; interlude < INTERLUDE_COUNT; interlude++) {
+        check_returning_batch(interlude, false);
+        check_returning_batch(interlude, true);
     }
 }
 
@@ -573,6 +628,29 @@ TEST(loss, a_lost_marker_is_reported_although_earlier_damage_waits_for_it)
     workload_finish(&load, 0);
 }
 
+/* LOS-2: the marker that aborted its first record is gone. */
+TEST(loss, a_log_from_before_an_accepted_loss_does_not_bring_back_aborted_records)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char paths[2][PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    int64_t marker = write_late_abort(&load, paths[1]);
+    fixture_find_segment(fixture, 0, paths[0]);
+    const struct bytes_mut original =
+        sim_damage_read(cluster_sim_disk(fixture->cluster, 0), paths[0]);
+    damage_after_checkpoint(fixture, paths[1], marker, false);
+    CHECK_INT(read_committed(&load, 0, 1), 0);
+    CHECK_INT(fixture_accept_loss(fixture), 1);
+    fixture_stop(fixture);
+
+    fixture_put_back(fixture, paths[0], original);
+    fixture_resume(fixture);
+
+    CHECK_INT(read_committed(&load, 0, 1), 0);
+    workload_finish(&load, 0);
+}
+
 TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
 {
     static struct workload load;
@@ -665,6 +743,10 @@ TEST(loss, a_long_hole_in_the_wal_fences_the_producers_as_the_loss_of_its_end_do
 
     CHECK(fixture->has_lost_wal);
     CHECK(!strstr(fixture->message, "safety margin"));
+    /* LOS-5: no transaction can be aborted before the loss is accepted. */
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
+                                        .as.accept_loss.log = fixture->log};
+    CHECK_INT(fixture_ask(fixture, accept).as.accept_loss_response.error, PYR_OK);
     int64_t producer = load.writers[0].request.producer;
     for (uint32_t index = 0; index < WRITERS; index++) {
         init_writer(&load, index);
