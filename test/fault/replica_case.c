@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "io/turn.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -146,6 +147,7 @@ static void begin(int32_t write_quorum, int32_t read_quorum, uint64_t cache, boo
     trio.msg_count = 0;
     trio.corrupt_next = 0;
     trio.tamper = NULL;
+    trio.runs_in_turns = false;
     trio.config = (struct quorum_config){
         .rules = {.voter_count = REPLICAS,
                   .write_quorum = write_quorum,
@@ -203,6 +205,14 @@ void trio_deinit(void)
     }
 }
 
+/* Begin @turn on @node, if the test wants that. End it with io_turn_swap(NULL). */
+static void begin_turn(const struct test_replica *node, struct io_turn *turn)
+{
+    if (trio.runs_in_turns) {
+        io_turn_begin(turn, node->fixture.loop);
+    }
+}
+
 /* Deliver the oldest message. If the receiver is busy, requeue it at the back. */
 static void msg_deliver(void)
 {
@@ -220,7 +230,10 @@ static void msg_deliver(void)
         trio.tamper(&msg.msg);
     }
     if (!is_lost) {
+        struct io_turn turn;
+        begin_turn(node, &turn);
         err = replica_receive(node->replica, &msg.msg, NULL);
+        (void)io_turn_swap(NULL);
     }
     if (err == PYR_ERR_BUSY && trio.msg_count < GROUP_MSGS_MAX) {
         trio.msgs[trio.msg_count++] = msg;
@@ -279,7 +292,10 @@ void trio_tick(void)
         number = is_behind ? other : number;
     }
     shard_case_tick(&trio.nodes[number].fixture);
+    struct io_turn turn;
+    begin_turn(&trio.nodes[number], &turn);
     shard_replicas_step(trio.nodes[number].fixture.shard);
+    (void)io_turn_swap(NULL);
     send_heartbeats(number);
     for (uint32_t count = trio.msg_count; count > 0 && trio.msg_count > 0; count--) {
         msg_deliver();

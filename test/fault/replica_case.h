@@ -63,6 +63,7 @@ struct trio {
     uint32_t inline_mask;      /* The replicas that create their log inline. */
     bool is_compacted;         /* Applies at the next start. */
     bool polls_heartbeats;     /* Replicas poll for heartbeats instead of being notified of each. */
+    bool runs_in_turns;        /* Tasks run in the background, as on a node (io/turn.h). */
     uint32_t corrupt_next; /* Number of upcoming messages with batches in which to flip a bit. */
     /* If set, it may change each message before it is delivered. */
     void (*tamper)(struct peer_msg *msg);

@@ -4,7 +4,8 @@
  *
  * test/sim/cluster covers membership changes under random faults.
  */
-#include "fault/replica_case.h"
+#include "fault/replica_sweep.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
@@ -245,5 +246,126 @@ TEST(config, shrinks_and_grows)
     trio_await_sync();
 
     trio_check_equal();
+    trio_deinit();
+}
+
+/* Start three replicas with 40 records, and stop them. Replica 2 then gets an empty disk. */
+static void prepare_replacement(void)
+{
+    trio_init(2, 64 << 10);
+    trio_append_many(trio_await_leader(), 0, 40);
+    trio_await_sync();
+    trio_stop_all();
+    trio_replace_disk(2);
+}
+
+static bool step_replacement(void *ctx, bool is_first)
+{
+    int leader = trio_leader();
+    (void)is_first;
+
+    trio_tick();
+    return leader >= 0 && replica_reconfigure(trio.nodes[leader].replica, ctx, -1, NULL) == PYR_OK;
+}
+
+static void check_replacement(void *ctx)
+{
+    trio_await_sync();
+    trio_check_equal();
+    for (int number = 0; number < REPLICAS; number++) {
+        CHECK(replica_has_config(trio.nodes[number].replica, ctx));
+    }
+}
+
+/* One of the two voters leads, and reads its segments for the learner. */
+TEST(config, changes_whichever_allocation_fails)
+{
+    prepare_replacement();
+    struct quorum_config wanted = replaced(2);
+
+    for (int number = 0; number < 2; number++) {
+        const struct trio_sweep_result result =
+            trio_sweep_run(&(struct trio_sweep){.number = number,
+                                                .step = step_replacement,
+                                                .check = check_replacement,
+                                                .ctx = &wanted});
+        CHECK(result.fault_count > 0 && result.stop_count == 0);
+    }
+    trio_deinit();
+}
+
+/* Start the replicas, and run until the leader has added the new disk as a learner. */
+static int add_learner(const struct copy_rates *rates)
+{
+    const struct quorum_config wanted = replaced(2);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    int leader = trio_await_leader();
+    replica_set_copy_rates(trio.nodes[leader].replica, rates);
+    for (int round = 0; config_of(leader).config.learner_count == 0; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+    }
+    return leader;
+}
+
+/* A learner with a rate limit does not get the first messages for free, as other followers do. */
+TEST(config, feeds_a_learner_at_its_rate)
+{
+    prepare_replacement();
+    int leader = add_learner(&(struct copy_rates){.rows = {{trio.nodes[2].self.node, 1}}});
+
+    trio_run(1000);
+
+    CHECK_INT(replica_counts(trio.nodes[2].replica)->appends, 1);
+    replica_set_copy_rates(trio.nodes[leader].replica, &(struct copy_rates){0});
+    trio_await_sync();
+    trio_deinit();
+}
+
+/* With the learner, the configuration has more peers than the initial one. */
+TEST(config, is_loaded_whichever_allocation_fails)
+{
+    prepare_replacement();
+    struct test_replica *node = &trio.nodes[add_learner(&(struct copy_rates){0})];
+    trio_await_sync();
+    struct replica_options options = node->replica->options;
+    options.config = &trio.config;
+    while (!replica_is_idle(node->replica)) {
+        trio_tick();
+    }
+    replica_close(node->replica);
+
+    enum pyr_err err = PYR_ERR_NO_MEMORY;
+    for (uint64_t nth = 1; err == PYR_ERR_NO_MEMORY; nth++) {
+        io_testing_fail_allocation(node->fixture.io, nth);
+        err = replica_open(node->log, &options, &node->replica, NULL);
+    }
+    io_testing_fail_allocation(node->fixture.io, 0);
+
+    CHECK_INT(err, PYR_OK);
+    CHECK_INT(config_of(node->number).config.learner_count, 1);
+    trio_deinit();
+    CHECK_INT(node->fixture.allocations_live, 0);
+}
+
+TEST(config, waits_while_too_many_appends_are_unsynced)
+{
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    trio_run(100);
+    struct shard *shard = trio.nodes[leader].fixture.shard;
+    struct quorum_config wanted = trio.config;
+    wanted.rules.write_quorum = 3;
+
+    shard->pending_count += SHARD_PENDING_MAX;
+    CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+    shard->pending_count -= SHARD_PENDING_MAX;
+
+    CHECK(!config_of(leader).is_changing && !cache_is_reserved(&trio.nodes[leader].log->cached));
+    change_wait(&wanted);
     trio_deinit();
 }
