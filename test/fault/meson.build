@@ -46,7 +46,9 @@ test('replica_log_start', executable('test_replica_log_start',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_compaction', executable('test_replica_compaction',
+  'compaction_case.c',
   'test_replica_compaction.c',
+  'test_replica_copy.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('fault', executable('test_fault',

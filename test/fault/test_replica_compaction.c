@@ -6,178 +6,13 @@
  * Covers partition/replica/compaction_limit.c, partition/replica/install_segments.c and
  * segment/repair/install.c.
  */
-#include "base/endian.h"
-#include "base/prng.h"
-#include "fault/replica_case.h"
+#include "fault/compaction_case.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
-#include "record/iterator.h"
-
-enum {
-    KEYS = 200,
-    KEYS_HOT = 20, /* The other keys are written only where a test says so. */
-    NO_VALUE = -1,
-    SEGMENT_BYTES = 8192,
-    VALUE_BYTES = 100,
-    BATCH_CAPACITY = 1200,
-    CRASH_POINTS = 16,
-    TICKS_MAX = 10 * GROUP_TICKS_MAX, /* Enough for a repair to be tried several times. */
-};
-
-/* The expected contents of the log: the offset of each key's value, which is also stored in the
- * value, or NO_VALUE if the key was never written or was deleted. */
-struct written {
-    struct prng prng;
-    int64_t newest[KEYS];
-};
-
-static struct test_replica *node_of(int number)
-{
-    return &trio.nodes[number];
-}
-
-/* Start three replicas of a compacted log and return the leader. */
-static int begin(struct written *keys)
-{
-    *keys = (struct written){.prng = prng_of(case_seed(3), 0)};
-    memset(keys->newest, 0xff, sizeof keys->newest);
-    trio_init(2, 0);
-    for (int number = 0; number < REPLICAS; number++) {
-        trio_stop(number, false);
-    }
-    trio.segment_bytes = SEGMENT_BYTES;
-    trio.is_compacted = true;
-    for (int number = 0; number < REPLICAS; number++) {
-        trio_start(number);
-    }
-    return trio_await_leader();
-}
-
-/* Run one tick, forcing the compaction check that normally runs once per second. */
-static void tick(void)
-{
-    for (int number = 0; number < REPLICAS; number++) {
-        if (node_of(number)->replica) {
-            node_of(number)->fixture.shard->check_due_ns = 0;
-            node_of(number)->log->options.compaction =
-                (struct pyr_compaction){.delete_retention_ms = 1,
-                                        .min_cleanable_dirty_ratio = 0.01};
-        }
-    }
-    trio_tick();
-}
-
-#define TICK_UNTIL(condition)                    \
-    for (int ticks = 0; !(condition); ticks++) { \
-        assert_true(ticks < TICKS_MAX);          \
-        tick();                                  \
-    }                                            \
-    (void)0
-
-/* Append a value or a tombstone for @key on @leader. Return false if the shard is busy. */
-static bool try_put(struct written *keys, int leader, uint8_t key, bool is_deleted)
-{
-    struct replica *replica = node_of(leader)->replica;
-    struct replica_proposal proposal;
-    struct bytes_mut space;
-    struct builder builder;
-    uint8_t value[VALUE_BYTES] = {0};
-    TICK_UNTIL(replica_reserve(replica, BATCH_CAPACITY, &space, NULL) == PYR_OK);
-    int64_t offset = node_of(leader)->log->offset_end;
-    put_le64(value, (uint64_t)offset);
-    struct record record = {.timestamp = offset, .key = {&key, 1}};
-    record.value = is_deleted ? (struct bytes){0} : (struct bytes){value, sizeof value};
-    builder_init(&builder, space);
-    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
-    size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
-    enum pyr_err err = replica_append(replica, bytes, 0, &proposal, NULL);
-    if (err == PYR_ERR_BUSY) {
-        replica_unreserve(replica);
-        return false;
-    }
-    assert_int_equal(err, PYR_OK);
-    keys->newest[key] = is_deleted ? NO_VALUE : offset;
-    return true;
-}
-
-static void put(struct written *keys, int leader, uint8_t key, bool is_deleted)
-{
-    TICK_UNTIL(try_put(keys, leader, key, is_deleted));
-}
-
-static void put_cold_keys(struct written *keys, int leader, bool is_deleted)
-{
-    for (int key = KEYS_HOT; key < KEYS; key += is_deleted ? 2 : 1) {
-        put(keys, leader, (uint8_t)key, is_deleted);
-        tick();
-    }
-}
-
-/* CMP-4: a crash may come at any time, so the snapshot must be saved before compaction begins. */
-static void expect_snapshots_cover_compaction(void)
-{
-    for (int number = 0; number < REPLICAS; number++) {
-        const struct test_replica *node = node_of(number);
-        if (node->replica && node->log->compaction.job) {
-            CHECK(node->replica->snapshot_offset > node->log->offset_start);
-            CHECK(node->replica->snapshot_offset >= segment_log_cleaned_end(node->log->segments));
-        }
-    }
-}
-
-/* Overwrite and delete hot keys on @leader until *@mark has passed the current log end. */
-static void write_until_past(struct written *keys, int leader, const int64_t *mark)
-{
-    int64_t end = node_of(leader)->log->offset_end;
-    for (int round = 0; *mark < end || node_of(leader)->log->compaction.job; round++) {
-        assert_true(round < GROUP_TICKS_MAX);
-        for (int number = 0; number < REPLICAS; number++) {
-            /* Do not wait for a stopped follower to time out. */
-            uint64_t *heard_ns = &node_of(leader)->replica->streams[number].heard_ns;
-            *heard_ns = node_of(number)->replica ? *heard_ns : 0;
-        }
-        if (*mark < end) {
-            put(keys, leader, (uint8_t)prng_below(&keys->prng, KEYS_HOT), round % 5 == 0);
-        }
-        tick();
-        expect_snapshots_cover_compaction();
-    }
-}
-
-static void replay_batch(int64_t *newest, const struct batch_header *header, struct bytes batch)
-{
-    struct record_iter walk;
-    struct record_view view;
-    record_iter_init(&walk, header, batch_records(batch, header));
-    while (!batch_is_control(header) && record_iter_next(&walk, &view)) {
-        CHECK_INT(view.timestamp, view.offset);
-        newest[view.key.data[0]] = view.value.data ? (int64_t)get_le64(view.value.data) : NO_VALUE;
-    }
-}
-
-/* Check that every replica has each key's newest record at its original offset. */
-static void check_replicas(const struct written *keys)
-{
-    trio_await_sync();
-    for (int number = 0; number < REPLICAS; number++) {
-        int64_t newest[KEYS];
-        size_t count = 0;
-        memset(newest, 0xff, sizeof newest);
-        uint8_t *data = trio_read(number, &count);
-        struct batch_header header;
-        for (size_t at = 0; at < count; at += header.bytes) {
-            struct bytes batch = {data + at, count - at};
-            assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
-            replay_batch(newest, &header, batch);
-        }
-        free(data);
-        CHECK(memcmp(newest, keys->newest, sizeof newest) == 0);
-        CHECK_INT(node_of(number)->log->offset_start, 0);
-    }
-}
 
 /* Stop a follower that has the cold keys. Then delete half of them, and purge the tombstones. */
 static int leave_follower_behind(struct written *keys, int leader)
@@ -510,6 +345,22 @@ static bool has_quarantined_record(int number)
     return false;
 }
 
+/* A part of a backup that finds no memory leaves the loss of @replica as it is. */
+static void check_fill_needs_memory(struct replica *replica)
+{
+    uint8_t memory[2 * BATCH_HEADER_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    const struct fill_part part = {
+        .batches = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},
+        .compacted_end = replica_loss_compacted_end(replica)};
+
+    io_testing_fail_allocation(replica->partition->shard->io, 1);
+    CHECK_INT(replica_fill_loss(replica, &part, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(replica_check_loss(replica, NULL), PYR_OK);
+}
+
 /* Each replica has lost one record that all have lost, and another one that the others have. */
 static void check_own_and_shared_damage(int shared_key, int own_key, bool is_rewritten)
 {
@@ -536,7 +387,9 @@ static void check_own_and_shared_damage(int shared_key, int own_key, bool is_rew
     struct replica *replica = node_of(leader)->replica;
     TICK_UNTIL(replica_check_loss(replica, NULL) == PYR_OK);
     CHECK_INT(replica_damage(replica).loss.record_count, 1);
+    check_fill_needs_memory(replica);
     CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){0}, NULL), PYR_ERR_BUSY);
 
     for (int number = 0; number < REPLICAS; number++) {
         TICK_UNTIL(node_of(number)->replica->damage < 0);

@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests a copy of segments that is disturbed: by failures, by a new log start, or by a rate limit.
+ *
+ * Covers partition/replica/install_segments.c.
+ */
+#include <errno.h>
+
+#include "fault/compaction_case.h"
+#include "fault/replica_sweep.h"
+#include "lib/case.h"
+#include "partition/replica/internal.h"
+#include "sim/io/damage.h"
+
+/* A replica that must copy segments, and the contents that its log must have afterward. */
+struct copy {
+    struct written keys;
+    int number;
+};
+
+/* Stop the replicas, with a follower whose next batches the others have compacted. */
+static void prepare_catch_up(struct copy *copy)
+{
+    int leader = begin(&copy->keys);
+
+    copy->number = (leader + 1) % REPLICAS;
+    put(&copy->keys, leader, KEYS_HOT, false);
+    trio_await_sync();
+    trio_stop(copy->number, false);
+    put_cold_keys(&copy->keys, leader, true);
+    for (int step = 1; step < REPLICAS; step++) {
+        const struct partition *log = node_of((copy->number + step) % REPLICAS)->log;
+        write_until_past(&copy->keys, leader, &log->cleaned.end);
+    }
+    trio_stop_all();
+}
+
+/* Stop the replicas, and delete the first three segments of one. */
+static void prepare_repair(struct copy *copy)
+{
+    static const enum segment_kind kinds[] = {SEGMENT_KIND_LOG, SEGMENT_KIND_DIGEST};
+
+    char path[PATH_BYTES_MAX];
+    int leader = begin(&copy->keys);
+    copy->number = (leader + 1) % REPLICAS;
+    struct test_replica *node = node_of(copy->number);
+
+    put_cold_keys(&copy->keys, leader, false);
+    trio_await_sync();
+    trio_stop_all();
+    trio_start(copy->number);
+    const int64_t bases[] = {0, segment_log_segment_of(node->log->segments, 60),
+                             segment_log_segment_of(node->log->segments, 110)};
+    trio_stop_all();
+    for (size_t index = 0; index < COUNT_OF(bases) * COUNT_OF(kinds); index++) {
+        segment_path(path, "/data/replica-0", bases[index / 2], kinds[index % 2],
+                     SEGMENT_SUFFIX_NONE);
+        CHECK_INT(disk_remove(node->disk, path), 0);
+    }
+    sim_damage_delete_wal(node->disk);
+}
+
+static bool step_copy(void *ctx, bool is_first)
+{
+    const struct test_replica *node = node_of(((struct copy *)ctx)->number);
+    int leader = trio_leader();
+    (void)is_first;
+
+    trio_tick();
+    return leader >= 0 && node->log->offset_committed == node_of(leader)->log->offset_end &&
+           !node->replica->install && node->replica->damage < 0;
+}
+
+static void check_copy(void *ctx)
+{
+    const struct copy *copy = ctx;
+    const struct sim_disk *disk = node_of(copy->number)->disk;
+    char path[PATH_BYTES_MAX];
+
+    check_replicas(&copy->keys);
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        CHECK(!strstr(path, ".cleaned"));
+    }
+}
+
+static struct trio_sweep_result sweep_copy(struct copy *copy, const struct sim_fault *fault)
+{
+    return trio_sweep_run(&(struct trio_sweep){.number = copy->number,
+                                               .fault = fault,
+                                               .step = step_copy,
+                                               .check = check_copy,
+                                               .ctx = copy});
+}
+
+/* A failed write of install.state is repeated. Only recovery can finish a failed renaming. */
+TEST(replica_copy, install_survives_a_failure_of_its_switch)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+
+    struct trio_sweep_result result =
+        sweep_copy(&copy, &(struct sim_fault){.kind = SIM_WRITE, .name = "install.state"});
+    CHECK(result.fault_count > 0 && result.stop_count == 0);
+    result = sweep_copy(&copy, &(struct sim_fault){.kind = SIM_RENAME, .name = "000.log"});
+    CHECK(result.stop_count > 0);
+    trio_deinit();
+}
+
+static int dropped_count;
+
+static void drop_copies(struct peer_msg *msg)
+{
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE && msg->message.as.repair.is_copy) {
+        msg->message.kind = CONSENSUS_MESSAGE_NONE;
+        dropped_count++;
+    }
+}
+
+/* The peers may already have deleted the records below the new log start. */
+TEST(replica_copy, repair_skips_the_records_that_are_deleted_during_its_copy)
+{
+    struct copy copy;
+    struct replica_proposal proposal;
+    prepare_repair(&copy);
+    struct test_replica *node = node_of(copy.number);
+    trio_start((copy.number + 1) % REPLICAS);
+    trio_start((copy.number + 2) % REPLICAS);
+    struct replica *leader = node_of(trio_await_leader())->replica;
+    trio.tamper = drop_copies;
+    dropped_count = 0;
+    trio_start(copy.number);
+    TICK_UNTIL(dropped_count > 0);
+
+    int64_t start = copy.keys.newest[KEYS_HOT + 70];
+    TICK_UNTIL(replica_delete_before(leader, start, &proposal, NULL) == PYR_OK);
+    TICK_UNTIL(node->log->offset_start == start);
+    trio.tamper = NULL;
+
+    TICK_UNTIL(node->replica->damage < 0);
+    CHECK_INT(node->replica->counts.installs_abandoned, 0);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
+}
+
+TEST(replica_copy, follower_starts_over_if_the_leader_deletes_what_it_copies)
+{
+    struct copy copy;
+    struct replica_proposal proposal;
+    prepare_catch_up(&copy);
+    struct test_replica *node = node_of(copy.number);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    trio.tamper = drop_copies;
+    dropped_count = 0;
+    TICK_UNTIL(dropped_count > 0);
+
+    struct replica *leader = node_of(trio_leader())->replica;
+    TICK_UNTIL(replica_delete_before(leader, 50, &proposal, NULL) == PYR_OK);
+
+    TICK_UNTIL(node->replica->counts.installs_abandoned > 0);
+    CHECK(dropped_count <= REPLICAS); /* It has not waited until all requests have failed. */
+    trio.tamper = NULL;
+    trio_await_sync();
+    CHECK_INT(node->log->offset_start, 50);
+    trio_deinit();
+}
+
+/* A low rate makes a learner pause after its first response, and a higher one ends the pause. */
+TEST(replica_copy, learner_copies_segments_at_its_rate)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct test_replica *node = node_of(copy.number);
+    struct quorum_config wanted = trio.config;
+    trio_replace_disk(copy.number);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    int leader = trio_await_leader();
+    wanted.voters[copy.number] = node->self;
+    replica_set_copy_rates(node->replica, &(struct copy_rates){.rows = {{node->self.node, 1}}});
+
+    for (int round = 0; round < 2000; round++) {
+        CHECK_INT(replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        trio_tick();
+    }
+    CHECK(install_is_copying(node->replica));
+    CHECK_INT(node->replica->counts.installs_abandoned, 0);
+    replica_set_copy_rates(node->replica, &(struct copy_rates){0});
+
+    TICK_UNTIL(replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL) == PYR_OK);
+    check_replicas(&copy.keys);
+    trio_deinit();
+}
+
+/* A repair keeps the local segment boundaries, so a copied segment may end with removed batches.
+ * Without a snapshot, the state is built from such segments. */
+TEST(replica_copy, builds_the_state_from_copied_segments)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    struct test_replica *node = node_of((leader + 1) % REPLICAS);
+    node->log->is_compaction_paused = true;
+    for (int round = 0; round < 200; round++) {
+        put(&keys, leader, 0, false);
+    }
+    for (int pass = 0; pass < 2; pass++) { /* The second pass merges the segments. */
+        write_until_past(&keys, leader, &node_of(leader)->log->cleaned.end);
+        write_until_past(&keys, leader, &node_of((leader + 2) % REPLICAS)->log->cleaned.end);
+    }
+    char path[PATH_BYTES_MAX];
+    int64_t base = segment_log_segment_of(node->log->segments, 110);
+    segment_log_path(path, "/data/replica-0", base);
+    CHECK(sim_disk_flip(node->disk, path, 1000, 0));
+    partition_report_damage(node->log, base);
+    TICK_UNTIL(node->replica->counts.repair_installs > 0);
+    trio_stop_all();
+
+    for (int number = 0; number < REPLICAS; number++) {
+        CHECK_INT(disk_remove(node_of(number)->disk, "/data/replica-0/replica.state"), 0);
+        CHECK_INT(disk_remove(node_of(number)->disk, "/data/replica-0/replica.state.copy"), 0);
+        trio_start(number);
+    }
+    TICK_UNTIL(node->replica->state.is_known);
+
+    check_replicas(&keys);
+    CHECK_INT(node->replica->state.conditions.offset_end, node->log->offset_end);
+    CHECK_INT(node->replica->state.conditions.internal_count, node->log->cached.internal_count);
+    trio_deinit();
+}
