@@ -107,6 +107,38 @@ TEST(replica_copy, install_survives_a_failure_of_its_switch)
     trio_deinit();
 }
 
+/* An install waits for the checkpoint after the running one, and the log is otherwise idle. */
+TEST(replica_copy, install_finishes_after_a_failed_checkpoint)
+{
+    const struct sim_fault fault = {.kind = SIM_WRITE, .name = "checkpoint", .error = ENOSPC};
+    struct copy copy;
+    prepare_catch_up(&copy);
+
+    const struct trio_sweep_result result = sweep_copy(&copy, &fault);
+
+    CHECK(result.fault_count > 0 && result.stop_count == 0);
+    trio_deinit();
+}
+
+SLOW_TEST(replica_copy, install_survives_any_failure)
+{
+    static const enum sim_kind kinds[] = {SIM_OPEN,   SIM_WRITE,    SIM_SYNC, SIM_RENAME,
+                                          SIM_REMOVE, SIM_SYNC_DIR, SIM_LIST};
+
+    static void (*const scenarios[])(struct copy *) = {prepare_catch_up, prepare_repair};
+
+    for (size_t scenario = 0; scenario < COUNT_OF(scenarios); scenario++) {
+        struct copy copy;
+        scenarios[scenario](&copy);
+        CHECK(sweep_copy(&copy, NULL).fault_count > 0);
+        for (size_t index = 0; index < COUNT_OF(kinds); index += case_step()) {
+            const struct sim_fault fault = {.kind = kinds[index], .name = "replica-0"};
+            CHECK(sweep_copy(&copy, &fault).fault_count > 0);
+        }
+        trio_deinit();
+    }
+}
+
 static int dropped_count;
 
 static void drop_copies(struct peer_msg *msg)

@@ -250,6 +250,22 @@ static void checkpoint_await(struct replica_install *install)
     shard_checkpoint_request(shard);
 }
 
+/* Return whether the checkpoint that checkpoint_await() has requested is complete. */
+static bool checkpoint_poll(const struct replica_install *install)
+{
+    struct shard *shard = install->replica->partition->shard;
+
+    if (shard->checkpoint.count >= install->checkpoints) {
+        return true;
+    }
+    /* If the checkpoint that was running at the time of the request has failed, its retry has used
+     * up the request, and the count is one short. */
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        shard_checkpoint_request(shard);
+    }
+    return false;
+}
+
 static struct replica_install *install_create(struct replica *replica, enum install_state state)
 {
     struct partition *partition = replica->partition;
@@ -705,7 +721,7 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     }
     /* A segment cannot be replaced while repair.c is using it. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair ||
-        replica->partition->shard->checkpoint.count < install->checkpoints) {
+        !checkpoint_poll(install)) {
         return false; /* CMP-2 */
     }
     const struct digest_entry *end = &install->files.manifest.end;
@@ -804,7 +820,7 @@ static bool repair_may_commit(struct replica_install *install)
     struct replica *replica = install->replica;
     int64_t end = install->files.manifest.end.offset;
 
-    if (replica->partition->shard->checkpoint.count < install->checkpoints) {
+    if (!checkpoint_poll(install)) {
         return false;
     }
     /* The damage can keep the state from being built or saved (LOS-3, LOS-5). Waiting for a
@@ -881,7 +897,7 @@ static void switching_step(struct replica_install *install, bool is_due)
         replica->partition->has_install_file = false;
         install_destroy(replica);
     } else if (install->state == INSTALL_APPLIED) {
-        if (replica->partition->shard->checkpoint.count >= install->checkpoints) {
+        if (checkpoint_poll(install)) {
             job_start(install, INSTALL_FINISHING);
         }
     } else {
