@@ -6,11 +6,17 @@
  * Covers partition/replica/log_start.c, partition/replica/install_snapshot.c,
  * partition/replica/repair.c, partition/log/reset.c, segment/file_write.c and segment/reset.c.
  */
-#include "fault/replica_case.h"
+#include <errno.h>
+
+#include "fault/replica_sweep.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/log_start.h"
+#include "partition/replica/read_queue.h"
+#include "partition/replica/tier.h"
 #include "partition/shard/internal.h"
+#include "sim/io/damage.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 4096, TOKEN = 42 };
 
@@ -164,6 +170,25 @@ TEST(replica_log_start, is_advanced_only_by_the_leader)
     CHECK_INT(replica_delete_before(replica, 0, &proposal, NULL), PYR_OK);
     CHECK_INT(proposal.offset_end, 0);
     CHECK_INT(node_of(leader)->log->offset_end, committed);
+    trio_deinit();
+}
+
+/* A tiered log keeps its start in the record of its upload progress. */
+TEST(replica_log_start, trims_a_tiered_log_only_forward)
+{
+    struct replica_proposal proposal;
+    struct replica *replica = node_of(begin(20))->replica;
+    CHECK_INT(replica_tier_start_phase(replica, TIER_FIRST_PHASE), PYR_OK);
+    trio_await_sync();
+
+    CHECK_INT(replica_trim(replica, (struct record_offset){10}, &proposal, NULL), PYR_OK);
+    CHECK(replica_has_pending_trim(replica));
+    trio_await_sync();
+    CHECK(!replica_has_pending_trim(replica));
+
+    CHECK_INT(replica_trim(replica, (struct record_offset){5}, &proposal, NULL), PYR_OK);
+    CHECK_INT(proposal.offset_end, 0);
+    CHECK_INT(partition_state_newest_mark(&replica->state)->start, 10);
     trio_deinit();
 }
 
@@ -515,6 +540,204 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
     CHECK(node_of(behind)->log->offset_committed > proposal.offset_end);
     CHECK_INT(replica_counts(node_of(one)->replica)->resets, 0);
     check_replicas(one);
+    trio_deinit();
+}
+
+/* An old snapshot cannot be brought up to date, because the batches after it are deleted. */
+TEST(replica_log_start, ignores_a_snapshot_from_before_the_log_start)
+{
+    static const char *const paths[] = {"/data/replica-0/replica.state",
+                                        "/data/replica-0/replica.state.copy"};
+    int leader = begin(20);
+    int one = (leader + 1) % REPLICAS;
+    delete_before(leader, 5);
+    struct bytes_mut old = sim_damage_read(node_of(one)->disk, paths[0]);
+    trio_append_many(leader, 0, 20);
+    trio_await_sync();
+    delete_before(leader, node_of(leader)->log->offset_committed - 5);
+    trio_stop(one, false);
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        CHECK(sim_disk_truncate(node_of(one)->disk, paths[index], 0));
+        CHECK(sim_disk_poke(node_of(one)->disk, paths[index], 0,
+                            (struct bytes){old.data, old.count}));
+    }
+    free(old.data);
+
+    trio_start(one);
+
+    CHECK(is_config_unknown(one));
+    await_config(one);
+    trio_await_sync();
+    check_replicas(leader);
+    trio_deinit();
+}
+
+/* -- Failures -- */
+
+/* Return whether the replica *@ctx has caught up with a leader. */
+static bool step_catch_up(void *ctx, bool is_first)
+{
+    const struct test_replica *node = node_of(*(int *)ctx);
+    int leader = trio_leader();
+    (void)is_first;
+
+    trio_tick();
+    return leader >= 0 && node->log->offset_committed == node_of(leader)->log->offset_end &&
+           node->replica->state.is_known;
+}
+
+static void check_catch_up(void *ctx)
+{
+    struct replica_config config;
+
+    trio_await_sync();
+    check_replicas(trio_leader());
+    replica_config(node_of(*(int *)ctx)->replica, &config);
+    CHECK_INT(config.config.rules.read_quorum, REPLICAS);
+}
+
+static struct trio_sweep_result sweep_catch_up(int number, const struct sim_fault *fault)
+{
+    return trio_sweep_run(&(struct trio_sweep){.number = number,
+                                               .fault = fault,
+                                               .step = step_catch_up,
+                                               .check = check_catch_up,
+                                               .ctx = &number});
+}
+
+/* Like begin(), with a configuration in the first segment. */
+static int begin_reconfigured(void)
+{
+    int leader = begin(0);
+    change_config(leader);
+    trio_append_many(leader, 0, 10);
+    trio_await_sync();
+    return leader;
+}
+
+/* A replica stops if it cannot keep or write the snapshot that it has accepted. */
+SLOW_TEST(replica_log_start, reset_survives_a_restart_after_any_failure)
+{
+    int away = leave_behind(begin_reconfigured());
+    trio_stop_all();
+
+    CHECK_INT(sweep_catch_up(away, NULL).stop_count, 1);
+    const struct sim_fault fault = {.kind = SIM_WRITE, .name = "replica.state"};
+    CHECK(sweep_catch_up(away, &fault).stop_count > 0);
+    trio_deinit();
+}
+
+/* Leave the replicas down, one of them with a damaged configuration. Return that one. */
+static int damage_config(void)
+{
+    int one = (begin_reconfigured() + 1) % REPLICAS;
+    trio_stop_all();
+    sim_damage_delete_wal(node_of(one)->disk);
+    (void)!disk_remove(node_of(one)->disk, "/data/replica-0/replica.state");
+    (void)!disk_remove(node_of(one)->disk, "/data/replica-0/replica.state.copy");
+    flip(one, "replica-0/00000000000000000000.log");
+    return one;
+}
+
+/* The segment must be replaced, which takes the configuration. A peer's snapshot has it. */
+TEST(replica_log_start, recovers_config_from_a_snapshot_if_its_segment_cannot_be_written)
+{
+    int one = damage_config();
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    sim_fault_add(node_of(one)->fixture.sim,
+                  &(struct sim_fault){.kind = SIM_WRITE, .name = "00000000000000000000.log"});
+    CHECK(is_config_unknown(one));
+    const struct consensus_force_request order = {0};
+    CHECK_INT(replica_force_reconfigure(node_of(one)->replica, &order, &(int64_t){0}, NULL),
+              PYR_ERR_BUSY);
+
+    await_config(one);
+
+    trio_run(1000);
+    CHECK_INT(node_of(one)->replica->damage, -1);
+    check_catch_up(&one);
+    trio_deinit();
+}
+
+/* Make the reads of the shard of replica @number wait, as if another log had taken their memory. */
+static void block_reads(int number, bool is_blocked)
+{
+    struct shard *shard = node_of(number)->fixture.shard;
+
+    shard->read_queue.running_count = is_blocked;
+    shard->read_queue.bytes = is_blocked ? REPLICA_READS_BYTES_MAX : 0;
+}
+
+/* Start replica @number, and begin a rebuild of its state that has to wait for a read. */
+static void start_with_waiting_build(int number)
+{
+    struct test_replica *node = node_of(number);
+
+    trio_start(number);
+    partition_drop_cache(node->log);
+    block_reads(number, true);
+    partition_state_clear(&node->replica->state);
+    for (int round = 0; list_is_empty(&node->fixture.shard->read_queue.waiting); round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+}
+
+TEST(replica_log_start, close_and_reset_cancel_a_rebuild_of_the_state)
+{
+    int leader = begin(20);
+    trio_stop((leader + 1) % REPLICAS, false);
+    int away = leave_behind(leader);
+    struct test_replica *node = node_of(away);
+    trio.runs_in_turns = true;
+
+    start_with_waiting_build(away);
+    replica_close(node->replica);
+    node->replica = NULL;
+    CHECK(list_is_empty(&node->fixture.shard->read_queue.waiting));
+    shard_case_crash(&node->fixture);
+    CHECK_INT(node->fixture.allocations_live, 0);
+
+    start_with_waiting_build(away);
+    for (int round = 0; !replica_has_deferred(node->replica); round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+    block_reads(away, false);
+    trio_await_sync();
+    CHECK_INT(replica_counts(node->replica)->resets, 1);
+    check_replicas(leader);
+    trio_deinit();
+}
+
+/* Otherwise the old state could overwrite the leader's snapshot. */
+TEST(replica_log_start, reset_waits_for_a_snapshot_that_is_being_saved)
+{
+    int leader = begin(20);
+    int away = leave_behind(leader);
+    struct test_replica *node = node_of(away);
+    trio_start(away);
+    sim_set_latency(node->fixture.sim, 1000000000, 1000000000);
+    io_testing_fail_allocation(node->fixture.io, 1);
+    CHECK(!replica_snapshot_covers(node->replica, node->log->offset_committed));
+    CHECK(replica_snapshot_is_idle(node->replica)); /* The caller asks again. */
+    CHECK(!replica_snapshot_covers(node->replica, node->log->offset_committed));
+    sim_set_latency(node->fixture.sim, 50000, 150000);
+
+    while (!replica_snapshot_is_idle(node->replica)) {
+        CHECK(!node->replica->write && node->replica->counts.resets == 0);
+        trio_tick();
+    }
+
+    CHECK(replica_counts(node->replica)->deferrals > 0);
+    trio_await_sync();
+    trio_stop(away, true);
+    trio_start(away);
+    CHECK(!is_config_unknown(away));
+    trio_await_sync();
+    check_replicas(leader);
     trio_deinit();
 }
 
