@@ -639,6 +639,22 @@ static int damage_config(void)
     return one;
 }
 
+TEST(replica_log_start, recovers_config_despite_a_lack_of_descriptors)
+{
+    const struct sim_fault fault = {.kind = SIM_OPEN, .name = "replica.state", .error = EMFILE};
+
+    const struct trio_sweep_result result = sweep_catch_up(damage_config(), &fault);
+
+    CHECK(result.fault_count > 0 && result.stop_count == 0);
+    trio_deinit();
+}
+
+SLOW_TEST(replica_log_start, recovers_config_whichever_allocation_fails)
+{
+    CHECK_INT(sweep_catch_up(damage_config(), NULL).stop_count, 0);
+    trio_deinit();
+}
+
 /* The segment must be replaced, which takes the configuration. A peer's snapshot has it. */
 TEST(replica_log_start, recovers_config_from_a_snapshot_if_its_segment_cannot_be_written)
 {

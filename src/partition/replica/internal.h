@@ -423,7 +423,8 @@ bool config_find_skipped(const struct replica *replica, struct config_history_ro
 
 /** Start using the configuration that was read from the log at startup. Set is_config_unknown
  * instead if corruption made it unreadable and another voter could repair that, or if the log has
- * lost its end and no checkpoint records that yet. Errors are those of replica_open(). */
+ * lost its end and no checkpoint records that yet. Errors are those of replica_open(), and
+ * leave the configuration unknown. */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Allocate memory for the configurations (voters and learners) in the received @batches. Returns

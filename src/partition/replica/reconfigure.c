@@ -207,6 +207,36 @@ bool config_find_skipped(const struct replica *replica, struct config_history_ro
     return is_newer && config_history_read_batch(iter.data, &iter.header, ret_row);
 }
 
+/* Complete the configurations that the rebuild of the state has found, and allocate their per-peer
+ * state. @is_awaited says that they come from a snapshot which is ahead of the log. */
+static enum pyr_err config_load(struct replica *replica, bool is_awaited, struct pyr_error *reterr)
+{
+    struct config_history *membership = &replica->membership;
+
+    if (replica->state_failure != PYR_OK && !is_awaited) {
+        return err_set(reterr, replica->state_failure,
+                       "log '%s': cannot read its replica configuration: %s",
+                       replica->partition->name, err_text(replica->state_failure));
+    }
+    ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
+    struct config_history_row skipped;
+    enum pyr_err err = PYR_OK;
+    if (!is_awaited && config_find_skipped(replica, &skipped)) { /* MBS-3 */
+        err = config_history_start(membership, &skipped, membership->offset_end,
+                                   membership->committed);
+    }
+    /* Allocate enough per-peer state for past configurations too: truncating the log may make one
+     * of them current again. */
+    for (uint32_t index = 0; err == PYR_OK && index < membership->count; index++) {
+        err = peers_reserve(replica, peer_count_of(&membership->rows[index]));
+    }
+    if (err != PYR_OK) {
+        return err_set(reterr, err, "log '%s': cannot open its replica: out of memory",
+                       replica->partition->name);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
 {
     struct config_history *membership = &replica->membership;
@@ -230,31 +260,13 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     if (replica->is_config_unknown) {
         return PYR_OK;
     }
-    if (replica->state_failure != PYR_OK && !is_awaited) {
-        return err_set(reterr, replica->state_failure,
-                       "log '%s': cannot read its replica configuration: %s",
-                       replica->partition->name, err_text(replica->state_failure));
-    }
-    ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
-    struct config_history_row skipped;
-    if (!is_awaited && config_find_skipped(replica, &skipped) && /* MBS-3 */
-        config_history_start(membership, &skipped, membership->offset_end, membership->committed) !=
-            PYR_OK) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "log '%s': cannot open its replica: out of memory",
-                       replica->partition->name);
+    enum pyr_err err = config_load(replica, is_awaited, reterr);
+    if (err != PYR_OK) {
+        replica->is_config_unknown = true;
+        return err;
     }
     membership->is_known = true;
     replica->configured = membership->changes;
-    /* Allocate enough per-peer state for past configurations too: truncating the log may make one
-     * of them current again. */
-    for (uint32_t index = 0; index < membership->count; index++) {
-        if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY,
-                           "log '%s': cannot open its replica: out of memory",
-                           replica->partition->name);
-        }
-    }
     if (membership->count > 0) {
         membership->changes++;
     }

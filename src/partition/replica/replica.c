@@ -643,7 +643,11 @@ static void step_without_config(struct replica *replica)
     uint64_t now_ns = replica_now_ns(replica);
     if ((replica->damage < 0 || replica->build) && now_ns >= replica_build_due_ns(replica)) {
         partition_state_clear(&replica->state);
-        if (replica_state_build(replica) && config_open(replica, &error) != PYR_OK) {
+        enum pyr_err err = replica_state_build(replica) ? config_open(replica, &error) : PYR_OK;
+        if (err_is_shortage(err)) {
+            partition_state_clear(&replica->state);
+            replica->state_retry_ns = MAX(replica->state_retry_ns, now_ns + STATE_RETRY_NS);
+        } else if (err != PYR_OK) {
             replica_fail(replica, &error);
             return;
         }
