@@ -4,8 +4,10 @@
  *
  * Covers partition/replica/repair.c, segment/repair/repair.c and segment/repair/salvage.c.
  */
+#include <errno.h>
+
 #include "base/checksum.h"
-#include "fault/replica_case.h"
+#include "fault/replica_sweep.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -13,6 +15,7 @@
 #include "segment/repair/salvage.h"
 #include "segment/repair/scrub.h"
 #include "segment/tail.h"
+#include "sim/io/damage.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
 
@@ -630,6 +633,113 @@ TEST(replica_repair, retries_until_a_peer_is_intact)
     CHECK_INT(damage_find(other), -1);
     await_repair(one);
     CHECK_INT(damage_find(one), -1);
+    trio_deinit();
+}
+
+/* The scan says nothing about the damage while it cannot open the segment. */
+TEST(replica_repair, is_retried_after_a_lack_of_descriptors)
+{
+    struct test_replica *node = &trio.nodes[(begin() + 1) % REPLICAS];
+    damage(node->number);
+    int64_t offset = damage_find(node->number);
+    trio_stop(node->number, false);
+    sim_damage_delete_wal(node->disk);
+    trio_start(node->number);
+    sim_fault_add(node->fixture.sim, &(struct sim_fault){.kind = SIM_OPEN,
+                                                         .name = FIRST_SEGMENT,
+                                                         .times = UINT64_MAX,
+                                                         .error = EMFILE});
+
+    partition_report_damage(node->log, offset);
+    trio_run(100);
+
+    CHECK(sim_fault_count(node->fixture.sim) > 0);
+    CHECK_INT(node->replica->damage, offset);
+    sim_faults_clear(node->fixture.sim);
+    node->replica->repair_ns = 0;
+    await_repair(node->number);
+    CHECK_INT(damage_find(node->number), -1);
+    trio_deinit();
+}
+
+/* Check the whole log of replica 0, and repair it. */
+static bool step_check(void *ctx, bool is_first)
+{
+    struct replica *replica = trio.nodes[0].replica;
+    (void)ctx;
+
+    if (is_first) {
+        replica_check_log(replica);
+    }
+    trio_tick();
+    return replica->damage < 0 && !replica->is_config_unknown && !replica->damage_queue.has_marks;
+}
+
+static void check_is_repaired(void *ctx)
+{
+    (void)ctx;
+    CHECK_INT(damage_find(0), -1);
+}
+
+SLOW_TEST(replica_repair, finds_and_repairs_damage_whichever_allocation_fails)
+{
+    trio_append_many(trio_init_small(SEGMENT_BYTES), 0, 10);
+    trio_await_sync();
+    trio_stop_all();
+    damage(0);
+    sim_damage_delete_wal(trio.nodes[0].disk);
+
+    const struct trio_sweep_result result =
+        trio_sweep_run(&(struct trio_sweep){.step = step_check, .check = check_is_repaired});
+
+    CHECK(result.fault_count > 0 && result.stop_count == 0);
+    trio_deinit();
+}
+
+static struct peer_msg held;
+
+/* Keep the last replica's response that it lacks a batch in `held`, and drop it. */
+static void hold_last_refusal(struct peer_msg *msg)
+{
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE && msg->message.as.repair.is_missing &&
+        msg->envelope.from.node.value == REPLICAS) {
+        held = *msg;
+        msg->message.kind = CONSENSUS_MESSAGE_NONE;
+    }
+}
+
+/* The segment is deleted just before the replica learns that all replicas lack its batch. */
+TEST(replica_repair, ends_if_its_segment_is_deleted)
+{
+    struct replica_proposal proposal;
+    struct replica *leader = trio.nodes[begin()].replica;
+    struct test_replica *node = &trio.nodes[1];
+    for (int number = 0; number < REPLICAS; number++) {
+        damage(number);
+        if (number != 1) {
+            trio.nodes[number].replica->damage = damage_find(number);
+            trio.nodes[number].replica->repair_ns = UINT64_MAX;
+        }
+    }
+    trio.tamper = hold_last_refusal;
+    partition_report_damage(node->log, damage_find(1));
+    for (int round = 0; held.message.kind == CONSENSUS_MESSAGE_NONE; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+    CHECK_INT(replica_delete_before(leader, RECORDS / 2, &proposal, NULL), PYR_OK);
+    for (int round = 0; segment_log_base(node->log->segments, 0).offset == 0; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+
+    CHECK(node->replica->repair);
+    CHECK_INT(replica_receive(node->replica, &held, NULL), PYR_OK);
+
+    CHECK(!node->replica->repair && !node->replica->loss);
+    node->replica->repair_ns = 0;
+    trio_run(200);
+    CHECK_INT(node->replica->damage, -1);
     trio_deinit();
 }
 

@@ -366,8 +366,8 @@ static void repair_on_seek_done(struct replica *replica)
         repair_seek(replica, replica->damage);
         return;
     }
-    if (repair->check_end > 0 && err_is_shortage(err)) {
-        repair_release_buffers(replica);
+    if (err_is_shortage(err)) {
+        repair_release_buffers(replica); /* The damage may still be there, so scan again later. */
         return;
     }
     if (repair->check_end > 0 && err != PYR_OK) {
