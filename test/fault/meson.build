@@ -19,6 +19,8 @@ test('bypass', executable('test_bypass',
 
 test('replica', executable('test_replica',
   'test_replica.c',
+  'test_replica_messages.c',
+  'test_replica_turns.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_reconfigure', executable('test_replica_reconfigure',

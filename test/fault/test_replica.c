@@ -373,6 +373,9 @@ TEST(replica, leadership_loss_cancels_reservation)
     trio_await_sync();
 
     CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, NULL), PYR_ERR_NOT_LEADER);
+    for (int leader = trio_leader(); leader != old; leader = trio_elect_next(leader)) {
+    }
+    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, NULL), PYR_ERR_NOT_LEADER);
     trio_check_equal();
     trio_deinit();
 }

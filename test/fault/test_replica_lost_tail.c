@@ -11,6 +11,7 @@
 #include "fault/replica_case.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/lost_batch.h"
 #include "partition/shard/internal.h"
 #include "sim/io/damage.h"
 
@@ -196,5 +197,30 @@ TEST(replica_lost_tail, blocks_election_that_would_lose_records)
     CHECK(trio.nodes[behind].log->offset_committed >= proposal.offset_end);
     CHECK_INT(checksum_records(one), checksum_records(leader));
     CHECK_INT(checksum_records(behind), checksum_records(leader));
+    trio_deinit();
+}
+
+/* A new leader retries the batch that stands for lost offsets, like any other deferred action. */
+TEST(replica_lost_tail, appends_a_lost_batch_once_there_is_space)
+{
+    trio_init(2, 0);
+    struct test_replica *node = &trio.nodes[trio_await_leader()];
+    trio_await_sync();
+    checkpoint(node->number);
+    partition_drop_cache(node->log);
+    struct shard *shard = node->fixture.shard;
+    int64_t end = node->log->offset_end;
+    node->replica->consensus.loss.skip_end.offset = end + 10;
+
+    shard->cache.bytes += 2 * shard->cache.bytes_max;
+    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_ERR_BUSY);
+    shard->cache.bytes -= 2 * shard->cache.bytes_max;
+    shard->pending_count += SHARD_PENDING_MAX;
+    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_ERR_BUSY);
+    shard->pending_count -= SHARD_PENDING_MAX;
+    CHECK_INT(node->log->offset_end, end);
+
+    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_OK);
+    CHECK_INT(node->log->offset_end, end + 10);
     trio_deinit();
 }

@@ -653,3 +653,85 @@ TEST(replica_validate, rebuild_survives_allocation_failure)
     check_state_machines();
     trio_deinit();
 }
+
+TEST(replica_validate, refuses_a_batch_of_another_size_than_its_header_says)
+{
+    const struct replica_request request = {.token = NO, .expected_end = NO};
+    struct replica_response response;
+    struct bytes_mut space;
+    struct builder builder;
+    trio_init(2, 0);
+    struct replica *replica = trio.nodes[trio_await_leader()].replica;
+    trio_await_sync();
+    CHECK_INT(replica_reserve(replica, 200, &space, NULL), PYR_OK);
+    int64_t end = replica->partition->offset_end;
+    builder_init(&builder, space);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    const struct bytes longer = {space.data,
+                                 builder_seal(&builder, &BATCH_IDENTITY_NONE).count + 1};
+
+    CHECK_INT(replica_append_if(replica, longer, &request, &response, NULL), PYR_ERR_INVALID);
+
+    replica_unreserve(replica);
+    CHECK_INT(replica->partition->offset_end, end);
+    trio_deinit();
+}
+
+/* The state needs memory to undo each uncommitted batch. */
+TEST(replica_validate, appends_nothing_without_memory_for_the_state)
+{
+    struct replica_response response;
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    struct test_replica *node = &trio.nodes[leader];
+    trio_await_sync();
+    int refusals = 0;
+
+    for (int32_t sequence = 0; sequence < 40; sequence++) {
+        const struct ask next = make_request(8, sequence, 1);
+        io_testing_fail_allocation(node->fixture.io, 1);
+        enum pyr_err err = try_append(leader, &next, &response);
+        io_testing_fail_allocation(node->fixture.io, 0);
+        if (err != PYR_OK) {
+            refusals += err == PYR_ERR_NO_MEMORY;
+            response = ask(leader, next);
+        }
+        CHECK_INT(response.result, REPLICA_APPENDED);
+    }
+
+    CHECK(refusals > 0);
+    check_state_machines();
+    trio_deinit();
+}
+
+static void skip_hours(uint64_t hours)
+{
+    for (int number = 0; number < REPLICAS; number++) {
+        sim_suspend(trio.nodes[number].fixture.sim, hours * 3600 * 1000000000);
+    }
+}
+
+/* The first attempt to append the expiry finds the queue of unsynced appends full. */
+TEST(replica_validate, expires_only_the_idle_producer)
+{
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    struct test_replica *node = &trio.nodes[leader];
+    const struct producer_table *table = &node->replica->state.producers.table;
+    (void)ask(leader, make_request(7, 0, 1));
+    skip_hours(20);
+    (void)ask(leader, make_request(8, 0, 1));
+    trio_await_sync();
+    skip_hours(5);
+
+    node->fixture.shard->pending_count += SHARD_PENDING_MAX;
+    replica_expire_producers(node->replica);
+    node->fixture.shard->pending_count -= SHARD_PENDING_MAX;
+    CHECK_INT(table->producer_count, 2);
+    replica_expire_producers(node->replica);
+
+    CHECK_INT(table->producer_count, 1);
+    CHECK_INT(ask(leader, make_request(8, 0, 1)).result, REPLICA_REPEATED);
+    check_state_machines();
+    trio_deinit();
+}
