@@ -846,7 +846,6 @@ static bool is_needed(const struct replica_install *install)
 static void copy_begin(struct replica_install *install)
 {
     if (install->is_repair && !repair_init(install)) {
-        install->is_canceled = true;
         install_abandon(install);
     } else {
         request_send(install);

@@ -699,11 +699,9 @@ void loss_step(struct replica *replica)
     }
     if (loss->state == LOSS_CLOSING) {
         enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, NULL);
+        ASSERT(err == PYR_OK || err == PYR_ERR_BUSY); /* The segment exists, as it has gaps. */
         if (err == PYR_OK) {
             loss->state = LOSS_MEASURING;
-        } else if (err != PYR_ERR_BUSY) {
-            loss_free(replica);
-            return;
         }
     }
     if (loss->state == LOSS_MEASURING) {
