@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Fault injection tests: crashes, I/O errors and corruption, mostly on the simulated disk.
-shard_case = static_library('shard_case', 'replica_case.c', 'shard_case.c', c_args: '-ftree-vectorize',
+shard_case = static_library('shard_case', 'replica_case.c', 'replica_sweep.c', 'shard_case.c', c_args: '-ftree-vectorize',
   dependencies: [partition_dep, sim_dep, fixture_dep])
 shard_case_dep = declare_dependency(link_with: shard_case,
   dependencies: [partition_dep, sim_dep, case_dep])
@@ -19,6 +19,8 @@ test('bypass', executable('test_bypass',
 
 test('replica', executable('test_replica',
   'test_replica.c',
+  'test_replica_messages.c',
+  'test_replica_turns.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_reconfigure', executable('test_replica_reconfigure',
@@ -46,7 +48,9 @@ test('replica_log_start', executable('test_replica_log_start',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_compaction', executable('test_replica_compaction',
+  'compaction_case.c',
   'test_replica_compaction.c',
+  'test_replica_copy.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('fault', executable('test_fault',

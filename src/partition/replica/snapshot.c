@@ -545,7 +545,7 @@ static bool has_outlived_gap(const struct replica *replica)
            (replica->has_closed_gap || replica->partition->has_recreated_files);
 }
 
-/* Return whether the state was built around batches that repair has yet to look for, or has found. */
+/* Return whether the state was built around batches that repair still seeks, or has found. */
 static bool awaits_repair(const struct replica *replica)
 {
     if (replica->state.producers.gap_end == 0) {
