@@ -10,6 +10,7 @@ sim_lib = static_library('sim',
   'io/io.c',
   'io/loop.c',
   'io/object_store.c',
+  'io/sweep.c',
   'io/directory.c',
   c_args: cc.get_supported_arguments('-mstringop-strategy=libcall'), # gcc's inline memcpy is slower.
   implicit_include_directories: false, override_options: unity,
