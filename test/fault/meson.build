@@ -52,6 +52,7 @@ test('replica_compaction', executable('test_replica_compaction',
 test('fault', executable('test_fault',
   'test_failing.c',
   'test_full.c',
+  'test_shortage.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('reshard', executable('test_reshard',

@@ -181,6 +181,7 @@ static enum pyr_err open_shards(struct shard_fixture *fixture)
         .wal_files_max = fixture->wal_files_max > 0 ? fixture->wal_files_max : WAL_FILES,
         .bypass_bytes = fixture->bypass_bytes,
         .inline_from = fixture->inline_from,
+        .accepts_clock_step = fixture->accepts_clock_step,
         .direct_batch_bytes = 600, /* Exercises both buffered and direct segment writes. */
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
         .scrub_bytes_per_s = fixture->scrub_bytes_per_s,
@@ -210,7 +211,9 @@ enum pyr_err shard_case_open(struct shard_fixture *fixture)
     if (error != 0) {
         return err_set_errno(&fixture->error, error, "create loop");
     }
-    const struct dir_options dir_options = {.path = "/data", .shards = fixture->shards_wanted};
+    const struct dir_options dir_options = {.path = "/data",
+                                            .shards = fixture->shards_wanted,
+                                            .wal_path = fixture->wal_path};
     enum pyr_err err = dir_open(fixture->loop, &dir_options, &fixture->dir, &fixture->error);
     if (err == PYR_OK) {
         err = open_shards(fixture);

@@ -46,6 +46,8 @@ struct shard_fixture {
     uint32_t wal_files_max;   /* 0 selects 4. */
     uint64_t bypass_bytes;    /* See struct shard_options. Off by default. */
     uint32_t inline_from;     /* See struct shard_options. Off by default. */
+    const char *wal_path;     /* See struct dir_options. */
+    bool accepts_clock_step;  /* See struct shard_options. */
     bool is_small;            /* Use small records and segments, for exhaustive corruption tests. */
     uint32_t mask;            /* Bitmask of the logs to open. */
     uint64_t salt;            /* Mixed into the records that this run appends. */

@@ -97,13 +97,14 @@ static enum pyr_err load_state_file(struct offline *offline,
     struct log_state state;
     ASSERT(log->has_dir);
 
-    if (deleted_state_read(offline->io, path, &log->id, &body, &state, NULL) != PYR_OK) {
-        return PYR_OK;
+    enum pyr_err err = deleted_state_read(offline->io, path, &log->id, &body, &state, reterr);
+    if (err != PYR_OK) {
+        return err_is_shortage(err) ? err : PYR_OK;
     }
     if (log->is_deleted) {
         memcpy(log->name_deleted, state.name, sizeof log->name_deleted);
     }
-    enum pyr_err err = offline_log_init(log, &state, reterr);
+    err = offline_log_init(log, &state, reterr);
     io_free(offline->io, body.data);
     return err;
 }
@@ -114,8 +115,10 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
     char path[PATH_BYTES_MAX];
     struct segment_metadata metadata;
     dir_path(&offline->dir, name, path);
-    if (segment_log_identify(offline->io, path, &metadata, NULL) != PYR_OK) {
-        return PYR_OK; /* Skip an unidentifiable directory; `pyralog log verify` reports it. */
+    enum pyr_err err = segment_log_identify(offline->io, path, &metadata, reterr);
+    if (err != PYR_OK) {
+        /* Skip an unidentifiable directory; `pyralog log verify` reports it. */
+        return err_is_shortage(err) ? err : PYR_OK;
     }
     char name_before[LOG_NAME_BYTES_MAX];
     struct log_id id;

@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests that a lack of memory or file descriptors during recovery is never mistaken for damage.
+ *
+ * Each case prepares a disk that needs some kind of recovery. The store and the offline tools then
+ * open it with one shortage at a time. They must either report that shortage, or find the same logs
+ * as without it. So must the next start after a failed one.
+ */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "base/strbuf.h"
+#include "base/time_units.h"
+#include "fault/shard_case.h"
+#include "io/by_path.h"
+#include "io/testing.h"
+#include "lib/case.h"
+#include "partition/cleanup/trash.h"
+#include "partition/log/bypass.h"
+#include "partition/log/internal.h"
+#include "partition/offline/offline.h"
+#include "partition/shard/internal.h"
+#include "sim/io/damage.h"
+#include "sim/io/sweep.h"
+
+enum { SUMMARY_BYTES = 1024, EPOCH = 1025, LARGE = 50, BYPASS_BYTES = 8 << 10 };
+
+#define WAL_FILE_BYTES (64 * KIB)
+
+#define WAL_PATH     "/data/wal/1.0/00000000.wal"
+#define SEGMENT_PATH "/data/orders-0/00000000000000000000"
+
+static struct shard_fixture life;
+
+/* The settings that a case may change. */
+struct settings {
+    uint64_t cache_bytes_max;
+    uint64_t bypass_bytes;
+    const char *wal_path;
+};
+
+/* Prepare a store that opens no log, and flushes only when it must. */
+static void life_init(struct sim_disk *disk, const struct settings *settings)
+{
+    shard_case_init(&life, disk, 1);
+    life.mask = 0;
+    life.buffer_time_ns = 3600 * NS_PER_S;
+    life.wal_file_bytes = WAL_FILE_BYTES;
+    life.wal_files_max = 16;
+    life.cache_bytes_max = settings->cache_bytes_max;
+    life.bypass_bytes = settings->bypass_bytes;
+    life.wal_path = settings->wal_path;
+}
+
+/* Create a store with the logs in @mask. */
+static struct sim_disk *life_begin(const struct settings *settings, uint32_t mask)
+{
+    life_init(sim_disk_create(), settings);
+    life.mask = mask;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    return life.disk;
+}
+
+static void append(size_t index, size_t records)
+{
+    CHECK_INT(shard_case_append(&life, index, records), PYR_OK);
+    CHECK_INT(shard_case_settle(&life), PYR_OK);
+}
+
+/* -- The sweeps -- */
+
+/* Describe the logs of the open store. The digests tell placeholders from records. */
+static void summarize_store(char *summary)
+{
+    struct strbuf text = strbuf_of(summary, SUMMARY_BYTES);
+
+    for (uint32_t index = 0; index < life.dir.shards; index++) {
+        struct shard *shard = life.shards[index];
+        CHECK_INT(shard_save(shard, &life.error), PYR_OK);
+        uint64_t sum = 0;
+        for (const struct partition *log = shard->partitions; log; log = log->next) {
+            uint64_t digest = log->segments ? segment_log_end(log->segments).digest : 0;
+            sum += digest + (uint64_t)log->offset_end * 1000 + lost_tail_is_unknown(log);
+        }
+        strbuf_format(&text, "%d logs, %d deleted, sum %" PRIu64 "; ", (int)shard_partitions(shard),
+                      (int)shard_partitions_deleted(shard), sum);
+    }
+    strbuf_format(&text, "%d in quarantine", (int)io_dir_count(life.io, "/data/quarantine"));
+}
+
+static void summarize_offline(const struct offline *offline, char *summary)
+{
+    struct strbuf text = strbuf_of(summary, SUMMARY_BYTES);
+
+    strbuf_format(&text, "corrupt %d", offline->wals[0].end.is_corrupt);
+    for (size_t index = 0; index < offline->log_count; index++) {
+        const struct offline_log *log = &offline->logs[index];
+        strbuf_format(&text, "; %s: end %" PRId64 ", %d segments, %zu batches, dir %d, gap %d",
+                      log->name, log->offset_end, (int)log->segments, log->batch_count,
+                      log->has_dir, log->has_gap);
+    }
+}
+
+static void check_shortage(const struct sim_sweep *sweep, enum pyr_err err, const char *message)
+{
+    /* A reassembly that stops during its swap fails with PYR_ERR_IO, whatever the cause. */
+    bool names_shortage = strstr(message, "memory") || strstr(message, strerror(EMFILE));
+    if (!(err_is_shortage(err) || (err == PYR_ERR_IO && names_shortage)) || message[0] == '\0') {
+        fail_msg("%s %" PRIu64 ": %s: %s", sweep->name, sweep->nth, err_text(err), message);
+    }
+}
+
+static void check_summary(const struct sim_sweep *sweep, const char *found, const char *expected)
+{
+    if (strcmp(found, expected) != 0) {
+        fail_msg("%s %" PRIu64 ": found '%s' instead of '%s'", sweep->name, sweep->nth, found,
+                 expected);
+    }
+}
+
+static void sweep_offline(struct sim_disk *disk)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    char expected[SUMMARY_BYTES];
+    char found[SUMMARY_BYTES];
+    struct offline offline;
+
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    summarize_offline(&offline, expected);
+    offline_close(&offline);
+    for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
+        struct pyr_error error = {0};
+        sim_sweep_arm(&sweep, sim);
+        enum pyr_err err = offline_open_batches(sim_io(sim), "/data", &offline, &error);
+        sim_sweep_disarm(&sweep, sim);
+        if (err == PYR_OK) {
+            summarize_offline(&offline, found);
+            check_summary(&sweep, found, expected);
+        } else {
+            check_shortage(&sweep, err, error.message);
+        }
+        offline_close(&offline);
+        CHECK_INT(io_testing_allocations_live(sim_io(sim)), 0);
+    }
+    sim_destroy(sim);
+}
+
+static void life_crash(void)
+{
+    shard_case_crash(&life);
+    CHECK_INT(life.allocations_live, 0);
+}
+
+/* Open copies of @base with @settings and each shortage in turn. Frees @base. */
+static void sweep_recovery(struct sim_disk *base, const struct settings *settings)
+{
+    char expected[SUMMARY_BYTES];
+    char found[SUMMARY_BYTES];
+
+    life_init(sim_disk_copy(base), settings);
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    summarize_store(expected);
+    shard_case_destroy(&life);
+    for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
+        life_init(sim_disk_copy(base), settings);
+        sim_sweep_arm(&sweep, life.sim);
+        enum pyr_err err = shard_case_open(&life);
+        sim_sweep_disarm(&sweep, life.sim);
+        if (err != PYR_OK) {
+            check_shortage(&sweep, err, life.error.message);
+            life_crash();
+            life_init(life.disk, settings);
+            CHECK_INT(shard_case_open(&life), PYR_OK);
+        }
+        summarize_store(found);
+        check_summary(&sweep, found, expected);
+        life_crash();
+        sim_disk_destroy(life.disk);
+    }
+    sweep_offline(base);
+    sim_disk_destroy(base);
+}
+
+/* -- The cases -- */
+
+TEST(shortage, while_the_replay_must_flush)
+{
+    struct sim_disk *disk = life_begin(&(struct settings){.cache_bytes_max = MIB}, 1);
+    for (int count = 0; count < 4; count++) {
+        append(0, 30);
+    }
+    life_crash();
+
+    sweep_recovery(disk,
+                   &(struct settings){.cache_bytes_max = CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN});
+}
+
+/* The first batch is in the checkpoint, and the second one in the WAL. */
+TEST(shortage, while_uncommitted_batches_are_loaded)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    struct partition *replica = shard_case_open_replica(&life);
+    shard_case_follow_clock(replica, EPOCH, 1);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    shard_case_follow_clock(replica, EPOCH + 1, 2);
+    shard_case_run(&life, 20);
+    life_crash();
+
+    sweep_recovery(disk, &settings);
+}
+
+/* The checkpoint still lists the restored log as deleted, so only its state file describes it. */
+TEST(shortage, while_deleted_and_restored_logs_are_found)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 3);
+    for (size_t index = 0; index < 2; index++) {
+        append(index, 5);
+        CHECK_INT(shard_case_delete(&life, shard_case_name(index)), PYR_OK);
+        shard_partition_release(life.logs[index]);
+        life.logs[index] = NULL;
+    }
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(0), NULL), PYR_OK);
+    life_crash();
+
+    sweep_recovery(disk, &settings);
+}
+
+/* The log is its only copy, so recovery replaces the lost batch and renews the WAL. */
+TEST(shortage, while_a_hole_in_the_wal_is_passed)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 1);
+    append(0, 3);
+    int64_t position = (int64_t)(wal_durable_position(life.shard->wal) % WAL_FILE_BYTES);
+    for (int count = 0; count < 3; count++) {
+        append(0, 3);
+    }
+    life_crash();
+    CHECK(sim_disk_flip(disk, WAL_PATH, position + 150, 2));
+    CHECK(sim_disk_flip(disk, WAL_PATH, 20, 2));
+
+    sweep_recovery(disk, &settings);
+}
+
+/* The WAL still has the batch that the segment has lost. */
+TEST(shortage, while_a_segment_is_reassembled)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 1);
+    for (int count = 0; count < 4; count++) {
+        append(0, 8);
+    }
+    shard_case_end(&life);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 100, 3));
+    sim_damage_delete(disk, SEGMENT_PATH ".digest");
+
+    sweep_recovery(disk, &settings);
+}
+
+/* Return a crashed store whose last batch has bypassed the WAL, and where that batch is. */
+static struct sim_disk *bypass_crash(const struct settings *settings, int64_t *ret_position)
+{
+    struct sim_disk *disk = life_begin(settings, 1);
+    struct partition_options options = life.logs[0]->options;
+    options.segment_bytes = MIB;
+    partition_update_options(life.logs[0], &options);
+    for (int round = 0; round < 2; round++) {
+        append(0, LARGE);
+        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    }
+    *ret_position = bypass_position(life.logs[0]);
+    append(0, LARGE);
+    life_crash();
+    return disk;
+}
+
+TEST(shortage, while_batches_that_bypassed_the_wal_are_read)
+{
+    const struct settings settings = {.bypass_bytes = BYPASS_BYTES, .cache_bytes_max = 4 * MIB};
+
+    sweep_recovery(bypass_crash(&settings, &(int64_t){0}), &settings);
+}
+
+/* The reassembly moves the file that has the last batch to quarantine. */
+SLOW_TEST(shortage, while_batches_that_bypassed_the_wal_are_read_from_quarantine)
+{
+    const struct settings settings = {.bypass_bytes = BYPASS_BYTES, .cache_bytes_max = 4 * MIB};
+    int64_t position = 0;
+    struct sim_disk *disk = bypass_crash(&settings, &position);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", position - 8 * KIB, 3));
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".digest", 20, 3));
+
+    sweep_recovery(disk, &settings);
+}
+
+TEST(shortage, while_the_wal_is_moved)
+{
+    struct sim_disk *disk = life_begin(&(struct settings){.wal_path = "/old"}, 1);
+    append(0, 3);
+    life_crash();
+
+    sweep_recovery(disk, &(struct settings){.wal_path = "/new"});
+}

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests how partition/offline/live_log.c handles failures while another process has the store open.
+ */
+#include "fault/shard_case.h"
+#include "io/testing.h"
+#include "lib/case.h"
+#include "partition/offline/live_log.h"
+#include "sim/io/sweep.h"
+
+#define LOG_PATH "/data/orders-0"
+
+static struct shard_fixture life;
+static struct sim *reader;
+
+/* Open a store whose log has 10 records in a segment, and 10 more in the WAL. */
+static void begin(void)
+{
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    shard_case_fill(&life, 0, 1);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    shard_case_fill(&life, 0, 1);
+    reader = sim_create(&(struct sim_options){.disk = life.disk, .seed = 6});
+}
+
+static void end(void)
+{
+    CHECK_INT(io_testing_allocations_live(sim_io(reader)), 0);
+    sim_destroy(reader);
+    shard_case_destroy(&life);
+}
+
+/* Read the log, and check that it is complete unless an error is returned. */
+static enum pyr_err read_all(struct pyr_error *reterr)
+{
+    struct live_log live = {0};
+    struct bytes batches = {0};
+
+    enum pyr_err err = live_log_open(&live, sim_io(reader), "/data", shard_case_name(0), reterr);
+    for (bool has_more = true; err == PYR_OK && has_more; has_more = batches.count > 0) {
+        err = live_log_next(&live, &batches, reterr);
+    }
+    CHECK(err != PYR_OK || live.offset == 20);
+    live_log_close(&live);
+    return err;
+}
+
+/* The log must not seem to be shorter, missing or damaged. */
+TEST(live_log, reports_a_shortage_as_such)
+{
+    begin();
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct pyr_error error;
+        sim_sweep_arm(&sweep, reader);
+        enum pyr_err err = read_all(&error);
+        sim_sweep_disarm(&sweep, reader);
+        if (err != PYR_OK && !err_is_shortage(err)) {
+            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, error.message);
+        }
+    }
+
+    end();
+}
+
+TEST(live_log, gives_up_on_a_compaction_that_never_ends)
+{
+    struct pyr_error error;
+    begin();
+    CHECK_INT(
+        disk_make(life.disk, LOG_PATH "/00000000000000000000.log.swap", false, &(uint32_t){0}), 0);
+
+    CHECK_INT(read_all(&error), PYR_ERR_BUSY);
+
+    CHECK(strstr(error.message, "open the store once"));
+    end();
+}
