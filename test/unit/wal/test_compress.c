@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests wal/compress.c, and when the WAL uses it. */
 #include "base/prng.h"
+#include "io/memory.h"
+#include "io/testing.h"
 #include "unit/wal/wal_case.h"
 #include "wal/compress.h"
 #include "wal/internal.h"
@@ -23,6 +25,13 @@ static uint64_t append_and_replay(uint64_t bytes_per_s, bool is_allowed)
     uint64_t saved_bytes = c.wal->counters.bytes_saved;
 
     wal_case_kill(&c);
+    /* A lack of memory must not look like damage. */
+    for (uint64_t nth = 1; saved_bytes > 0 && io_failed_allocations(c.io) == nth - 1; nth++) {
+        io_testing_fail_allocation(c.io, nth);
+        enum pyr_err err = wal_case_replay(&c);
+        CHECK(err == PYR_OK || err == PYR_ERR_NO_MEMORY);
+    }
+    io_testing_fail_allocation(c.io, 0);
     wal_case_start(&c);
 
     CHECK_TEXT(wal_case_texts(&c), "large small");

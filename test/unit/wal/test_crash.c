@@ -668,6 +668,27 @@ TEST(fault, makes_checkpoints_on_a_full_disk)
     sim_disk_destroy(disk);
 }
 
+/* An unreadable file may hold records, so the WAL must not be created over it. */
+TEST(fault, does_not_create_a_wal_over_an_unreadable_file)
+{
+    static const char *const paths[] = {"/0/run", "/0/run.copy", "/0/checkpoint",
+                                        "/0/checkpoint.copy"};
+    static struct session session;
+    struct sim_disk *disk = sim_disk_create();
+    CHECK_INT(session_open(&session, disk, 2), PYR_OK);
+    session_close(&session);
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        CHECK_INT(disk_remove(disk, paths[index]), 0);
+    }
+    CHECK(sim_disk_break_sector(disk, "/0/00000000.wal", WAL_FILE_DATA_POSITION));
+
+    CHECK_INT(session_open(&session, disk, 3), PYR_ERR_IO);
+
+    CHECK(strstr(session.error.message, "cannot read a WAL file"));
+    session_close(&session);
+    sim_disk_destroy(disk);
+}
+
 /* Replacing `run` frees its old copies and then reserves that space again, so another writer can
  * take the space in between. */
 TEST(fault, starts_on_a_full_disk_without_the_reserved_space)

@@ -8,6 +8,7 @@
 #include "base/time_units.h"
 #include "unit/wal/wal_case.h"
 #include "wal/inspect.h"
+#include "wal/internal.h"
 
 /* Append @text with @need; return its end position. */
 static uint64_t append_need(struct wal_case *c, const char *text, struct wal_need need)
@@ -173,6 +174,30 @@ TEST(wal_sync, makes_everything_durable_whatever_it_needed)
 
     CHECK(target >= position);
     CHECK(wal_durable_position(c.wal) >= position);
+    wal_case_deinit(&c);
+}
+
+/* A device that hangs in a sync is as busy as one that hangs in a write. */
+TEST(wal_sync, counts_as_busy_time)
+{
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    uint64_t position =
+        append_need(&c, "a", (struct wal_need){WAL_NEED_WRITTEN_BY, io_now_mono_ns(c.io)});
+    while (wal_written_position(c.wal) < position) {
+        wal_case_poll(&c, NS_PER_MS);
+    }
+
+    (void)wal_sync(c.wal);
+    wal_kick(c.wal);
+    while (!c.wal->sync.is_running) {
+        CHECK(wal_durable_position(c.wal) < position);
+        wal_case_poll(&c, NS_PER_MS);
+    }
+    io_loop_wait(c.loop, io_now_mono_ns(c.io) + NS_PER_MS);
+
+    CHECK(wal_busy_ns(c.wal) > 0);
     wal_case_deinit(&c);
 }
 

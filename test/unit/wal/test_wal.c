@@ -351,6 +351,27 @@ TEST(wal, takes_the_largest_entry_that_fits)
     wal_case_deinit(&c);
 }
 
+TEST(wal, takes_a_large_entry_after_it_has_lacked_the_memory_for_it)
+{
+    enum { LARGE_BYTES = 1500 << 10 };
+
+    struct wal_case c;
+    wal_case_init(&c);
+    c.options.file_bytes = 4 * MIB;
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
+    uint64_t position = 0;
+
+    io_testing_fail_allocation(c.io, 1);
+    CHECK_INT(wal_case_try_append(&c, "lost", LARGE_BYTES, &position), PYR_ERR_NO_MEMORY);
+    wal_case_wait(&c, wal_case_append(&c, "large", LARGE_BYTES));
+
+    wal_case_stop(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "large");
+    wal_case_deinit(&c);
+}
+
 TEST(wal_stop, syncs_everything_and_rejects_new_appends)
 {
     struct wal_case c;
@@ -361,6 +382,7 @@ TEST(wal_stop, syncs_everything_and_rejects_new_appends)
     wal_stop(c.wal);
     uint64_t refused = 0;
     enum pyr_err err = wal_case_try_append(&c, "late", 0, &refused);
+    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("late"), 0, NULL), PYR_ERR_CLOSED);
     while (!wal_is_stopped(c.wal)) {
         wal_case_poll(&c, NS_PER_MS);
     }
