@@ -7,7 +7,9 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/bypass.h"
+#include "segment/chain.h"
 #include "segment/internal.h"
+#include "segment/writer.h"
 #include "unit/io/backend.h"
 
 static void setup(struct log_case *subject, int64_t segment_bytes)
@@ -62,6 +64,48 @@ TEST(segment_append, ends_a_segment_one_byte_below_four_gibibytes)
         free(job);
         teardown(&subject);
     }
+}
+
+/* A scan must not let the position wrap, whatever the size of the file. */
+TEST(segment_chain, refuses_a_batch_that_ends_past_four_gibibytes)
+{
+    static uint8_t memory[4096];
+    const struct segment_info info = {0};
+    struct log_case subject = {0};
+    const struct bytes data =
+        log_case_batch(&subject, (struct bytes_mut){memory, sizeof memory}, 0);
+
+    for (uint32_t excess = 0; excess <= 1; excess++) {
+        struct digest_entry entry = {
+            .position = (uint32_t)(SEGMENT_BYTES_MAX - (int64_t)data.count) + excess};
+        struct segment_batch batch;
+        const char *why = NULL;
+        CHECK_INT(segment_chain_step(&info, data.data, (int64_t)data.count, &entry, &batch, &why),
+                  excess == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+    }
+}
+
+/* The numbers come from a damaged file, or from a peer. */
+TEST(segment_writer, refuses_more_internal_entries_than_a_hole_has_offsets)
+{
+    struct segment_info info = {.end = {.offset = 10, .internal_count = 2}};
+    struct segment_writer writer = {.info = &info};
+
+    CHECK_INT(segment_writer_pad(&writer, 13, 1, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_writer_pad(&writer, 13, 6, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(info.end.offset, 10);
+}
+
+TEST(segment_log, converts_its_end_to_a_record_offset)
+{
+    struct log_case subject;
+    setup(&subject, GIB);
+
+    CHECK_INT(segment_log_record_offset(subject.log, 0).value, 0);
+    CHECK_INT(log_case_append(&subject, 2), PYR_OK);
+    CHECK_INT(segment_log_record_offset(subject.log, 6).value, 6);
+
+    teardown(&subject);
 }
 
 /* Replicas compare digests at the first batch end at or past each multiple of the stride, so all

@@ -10,6 +10,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "io/budget.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/compress.h"
@@ -17,6 +18,7 @@
 #include "record/marker.h"
 #include "segment/aborted.h"
 #include "segment/compaction/compact.h"
+#include "segment/compaction/compact_filter.h"
 #include "segment/compaction/offset_map.h"
 #include "unit/io/backend.h"
 
@@ -709,6 +711,61 @@ TEST(segment_compact, passes_a_batch_with_too_many_keys)
 
     CHECK_INT(dropped, 1900);
     CHECK_INT(options.offset_clean, 3800);
+    teardown(&fixture);
+}
+
+TEST(segment_compact, fails_without_the_memory_to_decompress_a_batch)
+{
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    for (int copy = 0; copy < 2; copy++) {
+        struct builder builder = build_large(10, bytes_of_text("value"));
+        append_large(&fixture, &builder, BATCH_CODEC_LZ4);
+    }
+    const struct segment_compact_options options = seal_all(&fixture);
+    enum segment_compact_step step = SEGMENT_COMPACT_FAILED;
+    uint64_t dropped = 0;
+
+    for (uint64_t nth = 1; step == SEGMENT_COMPACT_FAILED; nth++) {
+        struct segment_compact *compaction = NULL;
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+        io_testing_fail_allocation(fixture.io, nth);
+        while ((step = segment_compact_next(compaction)) == SEGMENT_COMPACT_RUN) {
+            segment_compact_run(compaction, 500);
+        }
+        io_testing_fail_allocation(fixture.io, 0);
+        CHECK_INT(segment_compact_error(compaction, NULL),
+                  step == SEGMENT_COMPACT_DONE ? PYR_OK : PYR_ERR_NO_MEMORY);
+        dropped += segment_compact_report(compaction).records_dropped;
+        segment_compact_destroy(compaction);
+    }
+
+    CHECK(dropped >= 10);
+    teardown(&fixture);
+}
+
+/* A repair from a backup maps the later batches only to see if they supersede its own keys. */
+TEST(segment_rewrite, can_map_only_the_keys_that_it_has)
+{
+    static uint8_t memory[BATCH_CAPACITY];
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    struct segment_rewrite rewrite = {.io = fixture.io};
+    CHECK_INT(offset_map_init(&rewrite.map, fixture.io, 0, 1), PYR_OK);
+    const char *const keys[] = {"old", "new", "old"};
+    int64_t offset = 0;
+
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        fixture.log.key = keys[index];
+        const struct bytes batch =
+            log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory}, offset);
+        CHECK_INT(segment_rewrite_map_keys(&rewrite, batch, &offset), PYR_OK);
+        rewrite.adds_no_keys = true;
+    }
+
+    CHECK_INT(offset_map_get(&rewrite.map, OFFSET_MAP_RECORD, bytes_of_text("old")), offset - 1);
+    CHECK(offset_map_get(&rewrite.map, OFFSET_MAP_RECORD, bytes_of_text("new")) < 0);
+    segment_rewrite_deinit(&rewrite);
     teardown(&fixture);
 }
 

@@ -9,12 +9,15 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/time_units.h"
 #include "io/by_path.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compaction/compact.h"
+#include "segment/file_write.h"
 #include "sim/io/io.h"
+#include "sim/io/sweep.h"
 
 #define FIRST_SEGMENT "/log/00000000000000000000"
 
@@ -438,6 +441,84 @@ TEST(segment_failure, of_every_allocation_loses_nothing)
         sim_disk_destroy(workload.disk);
     }
     CHECK_INT(bad, 0);
+}
+
+/* The sync seals the full segments, which the compaction then rewrites. */
+TEST(segment_failure, of_an_allocation_in_a_sync_or_a_compaction_is_transient)
+{
+    static struct workload workload;
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep) && sweep.kind == 0;) {
+        setup(&workload);
+        workload.log.key = "one key";
+        CHECK_INT(log_case_append(&workload.log, 20), PYR_OK);
+
+        sim_sweep_arm(&sweep, workload.sim);
+        bool is_done = succeeds(&workload, log_case_sync(&workload.log)) && compact(&workload);
+        sim_sweep_disarm(&sweep, workload.sim);
+
+        CHECK(is_done || workload.err == PYR_ERR_NO_MEMORY);
+        workload.err = PYR_OK;
+        CHECK_INT(log_case_sync(&workload.log), PYR_OK);
+        CHECK(compact(&workload));
+        CHECK_INT(log_case_read(&workload.log, 59, 1000), 1);
+        log_case_close(&workload.log);
+        CHECK_INT(io_testing_allocations_live(workload.log.io), 0);
+        teardown(&workload);
+    }
+}
+
+TEST(segment_failure, of_an_allocation_refuses_a_reset_in_advance)
+{
+    static struct workload workload;
+    setup(&workload);
+    CHECK(append_and_sync(&workload, 1));
+
+    io_testing_fail_allocation(workload.log.io, 1);
+
+    CHECK_INT(segment_log_reset_check(workload.log.log, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(segment_log_reset_check(workload.log.log, NULL), PYR_OK);
+    teardown(&workload);
+}
+
+/* Poll until the write has a result, and then wait until a failed one may be repeated. */
+static enum pyr_err write_file(struct io_loop *loop, struct file_write **slot)
+{
+    const struct file_write_options options = {.loop = loop,
+                                               .dir = "/new",
+                                               .name = "file",
+                                               .creates_dir = true};
+    struct io *io = io_loop_io(loop);
+    enum pyr_err err = PYR_ERR_BUSY;
+
+    while (err == PYR_ERR_BUSY) {
+        err = file_write_poll(slot, &options, bytes_of_text("text"), NULL);
+        io_loop_wait(loop, io_now_mono_ns(io) + (10 * NS_PER_S));
+        (void)io_loop_dispatch(loop);
+    }
+    return err;
+}
+
+TEST(file_write, reports_a_failure_and_can_be_repeated)
+{
+    static struct workload workload;
+    struct file_write *slot = NULL;
+    struct io_loop *loop = NULL;
+    setup(&workload);
+    struct io *io = workload.log.io;
+    CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 8}, &loop), 0);
+
+    io_testing_fail_allocation(io, 1);
+    CHECK_INT(write_file(loop, &slot), PYR_ERR_NO_MEMORY);
+    sim_fault_add(workload.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
+    CHECK_INT(write_file(loop, &slot), PYR_ERR_DISK_FULL);
+    file_write_free(&slot);
+    CHECK_INT(write_file(loop, &slot), PYR_OK);
+
+    CHECK_INT(io_stat(io, "/new/file", &(struct io_stat){0}), 0);
+    file_write_free(&slot);
+    io_loop_destroy(loop);
+    teardown(&workload);
 }
 
 /* A full disk fails only appends, which succeed again once space is freed. */

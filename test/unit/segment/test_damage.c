@@ -4,16 +4,21 @@
  * log has compacted, sealed and active segments; log_case_read fails the test on any wrong record.
  * Covers segment/repair/verify.c.
  */
+#include <errno.h>
 #include <malloc.h>
 #include <stdio.h>
 
+#include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compaction/compact.h"
 #include "segment/internal.h"
+#include "segment/repair/rebuild_index.h"
 #include "segment/repair/scrub.h"
 #include "segment/repair/verify.h"
+#include "segment/writer.h"
 #include "sim/io/io.h"
+#include "sim/io/sweep.h"
 
 /* -- A small log on a simulated disk -- */
 
@@ -425,6 +430,124 @@ TEST(segment_recover, ends_at_a_sealed_segment_whatever_follows_it)
     }
 }
 
+/* The log has compacted, sealed and active segments, and several epochs. */
+TEST(segment_recover, does_not_mistake_a_shortage_for_damage)
+{
+    struct sample_log sample_log = sample_log_create();
+    const int64_t records = try_log(sample_log.disk, &sample_log, 1);
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct sim_disk *disk = sim_disk_copy(sample_log.disk);
+        struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
+        struct log_case log;
+        log_case_init(&log, sim_io(sim), "/log", 12000);
+        log.recovery_point = sample_log.recovery_point;
+        log.may_repair = true;
+
+        sim_sweep_arm(&sweep, sim);
+        enum pyr_err err = log_case_open(&log);
+        sim_sweep_disarm(&sweep, sim);
+
+        if (err != PYR_OK && !err_is_shortage(err)) {
+            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
+        }
+        CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
+        CHECK_INT(log.report.quarantine_total, 0);
+        CHECK_INT(log.report.offset_damaged, -1);
+        CHECK_INT(log.log->epoch_count, 3);
+        CHECK_INT(log_case_read(&log, 0, 5000), records);
+        log_case_close(&log);
+        CHECK_INT(io_testing_allocations_live(log.io), 0);
+        sim_destroy(sim);
+        sim_disk_destroy(disk);
+    }
+    sim_disk_destroy(sample_log.disk);
+}
+
+/* The log starts in the middle of its only epoch, so no index entry records that epoch. */
+TEST(segment_recover, finds_the_first_epoch_or_reports_a_lack_of_memory)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    remove_segment(log, 0);
+    log->start = plain.bases[1];
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep) && sweep.kind == 0;) {
+        sim_sweep_arm(&sweep, plain.sim);
+        enum pyr_err err = log_case_open(log);
+        sim_sweep_disarm(&sweep, plain.sim);
+        CHECK(err == PYR_OK ? log->log->epoch_count == 1 : err == PYR_ERR_NO_MEMORY);
+        log_case_close(log);
+    }
+    plain_log_destroy(&plain);
+}
+
+/* Only the .digest of a compacted segment says which segments a .log.swap file replaces. */
+TEST(segment_recover, refuses_a_swap_without_the_digest_of_a_compacted_segment)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    log_case_poke(log->io, "/log/00000000000000000000.log.swap", 0, bytes_of_text("mold"));
+
+    expect_open_error(log, PYR_ERR_CORRUPT, "does not describe the compacted segment");
+    log_case_poke(log->io, "/log/00000000000000000000.digest.cleaned", 0, bytes_of_text("mold"));
+    expect_open_error(log, PYR_ERR_CORRUPT, ".digest.cleaned' is damaged");
+
+    CHECK_INT(io_remove(log->io, "/log/00000000000000000000.log.swap"), 0);
+    CHECK_INT(log_case_open(log), PYR_OK);
+    CHECK_INT(log_case_read(log, 0, 5000), PLAIN_RECORDS);
+    plain_log_destroy(&plain);
+}
+
+/* The files can be deleted while the log is open. */
+TEST(segment_rebuild, names_a_missing_file)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    CHECK_INT(log_case_open(log), PYR_OK);
+    const struct segment_info info = log->log->rows[0]->info;
+    struct segment_rebuild rebuild = {.io = log->io,
+                                      .dir = log->dir,
+                                      .info =
+                                          segment_info_after(&info.identity.log, &info.start, 0),
+                                      .offset_end = info.end.offset,
+                                      .is_dry_run = true};
+
+    CHECK_INT(io_remove(log->io, log_case_path(log, 0, SEGMENT_KIND_DIGEST)), 0);
+    CHECK_INT(segment_rebuild_index(log->io, log->dir, &info, true, &(uint32_t){0}, &log->error),
+              PYR_ERR_CORRUPT);
+    CHECK(strstr(log->error.message, ".digest is missing"));
+
+    CHECK_INT(io_remove(log->io, log_case_path(log, 0, SEGMENT_KIND_LOG)), 0);
+    CHECK_INT(segment_rebuild(&rebuild, &log->error), PYR_ERR_CORRUPT);
+    CHECK(strstr(log->error.message, ".log' is missing"));
+    plain_log_destroy(&plain);
+}
+
+TEST(segment_quarantine, leaves_a_file_in_place_if_it_has_no_place_for_it)
+{
+    static char long_dir[PATH_BYTES_MAX - 4];
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct io *io = plain.log.io;
+    log_case_poke(io, "/log/odd", 0, bytes_of_text("mold"));
+    memset(long_dir, 'x', sizeof long_dir - 1);
+
+    CHECK_INT(segment_quarantine(io, long_dir, "odd", NULL), PYR_ERR_INVALID);
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
+    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_DISK_FULL);
+    /* No name is known to be free. */
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_STAT, .times = UINT64_MAX});
+    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_EXISTS);
+    sim_faults_clear(plain.sim);
+
+    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_OK);
+    plain_log_destroy(&plain);
+}
+
 /* -- Verification and scrubbing -- */
 
 static uint64_t findings_of(struct sim_disk *disk, struct segment_verify_result *result)
@@ -501,6 +624,33 @@ TEST(segment_verify, compares_the_running_hash_with_the_checkpoint)
         CHECK(!expect_finding(log, "differs from the checkpoint's hash").is_recoverable);
         plain_log_destroy(&plain);
     }
+}
+
+/* The checkpoint is before the log end, so the last segment is read twice. */
+TEST(segment_verify, has_no_findings_in_a_shortage)
+{
+    static struct segment_verify_result result;
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    const struct recovery_point expected = {.offset_end = log->recovery_point.offset,
+                                            .has_end_digest = true,
+                                            .digest = log->recovery_point.digest};
+    CHECK_INT(log_case_open(log), PYR_OK);
+    CHECK_INT(log_case_append(log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(log), PYR_OK);
+    log_case_close(log);
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        sim_sweep_arm(&sweep, plain.sim);
+        enum pyr_err err = segment_verify_dir(log->io, log->dir, &expected, &result, NULL);
+        sim_sweep_disarm(&sweep, plain.sim);
+        CHECK(err == PYR_OK || err_is_shortage(err));
+        if (err == PYR_OK && result.finding_count > 0) {
+            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, result.findings[0].text);
+        }
+    }
+    plain_log_destroy(&plain);
 }
 
 TEST(segment_verify, reports_a_damaged_index_entry_as_recoverable)

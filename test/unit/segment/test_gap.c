@@ -4,13 +4,11 @@
  * segment/repair/gap.c and recreate.c, and what recovery, compaction and the search for aborted
  * transactions do with gaps.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/checksum.h"
-#include "base/endian.h"
-#include "base/strbuf.h"
 #include "io/by_path.h"
 #include "io/testing.h"
 #include "lib/case.h"
@@ -21,12 +19,14 @@
 #include "segment/compaction/compact.h"
 #include "segment/compaction/offset_map.h"
 #include "segment/internal.h"
-#include "segment/repair/install.h"
+#include "segment/repair/fill_file.h"
+#include "segment/repair/lost_markers.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/reassemble.h"
 #include "segment/repair/recreate.h"
 #include "segment/repair/verify.h"
 #include "sim/io/io.h"
+#include "sim/io/sweep.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
 
@@ -59,6 +59,7 @@ static void setup(struct fixture *fixture)
 static void teardown(struct fixture *fixture)
 {
     log_case_close(&fixture->log);
+    CHECK_INT(io_testing_allocations_live(fixture->log.io), 0);
     sim_destroy(fixture->sim);
     sim_disk_destroy(fixture->disk);
 }
@@ -132,13 +133,17 @@ static enum segment_compact_step compact(struct fixture *fixture,
     struct segment_compact *compaction = NULL;
 
     options.offset_limit = fixture->log.recovery_point.segment;
-    CHECK_INT(segment_compact_create(fixture->log.log, &options, &compaction, NULL), PYR_OK);
+    if (segment_compact_create(fixture->log.log, &options, &compaction, &fixture->log.error) !=
+        PYR_OK) {
+        return SEGMENT_COMPACT_FAILED;
+    }
     assert_non_null(compaction);
     enum segment_compact_step step = segment_compact_next(compaction);
     while (step == SEGMENT_COMPACT_RUN) {
         segment_compact_run(compaction, 1000);
         step = segment_compact_next(compaction);
     }
+    (void)segment_compact_error(compaction, &fixture->log.error);
     segment_compact_destroy(compaction);
     return step;
 }
@@ -206,7 +211,43 @@ TEST(segment_gap, a_misdirected_write_is_never_served)
     teardown(&fixture);
 }
 
+TEST(segment_gap, is_not_reported_for_a_shortage)
+{
+    struct fixture fixture;
+    struct segment_view view;
+    setup(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct segment_gap gap;
+        sim_sweep_arm(&sweep, fixture.sim);
+        enum pyr_err err = segment_gap_find(&view, BATCH_RECORDS, &gap, NULL);
+        sim_sweep_disarm(&sweep, fixture.sim);
+        CHECK(err == PYR_OK ? gap.offset_end == gap.offset + BATCH_RECORDS : err_is_shortage(err));
+    }
+    segment_log_view_release(fixture.log.log, &view);
+    teardown(&fixture);
+}
+
 /* -- Aborted transactions -- */
+
+/* Build a batch of producer 7's transaction at @offset in @memory. */
+static struct bytes_mut transactional_batch(struct fixture *fixture,
+                                            struct bytes_mut memory,
+                                            int64_t offset)
+{
+    const struct bytes plain = log_case_batch(&fixture->log, memory, offset);
+    const struct bytes_mut batch = {memory.data, plain.count};
+    struct batch_header header = batch_header_of(plain);
+
+    header.producer_id = 7;
+    header.producer_epoch = 0;
+    header.base_sequence = 0;
+    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
+    batch_seal(batch, &header);
+    return batch;
+}
 
 /* Append the marker of a transaction that starts at @first, and is the only open one. */
 static void append_marker(struct fixture *fixture, int64_t first, bool is_commit)
@@ -293,6 +334,55 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     CHECK_INT(stale.error.code, PYR_ERR_BUSY);
     abort_search_deinit(&waiting, log);
     abort_search_deinit(&stale, log);
+    teardown(&fixture);
+}
+
+/* A list without the transaction would let consumers read its records. */
+TEST(abort_search, finds_the_transaction_or_reports_a_shortage)
+{
+    struct fixture fixture;
+    setup(&fixture);
+    append_marker(&fixture, 0, false);
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct abort_search search = search_of(&fixture, 0, 1);
+        sim_sweep_arm(&sweep, fixture.sim);
+        while (abort_search_next(&search, fixture.log.log)) {
+            abort_search_run(&search);
+        }
+        sim_sweep_disarm(&sweep, fixture.sim);
+        CHECK(search.error.code == PYR_OK ? search.count == 1 : err_is_shortage(search.error.code));
+        abort_search_deinit(&search, fixture.log.log);
+    }
+    teardown(&fixture);
+}
+
+TEST(lost_markers, finds_the_transaction_or_reports_a_shortage)
+{
+    static uint8_t memory[BLOCK_BYTES];
+    struct fixture fixture;
+    setup_empty(&fixture);
+    struct segment_log *log = fixture.log.log;
+    CHECK_INT(log_case_append_batch(
+                  &fixture.log,
+                  transactional_batch(&fixture, (struct bytes_mut){memory, sizeof memory}, 0)),
+              PYR_OK);
+    append_marker(&fixture, 0, false);
+    const struct segment_end end = segment_log_end(log);
+    CHECK_INT(log_case_append(&fixture.log, BATCHES), PYR_OK);
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), end.bytes - 1, 0));
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct lost_markers search;
+        lost_markers_init(&search, log, &log->rows[0]->info);
+        sim_sweep_arm(&sweep, fixture.sim);
+        while (lost_markers_next(&search, log)) {
+            (void)lost_markers_run(&search, SEGMENT_BYTES);
+        }
+        sim_sweep_disarm(&sweep, fixture.sim);
+        CHECK(search.error.code == PYR_OK ? search.count == 1 : err_is_shortage(search.error.code));
+        lost_markers_deinit(&search, log);
+    }
     teardown(&fixture);
 }
 
@@ -604,15 +694,9 @@ TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
 static enum segment_compact_step fill(struct fixture *fixture, bool settles_transactions)
 {
     static uint8_t memory[BLOCK_BYTES];
-    const struct bytes copy =
-        log_case_batch(&fixture->log, (struct bytes_mut){memory, sizeof memory}, BATCH_RECORDS);
-    struct batch_header header = batch_header_of(copy);
-    header.producer_id = 7;
-    header.producer_epoch = 0;
-    header.base_sequence = 0;
-    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
-    batch_seal((struct bytes_mut){memory, copy.count}, &header);
-    const struct segment_drop permit = {.copies = copy,
+    const struct bytes_mut copy =
+        transactional_batch(fixture, (struct bytes_mut){memory, sizeof memory}, BATCH_RECORDS);
+    const struct segment_drop permit = {.copies = {copy.data, copy.count},
                                         .settles_transactions = settles_transactions};
 
     return compact(fixture, (struct segment_compact_options){.drop = &permit});
@@ -639,6 +723,33 @@ TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
         free(file);
         teardown(&fixture);
     }
+}
+
+/* The file is useless after a failed write, and may have filled the disk. */
+TEST(fill_file, is_read_back_or_reports_a_shortage_and_is_removed_after_a_failed_write)
+{
+    static uint8_t memory[BLOCK_BYTES];
+    struct fixture fixture;
+    setup_empty(&fixture);
+    struct io *io = fixture.log.io;
+    const struct bytes batch =
+        log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory}, 0);
+    const int64_t end = (int64_t)batch.count;
+    CHECK_INT(fill_file_write(io, "/log", 0, batch, NULL), PYR_OK);
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct bytes_mut found = {0};
+        sim_sweep_arm(&sweep, fixture.sim);
+        enum pyr_err err = fill_file_read(io, "/log", 0, end, &found, NULL);
+        sim_sweep_disarm(&sweep, fixture.sim);
+        CHECK(err == PYR_OK ? found.count == batch.count : err_is_shortage(err));
+        io_free(io, found.data);
+    }
+    sim_fault_add(fixture.sim, &(struct sim_fault){.kind = SIM_WRITE, .error = ENOSPC});
+
+    CHECK_INT(fill_file_write(io, "/log", end, batch, NULL), PYR_ERR_DISK_FULL);
+    CHECK_INT(io_stat(io, "/log/" SEGMENT_FILL_FILE_NAME, &(struct io_stat){0}), ENOENT);
+    teardown(&fixture);
 }
 
 TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
@@ -673,114 +784,6 @@ TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
 
     CHECK_INT(survey(&fixture).record_count, 2 * BATCH_RECORDS);
     teardown(&fixture);
-}
-
-/* A copy from a peer could never fit the boundaries that recovery has to invent for such a gap. */
-TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
-{
-    const struct digest_entry end = {.offset = 5000000000, .internal_count = 7, .epoch = 2};
-    const struct segment_epoch epoch = {.epoch = 2};
-    struct fixture fixture;
-    setup(&fixture);
-    const struct segment_end synced = fixture.log.recovery_point;
-    const struct recovery_point point = {.offset_end = end.offset,
-                                         .has_end_digest = true,
-                                         .epoch = end.epoch,
-                                         .internal_count = end.internal_count,
-                                         .may_repair = true,
-                                         .boundaries[BOUNDARY_END] = end,
-                                         .segment_base = end.offset - 1,
-                                         .epochs = &epoch,
-                                         .epoch_count = 1,
-                                         .cleaned_to = end.offset};
-    log_case_close(&fixture.log);
-
-    CHECK_INT(segment_log_open(&fixture.log.options, &point, NULL, &fixture.log.log, NULL), PYR_OK);
-
-    struct segment_log *log = fixture.log.log;
-    CHECK_INT(segment_log_segments(log), 3 + 3);
-    CHECK_INT(segment_log_close_at(log, synced.offset), end.offset);
-    struct segment_manifest manifest;
-    const struct bytes_mut data =
-        segment_manifest_encode(log, 0, (struct record_offset){0}, end.offset, (struct bytes){0});
-    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
-    CHECK_INT(manifest.segment_count, 3 + 1);
-    CHECK_INT(manifest.end.internal_count, end.internal_count);
-    io_free(fixture.log.io, data.data);
-    teardown(&fixture);
-}
-
-/* Copy the first segment, which is said to have 6 internal entries, from peers that have nothing
- * before @offset and lack all from there on. They report the @count gaps that have the @ends. Check
- * that the copy consists of the @expected batches. */
-static void check_copied_gap(int64_t offset,
-                             const struct digest_entry *ends,
-                             size_t count,
-                             const char *expected)
-{
-    struct segment_manifest manifest;
-    struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
-    struct segment_log *log = fixture.log.log;
-    struct digest_entry *end = &log->rows[0]->info.end;
-    end->internal_count = 6;
-    const struct bytes_mut data =
-        segment_manifest_encode(log, 0, (struct record_offset){0}, end->offset, (struct bytes){0});
-    end->internal_count = 0;
-    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
-    CHECK(segment_install_init(&install, log, &manifest));
-
-    for (size_t index = 0; index < count; index++) {
-        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
-        offset = ends[index].offset;
-    }
-    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
-
-    char path[PATH_BYTES_MAX];
-    char found[128];
-    struct strbuf text = strbuf_of(found, sizeof found);
-    size_t bytes = 0;
-    (void)snprintf(path, sizeof path, "%s.cleaned", path_of(&fixture, 0));
-    uint8_t *file = log_case_load(fixture.log.io, path, &bytes);
-    for (struct batch_iter iter = {.rest = {file, bytes}}; batch_iter_try_next(&iter);) {
-        strbuf_format(&text, "[%s%s %" PRId64 "-%" PRId64 "]",
-                      batch_is_lost(&iter.header) ? "lost " : "",
-                      batch_is_control(&iter.header) ? "internal" : "records",
-                      iter.header.base_offset, batch_offset_end(&iter.header));
-    }
-    CHECK_TEXT(found, expected);
-    free(file);
-    segment_install_discard(&install);
-    segment_install_deinit(&install);
-    io_free(fixture.log.io, data.data);
-    teardown(&fixture);
-}
-
-/* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
-TEST(segment_gap, a_copy_marks_guessed_internal_entries_as_lost)
-{
-    const struct digest_entry end = {.offset = 9, .internal_count = 6};
-
-    check_copied_gap(0, &end, 1, "[lost internal 0-6][lost records 6-9]");
-}
-
-/* The internal entries may all be in the hole before the gap. */
-TEST(segment_gap, a_copied_gap_has_as_many_records_as_it_can)
-{
-    const struct digest_entry end = {.offset = 20, .internal_count = 6};
-
-    check_copied_gap(2, &end, 1, "[internal 1-2][lost internal 2-6][lost records 6-20]");
-    check_copied_gap(10, &end, 1, "[internal 9-10][lost records 10-20]");
-}
-
-/* One replica has guessed that offsets 0 to 5 were internal entries. Another knows better. */
-TEST(segment_gap, a_copy_joins_adjacent_gaps)
-{
-    const struct digest_entry ends[] = {{.offset = 6, .internal_count = 6},
-                                        {.offset = 9, .internal_count = 1}};
-
-    check_copied_gap(0, ends, 2, "[lost internal 0-1][lost records 1-9]");
 }
 
 static enum pyr_err read_limited(struct fixture *fixture,
@@ -860,81 +863,20 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
     teardown(&fixture);
 }
 
-/* A manifest comes from a peer, which may have computed its checksum over nonsense. */
-TEST(segment_manifest, is_refused_unless_its_parts_agree)
+/* The copy must not be given up, or the sync reported as done, for lack of a descriptor. */
+TEST(segment_mirror, keeps_a_copy_that_a_sync_cannot_open)
 {
-    enum { START = 56, BOUNDARY = 36, END = START + (3 * BOUNDARY), EPOCH = END + BOUNDARY };
-
-    enum { CLOCK = 16, LAST_EPOCH = 24, INTERNAL = 28, EPOCH_START = 4, EPOCH_INTERNAL = 12 };
-
-    /* Each row sets one byte. The last byte of a number makes it negative, or huge. */
-    static const struct {
-        size_t position;
-        uint8_t value;
-    } changes[] = {
-        {0, 'X'},
-        {4, 2},
-        {8, 4},
-        {15, 0x7f},
-        {23, 0x80},
-        {23, 0x7f},
-        {55, 0x80},
-        {START + 7, 0x80},
-        {START, 1},
-        {START + CLOCK + 7, 0x80},
-        {START + LAST_EPOCH + 3, 0x80},
-        {START + INTERNAL + 7, 0x80},
-        {START + INTERNAL, 1},
-        {START + BOUNDARY + 7, 0x80},
-        {END + CLOCK + 7, 0x80},
-        {END + LAST_EPOCH, 1},
-        {END + LAST_EPOCH, 3},
-        {END + INTERNAL + 7, 0x80},
-        {END + INTERNAL + 7, 0x7f},
-        {EPOCH + 3, 0x80},
-        {EPOCH + EPOCH_START + 7, 0x80},
-        {EPOCH + EPOCH_START + 7, 0x7f},
-        {EPOCH + EPOCH_INTERNAL + 7, 0x80},
-        {EPOCH + EPOCH_INTERNAL, 1},
-    };
-    struct segment_manifest manifest;
     struct fixture fixture;
-    setup(&fixture);
-    const struct bytes_mut data = segment_manifest_encode(
-        fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
-    const struct bytes encoded = {data.data, data.count};
-    const struct bytes checked = {data.data, data.count - 4};
+    setup_empty(&fixture);
+    segment_mirror_resume(fixture.log.log);
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    sim_fault_add(fixture.sim,
+                  &(struct sim_fault){.kind = SIM_OPEN, .name = ".log.copy", .error = EMFILE});
 
-    for (size_t count = 0; count <= data.count; count++) {
-        CHECK_INT(segment_manifest_decode((struct bytes){data.data, count}, &manifest),
-                  count == data.count);
-    }
-    for (size_t index = 0; index < COUNT_OF(changes); index++) {
-        uint8_t *byte = &data.data[changes[index].position];
-        uint8_t original = *byte;
-        *byte = changes[index].value;
-        CHECK(!segment_manifest_decode(encoded, &manifest));
-        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
-        CHECK(!segment_manifest_decode(encoded, &manifest));
-        *byte = original;
-        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
-    }
-    io_free(fixture.log.io, data.data);
-    teardown(&fixture);
-}
+    CHECK_INT(log_case_sync(&fixture.log), PYR_ERR_NO_FILES);
 
-TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
-{
-    struct segment_manifest manifest;
-    struct fixture fixture;
-    setup(&fixture);
-    struct io *io = fixture.log.io;
-    log_case_poke(io, "/log/" SEGMENT_INSTALL_FILE_NAME, 0, bytes_of_text("mold"));
-
-    CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
-
-    CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
-    CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    CHECK(!sim_disk_is_dirty(fixture.disk, "/log/00000000000000000000.log.copy"));
     teardown(&fixture);
 }
 

@@ -4,13 +4,19 @@
  * segment/read.c, segment/digest_index.c, segment/resident_index.c, segment/drop_behind.c and
  * uncached reads in segment/direct_reader.c.
  */
+#include <errno.h>
+
 #include "base/prng.h"
 #include "base/time_units.h"
+#include "io/full_io.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "segment/digest_index.h"
 #include "segment/direct_reader.h"
 #include "segment/internal.h"
+#include "segment/repair/gap.h"
+#include "segment/repair/repair.h"
 #include "segment/resident_index.h"
 #include "sim/io/io.h"
 
@@ -26,6 +32,7 @@ struct fixture {
     uint8_t *memory;                /* Read buffer. */
     size_t memory_bytes;            /* Usable size of the buffer. */
     struct bytes_mut direct_buffer; /* If not empty, read through this direct I/O buffer. */
+    struct io_miss *miss;           /* See struct segment_view. */
     bool drops_behind;
     bool uses_resident_index;
 };
@@ -70,6 +77,7 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
     };
     CHECK_INT(segment_log_view(fixture->log.log, offset, &view, &fixture->log.error), PYR_OK);
     CHECK_INT(segment_view_open(&view, &fixture->log.error), PYR_OK);
+    view.miss = fixture->miss;
     uint64_t before = sim_count(fixture->sim, SIM_READ);
     if (fixture->uses_resident_index) {
         resident_index_seek(&view, offset, &fixture->cursor);
@@ -372,6 +380,107 @@ TEST(segment_read, verifies_against_the_nearest_entry)
     teardown(&fixture);
 }
 
+/* Check that the range that a repair would fetch for @offset contains that offset. */
+static void expect_repair_range(struct fixture *fixture, int64_t offset)
+{
+    struct segment_view view;
+    struct segment_repair repair;
+
+    CHECK_INT(segment_log_view(fixture->log.log, offset, &view, NULL), PYR_OK);
+    CHECK_INT(segment_repair_find(&view, offset, SEGMENT_REPAIR_END_PAUSED, &repair, NULL), PYR_OK);
+    CHECK(repair.before.offset <= offset && offset < repair.after.offset);
+    segment_log_view_release(fixture->log.log, &view);
+}
+
+/* A search tolerates 16 corrupt entries, but does not return the entry after so many. */
+TEST(segment_read, finds_the_entry_after_the_longest_run_of_corrupt_ones)
+{
+    enum { FIRST = 110, COUNT = 16, BATCHES = 128 };
+
+    struct fixture fixture;
+    setup_filled(&fixture, BATCHES, 1500);
+    const size_t batch_bytes = segment_log_end(fixture.log.log).bytes / BATCHES;
+    for (uint32_t slot = FIRST; slot < FIRST + COUNT; slot++) {
+        corrupt_entry(&fixture, slot);
+    }
+
+    expect_at(&fixture, 0, (FIRST + 5) * batch_bytes);
+
+    CHECK_INT(fixture.cursor.next_entry.offset, 3 * (FIRST + COUNT - 1));
+    expect_repair_range(&fixture, 3 * (FIRST + 5));
+    teardown(&fixture);
+}
+
+/* Whatever the length of the run, the result must never lie before the position. */
+TEST(digest_index, finds_a_ceiling_in_a_run_of_corrupt_entries_or_fails)
+{
+    enum { FIRST = 70, BATCHES = 260 };
+
+    struct segment_view view;
+    struct fixture fixture;
+    setup_filled(&fixture, BATCHES, 1500);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_view_open(&view, NULL), PYR_OK);
+    const struct digest_index index = {.io = view.io,
+                                       .digest = view.handle->digest,
+                                       .info = &view.info};
+
+    for (uint32_t last = FIRST; last < FIRST + 80; last++) {
+        corrupt_entry(&fixture, last);
+        for (uint32_t batch = FIRST - 2; batch < last; batch += 9) {
+            const uint32_t position = batch * (view.info.end.position / BATCHES);
+            struct digest_entry found;
+            enum pyr_err err = digest_index_ceiling(&index, position, &(uint32_t){0}, &found, NULL);
+            CHECK(err == PYR_OK ? found.position >= position : err == PYR_ERR_CORRUPT);
+            CHECK(err == PYR_OK || last - FIRST >= 16);
+        }
+    }
+    segment_log_view_release(fixture.log.log, &view);
+    teardown(&fixture);
+}
+
+/* Change the position in the index entry @slot, and give the entry a valid checksum. */
+static void forge_entry(struct fixture *fixture, uint32_t slot, uint32_t position)
+{
+    const struct segment_identity *identity = &fixture->log.log->rows[0]->info.identity;
+    const char *path = log_case_path(&fixture->log, 0, SEGMENT_KIND_DIGEST);
+    struct digest_entry entry;
+    size_t count = 0;
+    uint8_t *digest = log_case_load(fixture->log.io, path, &count);
+    uint8_t *data = digest + digest_entry_position(slot);
+
+    CHECK(digest_entry_get(data, identity, slot, &entry));
+    entry.position = position;
+    digest_entry_put(data, identity, slot, &entry);
+    log_case_poke(fixture->log.io, path, digest_entry_position(slot),
+                  (struct bytes){data, DIGEST_ENTRY_BYTES});
+    free(digest);
+}
+
+/* A read refuses an entry past the end. Recovery replaces one that lies before its predecessor. */
+TEST(segment_read, does_not_trust_an_index_entry_that_is_out_of_order)
+{
+    struct segment_view view;
+    struct fixture fixture;
+    setup_filled(&fixture, 10, 1500);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    forge_entry(&fixture, 5, MEMORY_BYTES);
+
+    for (int64_t offset = 9; offset <= 12; offset += 3) {
+        CHECK_INT(read_at(&fixture, offset, 1), PYR_ERR_CORRUPT);
+        CHECK(strstr(fixture.log.error.message, "points past the segment's end"));
+    }
+    CHECK_INT(segment_log_view(fixture.log.log, 9, &view, NULL), PYR_OK);
+    CHECK_INT(segment_gap_find(&view, 9, &(struct segment_gap){0}, NULL), PYR_ERR_CORRUPT);
+    segment_log_view_release(fixture.log.log, &view);
+
+    forge_entry(&fixture, 5, 1);
+    log_case_close(&fixture.log);
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+    CHECK_INT(log_case_read(&fixture.log, 0, 1), 30);
+    teardown(&fixture);
+}
+
 static enum pyr_err find_time(struct fixture *fixture, int64_t timestamp_ms, int64_t *ret_offset)
 {
     struct segment_view view;
@@ -488,5 +597,54 @@ TEST(direct_reader, falls_back_to_the_open_file)
     expect_at(&fixture, 0, UNCACHED_BYTES);
     log_case_poke(io, path, 0, bytes_of_text("what has taken its place"));
     expect_at(&fixture, 3, UNCACHED_BYTES);
+    teardown(&fixture);
+}
+
+TEST(direct_reader, works_on_a_file_system_without_direct_io)
+{
+    struct fixture fixture;
+    setup_uncached(&fixture);
+    expect_at(&fixture, 0, UNCACHED_BYTES);
+    sim_fault_add(fixture.sim, &(struct sim_fault){.kind = SIM_OPEN, .error = EINVAL});
+
+    expect_at(&fixture, 90, UNCACHED_BYTES);
+
+    CHECK_INT(sim_fault_count(fixture.sim), 1);
+    teardown(&fixture);
+}
+
+static size_t copy_unguarded(const struct segment_guard *guard,
+                             struct bytes_mut to,
+                             const uint8_t *from)
+{
+    (void)guard;
+    memcpy(to.data, from, to.count);
+    return to.count;
+}
+
+/* The event loop's thread must not wait for a page fault. */
+TEST(segment_read, copies_from_a_mapping_only_if_its_pages_are_resident)
+{
+    static const struct segment_guard guard = {.copy = copy_unguarded};
+    struct io_miss miss;
+    struct fixture fixture;
+    setup_filled(&fixture, 2, 10);
+    segment_log_roll_soon(fixture.log.log);
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    log_case_close(&fixture.log);
+    fixture.log.options.use_mmap = true;
+    fixture.log.options.guard = &guard;
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+
+    for (int is_cold = 0; is_cold < 2; is_cold++) {
+        fixture.miss = NULL;
+        expect_at(&fixture, 0, 1); /* With the cursor, the next read does not need the index. */
+        fixture.miss = &miss;
+        sim_set_cold(fixture.sim, is_cold);
+
+        expect_at(&fixture, 3, 1);
+        CHECK_INT(fixture.reads > 0, is_cold);
+    }
     teardown(&fixture);
 }

@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests replacing a log's segments with copies from a peer: segment/repair/install.c.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "base/strbuf.h"
+#include "io/testing.h"
+#include "lib/case.h"
+#include "log_case.h"
+#include "record/batch.h"
+#include "segment/internal.h"
+#include "segment/repair/install.h"
+#include "sim/io/io.h"
+
+enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS };
+
+/* A log of three segments. */
+struct fixture {
+    struct sim_disk *disk;
+    struct sim *sim;
+    struct log_case log;
+};
+
+static void setup(struct fixture *fixture)
+{
+    fixture->disk = sim_disk_create();
+    fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 5});
+    log_case_init(&fixture->log, sim_io(fixture->sim), "/log", 10000);
+    fixture->log.is_only_copy = fixture->log.may_repair = true;
+    fixture->log.value_bytes = 100;
+    fixture->log.epoch = 2;
+    CHECK_INT(log_case_open(&fixture->log), PYR_OK);
+    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+}
+
+static void teardown(struct fixture *fixture)
+{
+    log_case_close(&fixture->log);
+    CHECK_INT(io_testing_allocations_live(fixture->log.io), 0);
+    sim_destroy(fixture->sim);
+    sim_disk_destroy(fixture->disk);
+}
+
+/* A copy from a peer could never fit the boundaries that recovery has to invent for such a gap. */
+TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
+{
+    const struct digest_entry end = {.offset = 5000000000, .internal_count = 7, .epoch = 2};
+    const struct segment_epoch epoch = {.epoch = 2};
+    struct fixture fixture;
+    setup(&fixture);
+    const struct segment_end synced = fixture.log.recovery_point;
+    const struct recovery_point point = {.offset_end = end.offset,
+                                         .has_end_digest = true,
+                                         .epoch = end.epoch,
+                                         .internal_count = end.internal_count,
+                                         .may_repair = true,
+                                         .boundaries[BOUNDARY_END] = end,
+                                         .segment_base = end.offset - 1,
+                                         .epochs = &epoch,
+                                         .epoch_count = 1,
+                                         .cleaned_to = end.offset};
+    log_case_close(&fixture.log);
+
+    CHECK_INT(segment_log_open(&fixture.log.options, &point, NULL, &fixture.log.log, NULL), PYR_OK);
+
+    struct segment_log *log = fixture.log.log;
+    CHECK_INT(segment_log_segments(log), 3 + 3);
+    CHECK_INT(segment_log_close_at(log, synced.offset), end.offset);
+    struct segment_manifest manifest;
+    const struct bytes_mut data =
+        segment_manifest_encode(log, 0, (struct record_offset){0}, end.offset, (struct bytes){0});
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK_INT(manifest.segment_count, 3 + 1);
+    CHECK_INT(manifest.end.internal_count, end.internal_count);
+    io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+/* Copy the first segment, which is said to have 6 internal entries, from peers that have nothing
+ * before @offset and lack all from there on. They report the @count gaps that have the @ends. Check
+ * that the copy consists of the @expected batches. */
+static void check_copied_gap(int64_t offset,
+                             const struct digest_entry *ends,
+                             size_t count,
+                             const char *expected)
+{
+    struct segment_manifest manifest;
+    struct segment_install install;
+    struct fixture fixture;
+    setup(&fixture);
+    struct segment_log *log = fixture.log.log;
+    struct digest_entry *end = &log->rows[0]->info.end;
+    end->internal_count = 6;
+    const struct bytes_mut data =
+        segment_manifest_encode(log, 0, (struct record_offset){0}, end->offset, (struct bytes){0});
+    end->internal_count = 0;
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK(segment_install_init(&install, log, &manifest));
+
+    for (size_t index = 0; index < count; index++) {
+        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
+        offset = ends[index].offset;
+    }
+    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
+
+    char path[PATH_BYTES_MAX];
+    char found[128];
+    struct strbuf text = strbuf_of(found, sizeof found);
+    size_t bytes = 0;
+    (void)snprintf(path, sizeof path, "%s.cleaned",
+                   log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG));
+    uint8_t *file = log_case_load(fixture.log.io, path, &bytes);
+    for (struct batch_iter iter = {.rest = {file, bytes}}; batch_iter_try_next(&iter);) {
+        strbuf_format(&text, "[%s%s %" PRId64 "-%" PRId64 "]",
+                      batch_is_lost(&iter.header) ? "lost " : "",
+                      batch_is_control(&iter.header) ? "internal" : "records",
+                      iter.header.base_offset, batch_offset_end(&iter.header));
+    }
+    CHECK_TEXT(found, expected);
+    free(file);
+    segment_install_discard(&install);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+/* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
+TEST(segment_gap, a_copy_marks_guessed_internal_entries_as_lost)
+{
+    const struct digest_entry end = {.offset = 9, .internal_count = 6};
+
+    check_copied_gap(0, &end, 1, "[lost internal 0-6][lost records 6-9]");
+}
+
+/* The internal entries may all be in the hole before the gap. */
+TEST(segment_gap, a_copied_gap_has_as_many_records_as_it_can)
+{
+    const struct digest_entry end = {.offset = 20, .internal_count = 6};
+
+    check_copied_gap(2, &end, 1, "[internal 1-2][lost internal 2-6][lost records 6-20]");
+    check_copied_gap(10, &end, 1, "[internal 9-10][lost records 10-20]");
+}
+
+/* One replica has guessed that offsets 0 to 5 were internal entries. Another knows better. */
+TEST(segment_gap, a_copy_joins_adjacent_gaps)
+{
+    const struct digest_entry ends[] = {{.offset = 6, .internal_count = 6},
+                                        {.offset = 9, .internal_count = 1}};
+
+    check_copied_gap(0, ends, 2, "[lost internal 0-1][lost records 1-9]");
+}
+
+/* A manifest comes from a peer, which may have computed its checksum over nonsense. */
+TEST(segment_manifest, is_refused_unless_its_parts_agree)
+{
+    enum { START = 56, BOUNDARY = 36, END = START + (3 * BOUNDARY), EPOCH = END + BOUNDARY };
+
+    enum { CLOCK = 16, LAST_EPOCH = 24, INTERNAL = 28, EPOCH_START = 4, EPOCH_INTERNAL = 12 };
+
+    /* Each row sets one byte. The last byte of a number makes it negative, or huge. */
+    static const struct {
+        size_t position;
+        uint8_t value;
+    } changes[] = {
+        {0, 'X'},
+        {4, 2},
+        {8, 4},
+        {15, 0x7f},
+        {23, 0x80},
+        {23, 0x7f},
+        {55, 0x80},
+        {START + 7, 0x80},
+        {START, 1},
+        {START + CLOCK + 7, 0x80},
+        {START + LAST_EPOCH + 3, 0x80},
+        {START + INTERNAL + 7, 0x80},
+        {START + INTERNAL, 1},
+        {START + BOUNDARY + 7, 0x80},
+        {END + CLOCK + 7, 0x80},
+        {END + LAST_EPOCH, 1},
+        {END + LAST_EPOCH, 3},
+        {END + INTERNAL + 7, 0x80},
+        {END + INTERNAL + 7, 0x7f},
+        {EPOCH + 3, 0x80},
+        {EPOCH + EPOCH_START + 7, 0x80},
+        {EPOCH + EPOCH_START + 7, 0x7f},
+        {EPOCH + EPOCH_INTERNAL + 7, 0x80},
+        {EPOCH + EPOCH_INTERNAL, 1},
+    };
+    struct segment_manifest manifest;
+    struct fixture fixture;
+    setup(&fixture);
+    const struct bytes_mut data = segment_manifest_encode(
+        fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
+    const struct bytes encoded = {data.data, data.count};
+    const struct bytes checked = {data.data, data.count - 4};
+
+    for (size_t count = 0; count <= data.count; count++) {
+        CHECK_INT(segment_manifest_decode((struct bytes){data.data, count}, &manifest),
+                  count == data.count);
+    }
+    for (size_t index = 0; index < COUNT_OF(changes); index++) {
+        uint8_t *byte = &data.data[changes[index].position];
+        uint8_t original = *byte;
+        *byte = changes[index].value;
+        CHECK(!segment_manifest_decode(encoded, &manifest));
+        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
+        CHECK(!segment_manifest_decode(encoded, &manifest));
+        *byte = original;
+        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
+    }
+    io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
+{
+    struct segment_manifest manifest;
+    struct fixture fixture;
+    setup(&fixture);
+    struct io *io = fixture.log.io;
+    log_case_poke(io, "/log/" SEGMENT_INSTALL_FILE_NAME, 0, bytes_of_text("mold"));
+
+    CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
+    CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
+    teardown(&fixture);
+}
+
+/* Start a copy of the whole log, as a repair does. The caller must free the returned manifest. */
+static uint8_t *install_begin(struct fixture *fixture, struct segment_install *install)
+{
+    struct segment_log *log = fixture->log.log;
+    struct segment_manifest manifest;
+    const struct bytes_mut data =
+        segment_manifest_encode(log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
+
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK(segment_install_init(install, log, &manifest));
+    return data.data;
+}
+
+TEST(segment_install, is_unchanged_if_it_lacks_the_memory_for_a_split)
+{
+    const struct digest_entry boundary = {.offset = BATCH_RECORDS, .epoch = 2};
+    struct segment_install install;
+    struct fixture fixture;
+    setup(&fixture);
+    struct io *io = fixture.log.io;
+    uint8_t *manifest = install_begin(&fixture, &install);
+
+    io_testing_fail_allocation(io, 1);
+    CHECK(!segment_manifest_encode(fixture.log.log, 0, (struct record_offset){0}, RECORDS,
+                                   (struct bytes){0})
+               .data);
+    for (uint64_t nth = 1; nth <= 2; nth++) {
+        io_testing_fail_allocation(io, nth);
+        CHECK(!segment_install_split(&install, boundary));
+    }
+
+    CHECK(segment_install_split(&install, boundary));
+    CHECK_INT(install.manifest.segment_count, 3 + 1);
+    segment_install_deinit(&install);
+    io_free(io, manifest);
+    teardown(&fixture);
+}
+
+/* A read opens its files by name, so it could get the new ones. SEG-6 covers the failed rename. */
+TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
+{
+    struct segment_install install;
+    struct segment_view view;
+    struct fixture fixture;
+    setup(&fixture);
+    log_case_close(&fixture.log); /* No file stays open. */
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+    struct segment_log *log = fixture.log.log;
+    uint8_t *manifest = install_begin(&fixture, &install);
+
+    CHECK_INT(segment_log_view(log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_BUSY);
+    segment_log_view_release(log, &view);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_OK);
+    segment_install_apply(&install, log, false);
+
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    teardown(&fixture);
+}
