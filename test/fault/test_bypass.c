@@ -16,6 +16,7 @@
 #include "partition/offline/offline.h"
 #include "partition/shard/internal.h"
 #include "segment/bypass.h"
+#include "wal/internal.h"
 
 enum {
     LARGE = 50, /* Records; about 15 KiB. */
@@ -429,6 +430,36 @@ TEST(bypass, eight_large_batches_in_flight_share_their_syncs)
     shard_case_destroy(&rig.fixture);
 }
 
+/* With storage.wal.dir, such a flush says nothing about the speed of the WAL's device. */
+TEST(bypass, flush_of_mostly_bypassed_batches_measures_the_device_of_the_segments)
+{
+    enum { RECORDS = 360 /* About 110 KB. */, WARM_UP = 12 };
+    static struct rig rig;
+    struct disk_scheduler wal_device = {0};
+    rig_init(&rig, sim_disk_create(), true, 1);
+    rig.fixture.wal_file_bytes = MIB;
+    rig.fixture.cache_bytes_max = 64 * MIB;
+    rig.options.segment_bytes = 64 * MIB;
+    CHECK_INT(rig_start(&rig), PYR_OK);
+    for (int batch = 0; batch < WARM_UP; batch++) { /* The segment gets its space allocated. */
+        append(&rig, RECORDS, 1);
+        save(&rig);
+    }
+    struct wal *wal = rig.fixture.shard->wal;
+    struct disk_scheduler *segment_device = wal->options.segment_scheduler;
+    wal->options.scheduler = &wal_device;
+    segment_device->bytes_per_s = 0;
+
+    for (int batch = 0; batch < 4; batch++) {
+        append(&rig, RECORDS, 1);
+    }
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+
+    CHECK(segment_device->bytes_per_s > 0);
+    CHECK_INT(wal_device.bytes_per_s, 0);
+    shard_case_destroy(&rig.fixture);
+}
+
 /* A replica leaves both batches to its leader. The only copy loses just the damaged one. */
 TEST(bypass, damaged_batch_costs_only_its_own_records)
 {
@@ -479,6 +510,31 @@ TEST(bypass, batches_past_the_checkpoint_survive_the_reassembly_of_their_segment
         shard_case_end(&rig.fixture);
     }
     sim_disk_destroy(disk);
+}
+
+/* The file in quarantine is the last place that could have had the first batch. */
+TEST(bypass, batch_that_is_damaged_in_quarantine_too_is_lost)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, false);
+    int64_t offset = rig.log->offset_end;
+    int64_t position = bypass_position(rig.log);
+    append(&rig, LARGE, 1);
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    shard_case_crash(&rig.fixture);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH, position - 8 * KIB, 3));
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 8 * KIB, 3));
+    CHECK(sim_disk_flip(disk, "/data/log-0/00000000000000000000.digest", 20, 3));
+
+    CHECK_INT(rig_open(&rig, disk, false, 3), PYR_OK);
+
+    CHECK(!shard_case_check_from(&rig.fixture, 0, offset, false));
+    CHECK(shard_case_check_from(&rig.fixture, 0, offset + LARGE, false));
+    CHECK_INT(rig.log->offset_end, offset + LARGE + LARGE);
+    shard_case_destroy(&rig.fixture);
+    CHECK_INT(rig.fixture.allocations_live, 0);
 }
 
 TEST(bypass, failed_write_or_sync_is_not_acknowledged)

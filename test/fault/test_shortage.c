@@ -13,13 +13,17 @@
 #include "base/time_units.h"
 #include "fault/shard_case.h"
 #include "io/by_path.h"
+#include "io/memory.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
+#include "partition/log/loss_scan.h"
 #include "partition/offline/offline.h"
 #include "partition/shard/internal.h"
+#include "partition/state/config_history.h"
+#include "record/control.h"
 #include "sim/io/damage.h"
 #include "sim/io/sweep.h"
 
@@ -36,7 +40,12 @@ static struct shard_fixture life;
 struct settings {
     uint64_t cache_bytes_max;
     uint64_t bypass_bytes;
+    uint32_t inline_from;
     const char *wal_path;
+    /* The WAL has lost its end, so recovery skips offsets. A repeated one may skip them again. */
+    bool skips_margin;
+    /* A short test run fails only some of the opens and reads, and repeats only some starts. */
+    bool is_sampled;
 };
 
 /* Prepare a store that opens no log, and flushes only when it must. */
@@ -49,6 +58,7 @@ static void life_init(struct sim_disk *disk, const struct settings *settings)
     life.wal_files_max = 16;
     life.cache_bytes_max = settings->cache_bytes_max;
     life.bypass_bytes = settings->bypass_bytes;
+    life.inline_from = settings->inline_from;
     life.wal_path = settings->wal_path;
 }
 
@@ -69,23 +79,26 @@ static void append(size_t index, size_t records)
 
 /* -- The sweeps -- */
 
-/* Describe the logs of the open store. The digests tell placeholders from records. */
-static void summarize_store(char *summary)
+/* Describe the logs of the open store, and return the sum of their end offsets. The digests tell
+ * placeholders from records. */
+static int64_t summarize_store(const struct settings *settings, char *summary)
 {
     struct strbuf text = strbuf_of(summary, SUMMARY_BYTES);
+    struct shard *shard = life.shard;
+    int64_t ends = 0;
 
-    for (uint32_t index = 0; index < life.dir.shards; index++) {
-        struct shard *shard = life.shards[index];
-        CHECK_INT(shard_save(shard, &life.error), PYR_OK);
-        uint64_t sum = 0;
-        for (const struct partition *log = shard->partitions; log; log = log->next) {
-            uint64_t digest = log->segments ? segment_log_end(log->segments).digest : 0;
-            sum += digest + (uint64_t)log->offset_end * 1000 + lost_tail_is_unknown(log);
+    CHECK_INT(shard_save(shard, &life.error), PYR_OK);
+    strbuf_format(&text, "%d deleted, %d in quarantine", (int)shard_partitions_deleted(shard),
+                  (int)io_dir_count(life.io, "/data/quarantine"));
+    for (const struct partition *log = shard->partitions; log; log = log->next) {
+        strbuf_format(&text, "; %s: lost tail %d", log->name, lost_tail_is_unknown(log));
+        if (!settings->skips_margin) {
+            strbuf_format(&text, ", end %" PRId64 ", digest %" PRIx64, log->offset_end,
+                          segment_log_end(log->segments).digest);
         }
-        strbuf_format(&text, "%d logs, %d deleted, sum %" PRIu64 "; ", (int)shard_partitions(shard),
-                      (int)shard_partitions_deleted(shard), sum);
+        ends += log->offset_end;
     }
-    strbuf_format(&text, "%d in quarantine", (int)io_dir_count(life.io, "/data/quarantine"));
+    return ends;
 }
 
 static void summarize_offline(const struct offline *offline, char *summary)
@@ -118,7 +131,7 @@ static void check_summary(const struct sim_sweep *sweep, const char *found, cons
     }
 }
 
-static void sweep_offline(struct sim_disk *disk)
+static void sweep_offline(struct sim_disk *disk, uint64_t file_step)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     char expected[SUMMARY_BYTES];
@@ -128,7 +141,7 @@ static void sweep_offline(struct sim_disk *disk)
     CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
     summarize_offline(&offline, expected);
     offline_close(&offline);
-    for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
+    for (struct sim_sweep sweep = {.file_step = file_step}; sim_sweep_next(&sweep);) {
         struct pyr_error error = {0};
         sim_sweep_arm(&sweep, sim);
         enum pyr_err err = offline_open_batches(sim_io(sim), "/data", &offline, &error);
@@ -156,12 +169,13 @@ static void sweep_recovery(struct sim_disk *base, const struct settings *setting
 {
     char expected[SUMMARY_BYTES];
     char found[SUMMARY_BYTES];
+    const uint64_t file_step = settings->is_sampled ? case_step() : 1;
 
     life_init(sim_disk_copy(base), settings);
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    summarize_store(expected);
+    const int64_t ends = summarize_store(settings, expected);
     shard_case_destroy(&life);
-    for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
+    for (struct sim_sweep sweep = {.file_step = file_step}; sim_sweep_next(&sweep);) {
         life_init(sim_disk_copy(base), settings);
         sim_sweep_arm(&sweep, life.sim);
         enum pyr_err err = shard_case_open(&life);
@@ -169,15 +183,20 @@ static void sweep_recovery(struct sim_disk *base, const struct settings *setting
         if (err != PYR_OK) {
             check_shortage(&sweep, err, life.error.message);
             life_crash();
+            if (sweep.nth % file_step != 0) {
+                sim_disk_destroy(life.disk);
+                continue;
+            }
             life_init(life.disk, settings);
             CHECK_INT(shard_case_open(&life), PYR_OK);
         }
-        summarize_store(found);
+        const int64_t found_ends = summarize_store(settings, found);
+        CHECK(found_ends >= ends && found_ends <= 2 * ends);
         check_summary(&sweep, found, expected);
         life_crash();
         sim_disk_destroy(life.disk);
     }
-    sweep_offline(base);
+    sweep_offline(base, file_step);
     sim_disk_destroy(base);
 }
 
@@ -190,17 +209,41 @@ TEST(shortage, while_the_replay_must_flush)
         append(0, 30);
     }
     life_crash();
+    CHECK(sim_disk_flip(disk, WAL_PATH, 20, 2)); /* One copy of the header needs a repair. */
 
     sweep_recovery(disk,
                    &(struct settings){.cache_bytes_max = CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN});
 }
 
-/* The first batch is in the checkpoint, and the second one in the WAL. */
+/* Append and commit a configuration of one voter. */
+static void follow_config(struct partition *replica)
+{
+    const struct config_history_row row = {
+        .config = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
+                   .voters[0] = {.node = {1}, .storage = {{1}}}}};
+    uint8_t text[CONTROL_CONFIG_BYTES_MAX];
+    uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
+    const struct control control = {
+        .type = CONTROL_CONFIG,
+        .as.config = {text, config_history_write(&row, (struct bytes_mut){text, sizeof text})}};
+    const struct bytes_mut batch =
+        control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
+
+    batch_set_offset_and_epoch(batch, replica->offset_end, EPOCH);
+    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    CHECK_INT(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
+                                        &(size_t){0}, NULL),
+              PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+}
+
+/* The checkpoint has the configuration and the first clock record, and the WAL the second one. */
 TEST(shortage, while_uncommitted_batches_are_loaded)
 {
     const struct settings settings = {0};
     struct sim_disk *disk = life_begin(&settings, 0);
     struct partition *replica = shard_case_open_replica(&life);
+    follow_config(replica);
     shard_case_follow_clock(replica, EPOCH, 1);
     CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
     shard_case_follow_clock(replica, EPOCH + 1, 2);
@@ -240,7 +283,26 @@ TEST(shortage, while_a_hole_in_the_wal_is_passed)
     }
     life_crash();
     CHECK(sim_disk_flip(disk, WAL_PATH, position + 150, 2));
-    CHECK(sim_disk_flip(disk, WAL_PATH, 20, 2));
+
+    sweep_recovery(disk, &settings);
+}
+
+/* The log is its only copy. It needs a directory for the placeholder of what it may have lost. */
+TEST(shortage, while_a_truncated_wal_with_an_inline_log_is_renewed)
+{
+    const struct settings settings = {.inline_from = 1, .skips_margin = true};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    struct partition *replica = shard_case_open_replica(&life);
+    segment_log_set_only_copy(replica->segments, true);
+    shard_case_follow_clock(replica, EPOCH, 1);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    shard_case_follow_clock(replica, EPOCH, 2);
+    shard_case_run(&life, 30);
+    CHECK(replica->is_inline);
+    int64_t position = (int64_t)(wal_durable_position(life.shard->wal) % WAL_FILE_BYTES);
+    life_crash();
+    CHECK(sim_disk_truncate(disk, WAL_PATH, position));
 
     sweep_recovery(disk, &settings);
 }
@@ -248,7 +310,7 @@ TEST(shortage, while_a_hole_in_the_wal_is_passed)
 /* The WAL still has the batch that the segment has lost. */
 TEST(shortage, while_a_segment_is_reassembled)
 {
-    const struct settings settings = {0};
+    const struct settings settings = {.is_sampled = true};
     struct sim_disk *disk = life_begin(&settings, 1);
     for (int count = 0; count < 4; count++) {
         append(0, 8);
@@ -260,8 +322,8 @@ TEST(shortage, while_a_segment_is_reassembled)
     sweep_recovery(disk, &settings);
 }
 
-/* Return a crashed store whose last batch has bypassed the WAL, and where that batch is. */
-static struct sim_disk *bypass_crash(const struct settings *settings, int64_t *ret_position)
+/* Create a store whose last batch has bypassed the WAL, and return where that batch is. */
+static struct sim_disk *bypass_begin(const struct settings *settings, int64_t *ret_position)
 {
     struct sim_disk *disk = life_begin(settings, 1);
     struct partition_options options = life.logs[0]->options;
@@ -273,23 +335,25 @@ static struct sim_disk *bypass_crash(const struct settings *settings, int64_t *r
     }
     *ret_position = bypass_position(life.logs[0]);
     append(0, LARGE);
-    life_crash();
     return disk;
 }
 
-TEST(shortage, while_batches_that_bypassed_the_wal_are_read)
+TEST(shortage, while_batches_that_bypassed_the_wal_are_replayed)
 {
     const struct settings settings = {.bypass_bytes = BYPASS_BYTES, .cache_bytes_max = 4 * MIB};
+    struct sim_disk *disk = bypass_begin(&settings, &(int64_t){0});
+    life_crash();
 
-    sweep_recovery(bypass_crash(&settings, &(int64_t){0}), &settings);
+    sweep_recovery(disk, &settings);
 }
 
 /* The reassembly moves the file that has the last batch to quarantine. */
-SLOW_TEST(shortage, while_batches_that_bypassed_the_wal_are_read_from_quarantine)
+SLOW_TEST(shortage, while_bypassed_batches_are_read_from_quarantine)
 {
     const struct settings settings = {.bypass_bytes = BYPASS_BYTES, .cache_bytes_max = 4 * MIB};
     int64_t position = 0;
-    struct sim_disk *disk = bypass_crash(&settings, &position);
+    struct sim_disk *disk = bypass_begin(&settings, &position);
+    life_crash();
     CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", position - 8 * KIB, 3));
     CHECK(sim_disk_flip(disk, SEGMENT_PATH ".digest", 20, 3));
 
@@ -300,7 +364,59 @@ TEST(shortage, while_the_wal_is_moved)
 {
     struct sim_disk *disk = life_begin(&(struct settings){.wal_path = "/old"}, 1);
     append(0, 3);
-    life_crash();
+    shard_case_end(&life);
 
-    sweep_recovery(disk, &(struct settings){.wal_path = "/new"});
+    sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
+}
+
+/* -- After the start -- */
+
+TEST(shortage, while_a_shard_is_saved_is_transient)
+{
+    const struct settings settings = {.bypass_bytes = BYPASS_BYTES, .cache_bytes_max = 4 * MIB};
+
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        (void)bypass_begin(&settings, &(int64_t){0});
+        sim_sweep_arm(&sweep, life.sim);
+        enum pyr_err err = shard_save(life.shard, &life.error);
+        sim_sweep_disarm(&sweep, life.sim);
+        if (err != PYR_OK) {
+            check_shortage(&sweep, err, life.error.message);
+            (void)shard_case_idle(&life, 2);
+            CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        }
+        CHECK_INT(life.logs[0]->offset_synced, 3 * LARGE);
+        life_crash();
+        sim_disk_destroy(life.disk);
+    }
+}
+
+TEST(shortage, only_delays_the_drop_of_lost_records)
+{
+    struct sim_disk *disk = life_begin(&(struct settings){0}, 1);
+    struct partition *log = life.logs[0];
+    struct loss_scan scan;
+    append(0, 8);
+    append(0, 8);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 100, 3));
+    CHECK_INT(loss_scan_begin(log, 0, &scan, NULL), PYR_OK);
+    scan.wal_offset = INT64_MAX;
+    CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
+    loss_scan_end(log, &scan);
+    for (int turn = 0; !loss_prepare_drop(log, scan.offset_end); turn++) {
+        CHECK(turn < 1000);
+        shard_case_tick(&life);
+    }
+    struct loss_drop drop = {.permission.accepted = scan.found};
+
+    io_testing_fail_allocation(life.io, 1);
+    loss_request_drop(log, &drop);
+    (void)shard_case_idle(&life, 10);
+
+    CHECK_INT(io_failed_allocations(life.io), 1);
+    CHECK(drop.is_done);
+    CHECK_INT(drop.error.code, PYR_OK);
+    CHECK(shard_case_check_from(&life, 0, 8, false));
+    shard_case_destroy(&life);
 }

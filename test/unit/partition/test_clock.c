@@ -6,6 +6,7 @@
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 #include "record/control.h"
@@ -37,6 +38,20 @@ TEST(clock_replica, uses_only_the_leaders_clock_records)
     shard_case_follow_clock(replica, 1025, stamp_ms);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms);
+    shard_case_destroy(&life);
+}
+
+TEST(clock_replica, does_not_advance_without_memory_for_its_record)
+{
+    struct partition *replica = replica_open(sim_disk_create(), 1);
+    CHECK_INT(partition_promise(replica, 1025, NULL), PYR_OK);
+
+    io_testing_fail_allocation(life.io, 1);
+    CHECK(clock_append_record(replica, NULL) != PYR_OK);
+    CHECK_INT(replica->clock.newest_ms, 0);
+
+    CHECK_INT(clock_append_record(replica, NULL), PYR_OK);
+    CHECK_INT(replica->clock.newest_ms, partition_now_ms(replica));
     shard_case_destroy(&life);
 }
 

@@ -335,6 +335,18 @@ TEST(compaction, repeats_a_failed_drop_of_keyless_records)
     teardown(&life);
 }
 
+/* An embedded table waits for the poll, and must not wait for a retry as well. */
+TEST(compaction, is_not_awaited_right_after_a_failure)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_keyless(&life);
+
+    fail_compactions(&life, 10);
+
+    CHECK(partition_poll_compaction(log, log->offset_end));
+    teardown(&life);
+}
+
 TEST(compaction, drops_keyless_records_after_a_failure_to_start)
 {
     struct shard_fixture life;

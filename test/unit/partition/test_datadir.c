@@ -3,6 +3,7 @@
  * Tests opening a data directory: the errors, their messages, and that a failed open changes
  * nothing. Covers partition/datadir/datadir.c.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -175,6 +176,52 @@ TEST(dir_open, refuses_a_file)
     CHECK_INT(dir_try(&fixture, &dir, &error), PYR_ERR_INVALID);
 
     CHECK(strstr(error.message, "is not a directory"));
+    fixture_close(&fixture);
+}
+
+TEST(dir_open, refuses_the_directory_of_another_user)
+{
+    struct fixture fixture = fixture_open();
+    struct dir dir;
+    struct pyr_error error;
+    if (geteuid() != 0) {
+        (void)snprintf(fixture.path, sizeof fixture.path, "/");
+    } else if (mkdir(fixture.path, 0700) != 0 || chown(fixture.path, 1, 1) != 0) {
+        fixture_close(&fixture);
+        case_skip("cannot give a directory to another user");
+    }
+
+    CHECK_INT(dir_try(&fixture, &dir, &error), PYR_ERR_FOREIGN);
+
+    CHECK(strstr(error.message, "chown -R"));
+    fixture_close(&fixture);
+}
+
+TEST(dir_open, says_what_to_do_if_it_may_not_create_the_directory)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct pyr_error error;
+    sim_fault_add(sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = EACCES});
+
+    CHECK_INT(marked_dir_check(sim_io(sim), "/data", false, &error), err_from_errno(EACCES));
+
+    CHECK(strstr(error.message, "give it to that user"));
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+}
+
+TEST(dir_check_embedded, refuses_the_directory_of_a_node)
+{
+    struct fixture fixture = fixture_open();
+    struct dir dir;
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, NULL), PYR_OK);
+
+    file_write(fixture.path, DIR_NODE_NAME, "identity");
+
+    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, NULL), PYR_ERR_UNSUPPORTED);
+    dir_close(&dir);
     fixture_close(&fixture);
 }
 

@@ -481,6 +481,49 @@ TEST(deleted, is_removed_after_the_grace_period)
     sim_disk_destroy(disk);
 }
 
+/* FLD-3: Pyralog never creates a directory in a log's quarantine directory. */
+TEST(deleted, is_not_removed_while_it_holds_an_unknown_directory)
+{
+    struct shard_fixture life;
+    char name[DELETED_NAME_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    open_store(&life, sim_disk_create());
+    const struct log_id id = life.logs[LOG]->id;
+    CHECK_INT(io_create_dir(life.io, "/data/orders-0/quarantine"), 0);
+    CHECK_INT(io_create_dir(life.io, "/data/orders-0/quarantine/mine"), 0);
+    CHECK_INT(delete_log(&life), PYR_OK);
+    release_log(&life);
+
+    (void)shard_case_idle(&life, 4000);
+
+    deleted_name_format(shard_case_name(LOG), &id, name);
+    (void)snprintf(path, sizeof path, "/data/%s/quarantine/mine", name);
+    CHECK_INT(io_remove(life.io, path), 0);
+    (void)shard_case_idle(&life, 4000);
+    CHECK(!dir_is_there(&life, &id));
+    shard_case_destroy(&life);
+}
+
+TEST(deleted_state, of_another_log_is_refused)
+{
+    struct shard_fixture life;
+    struct bytes_mut body = {0};
+    struct log_state state;
+    char name[DELETED_NAME_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    open_store(&life, sim_disk_create());
+    deleted_name_format(shard_case_name(LOG), &life.logs[LOG]->id, name);
+    dir_path(&life.dir, name, path);
+    CHECK_INT(delete_log(&life), PYR_OK);
+    release_log(&life);
+
+    CHECK_INT(deleted_state_read(life.io, path, &life.logs[OTHER]->id, &body, &state, NULL),
+              PYR_ERR_FOREIGN);
+
+    shard_case_destroy(&life);
+    CHECK_INT(life.allocations_live, 0);
+}
+
 /* FLD-3: a directory that only has the name of a deleted log may hold anything, so it is not
  * removed. It has the metadata of another log, or files but no metadata. */
 TEST(deleted, is_quarantined_unless_its_metadata_matches)

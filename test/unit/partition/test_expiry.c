@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 
@@ -171,6 +172,31 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
         log->options.retention_ms = 0;
         shard_case_destroy(&life);
     }
+}
+
+/* CLK-1: the step is saved although the first attempt fails. Only the operator can accept it. */
+TEST(clock, ignores_a_step_after_a_restart_until_it_is_accepted)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    shard_case_open_logs(&life, disk, 5, 1);
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = EXPIRY_CLOCK_FILE_NAME});
+    sim_step_wall(life.sim, 10 * DAY_MS);
+    shard_check_soon(life.shard);
+    run_for(&life, 5);
+    CHECK_INT(sim_fault_count(life.sim), 1);
+    shard_case_crash(&life);
+
+    for (int accepts = 0; accepts < 2; accepts++) {
+        shard_case_init(&life, disk, 6);
+        life.mask = 1;
+        life.accepts_clock_step = accepts;
+        sim_step_wall(life.sim, (10 * DAY_MS) + 10000);
+        CHECK_INT(shard_case_open(&life), PYR_OK);
+        CHECK_INT(expiry_clock_skew_ms(life.io) == 0, accepts);
+        shard_case_end(&life);
+    }
+    sim_disk_destroy(disk);
 }
 
 /* Small steps, such as NTP makes, are followed. */

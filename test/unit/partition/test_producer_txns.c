@@ -3,6 +3,7 @@
  * Tests the rules for transactions in partition/state/producers.c.
  */
 #include "io/budget.h"
+#include "io/testing.h"
 #include "lib/io_case.h"
 #include "partition/state/producers.h"
 
@@ -163,6 +164,34 @@ TEST(producer_txns, end_without_their_marker_once_they_are_stable)
     CHECK_INT(producers_oldest_open(&table).id, 8);
     CHECK(producers_may_lack_markers(&table));
     end();
+}
+
+/* A closed transaction moves to its account's queue, whose head may be the first cell of a page. */
+TEST(producer_txns, report_a_lack_of_memory_when_they_end)
+{
+    int failures = 0;
+
+    for (int64_t count = 56; count < 66; count++) {
+        begin();
+        producers_commit(&table, INT64_MAX);
+        for (int64_t id = 1; id <= count; id++) {
+            CHECK_INT(offer(id, 0, 0, 1), PRODUCER_ACCEPTED);
+        }
+        table.gap_end = table.header.offset_end;
+        producers_apply_account(&table, 5, table.header.offset_end + 1);
+        CHECK_INT(offer(0, 0, 0, 1), PRODUCER_ACCEPTED);
+        const struct marker marker = {.number = 1, .stable.raw = table.gap_end + 1};
+
+        io_testing_fail_allocation(table.table.io, 1);
+        bool is_applied = producers_apply_marker(&table, &marker, table.header.offset_end + 1);
+
+        CHECK(!is_applied || table.header.txns.open_count == 0);
+        failures += !is_applied;
+        producers_reset(&table, 0);
+        CHECK_INT(io_testing_allocations_live(table.table.io), 0);
+        end();
+    }
+    CHECK(failures > 0);
 }
 
 /* Expiry stops at the first producer of the queue that has written recently. */

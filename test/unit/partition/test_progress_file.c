@@ -132,6 +132,19 @@ TEST(progress_file, survive_a_kill)
     shard_case_destroy(&life);
 }
 
+TEST(progress_file, is_written_again_after_a_failure)
+{
+    struct shard_fixture life;
+    deleted_begin(&life);
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = PROGRESS_FILE_PATH});
+
+    shard_case_idle(&life, 30 * MINUTE_S);
+
+    CHECK_INT(sim_fault_count(life.sim), 1);
+    CHECK(has_progress_file(&life));
+    shard_case_destroy(&life);
+}
+
 /* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
 TEST(progress_file, forget_a_log_that_is_restored)
 {

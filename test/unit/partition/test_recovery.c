@@ -10,6 +10,7 @@
 #include "lib/case.h"
 #include "partition/log/wal_cursor.h"
 #include "partition/offline/offline.h"
+#include "partition/recovery/recovery.h"
 #include "partition/shard/internal.h"
 #include "partition/shard/shard.h"
 #include "record/batch.h"
@@ -163,6 +164,49 @@ TEST(recovery, refuses_a_reset_without_its_payload)
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "restart the log at offset 9") != NULL);
+    shard_case_destroy(&life);
+}
+
+/* The offline tools must notice what recovery refuses. */
+TEST(recovery, refuses_saved_batches_that_do_not_continue_the_log)
+{
+    struct shard_fixture life;
+    uint8_t space[BATCH_SPACE];
+    shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+    struct partition *replica = shard_case_open_replica(&life);
+    const size_t bytes = build_batch((struct bytes_mut){space, sizeof space}, false);
+
+    for (size_t missing = 0; missing < 2; missing++) { /* A wrong offset, and then a short batch. */
+        const struct log_state state = {.cached = {space, bytes - missing}};
+        struct offline_log log = {.io = life.io};
+        batch_set_offset_and_epoch((struct bytes_mut){space, bytes}, missing == 0, 1025);
+
+        CHECK_INT(recovery_load_uncommitted(replica, state.cached, NULL), PYR_ERR_CORRUPT);
+        CHECK_INT(offline_log_init(&log, &state, NULL), PYR_OK);
+
+        CHECK(log.has_gap);
+        CHECK_INT(log.offset_end, 0);
+        CHECK_INT(replica->offset_end, 0);
+    }
+    shard_case_destroy(&life);
+}
+
+/* No other directory may take the place of a shard's WAL. */
+TEST(offline_open, refuses_the_wal_of_another_shard)
+{
+    struct shard_fixture life;
+    struct offline offline;
+    shard_case_init(&life, sim_disk_create(), 5);
+    life.mask = 0;
+    life.shards_wanted = 2;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    shard_case_end(&life);
+    CHECK_INT(disk_rename(life.disk, "/data/wal/1.0", "/aside"), 0);
+    CHECK_INT(disk_rename(life.disk, "/data/wal/1.1", "/data/wal/1.0"), 0);
+    shard_case_init(&life, life.disk, 6);
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_FOREIGN);
+
     shard_case_destroy(&life);
 }
 

@@ -248,6 +248,41 @@ TEST(reshard_run, picks_an_unused_wal_generation)
     shard_case_destroy(&life);
 }
 
+TEST(reshard_run, does_not_wrap_the_wal_generation)
+{
+    static struct shard_fixture life;
+    struct sim_disk *disk = disk_with(1);
+    open_store(&life, disk, 0);
+    CHECK_INT(io_create_dir(life.io, "/data/wal/4294967295.0"), 0);
+    file_put(&life, "/data/wal/4294967295.0/kept");
+    shard_case_end(&life);
+
+    CHECK_INT(try_open_store(&life, disk, 2), PYR_ERR_INVALID);
+
+    CHECK(strstr(life.error.message, "the highest WAL number is in use"));
+    CHECK_INT(life.dir.shards, 1);
+    shard_case_destroy(&life);
+}
+
+TEST(reshard_run, keeps_the_size_of_the_wal_files_unless_it_is_set)
+{
+    static struct shard_fixture life;
+    struct wal_usage usage;
+    struct sim_disk *disk = disk_with(1);
+    shard_case_init(&life, disk, 3);
+    CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 64}, &life.loop), 0);
+    CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, NULL), PYR_OK);
+    const struct shard_options options = {.dir = &life.dir, .cache_bytes_max = CACHE_BYTES_MIN};
+
+    CHECK_INT(reshard_run(life.loop, &options, 2, &life.report, NULL), PYR_OK);
+
+    shard_case_end(&life);
+    open_store(&life, disk, 0);
+    wal_usage(life.shards[1]->wal, &usage);
+    CHECK_INT(usage.file_bytes, 64 * KIB);
+    shard_case_destroy(&life);
+}
+
 /* RSH-3: a hand-edited marker file is detected before a log gets a second WAL. */
 TEST(recovery_run, refuses_an_entry_of_another_shard)
 {

@@ -11,10 +11,14 @@
 #include <errno.h>
 
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
+#include "partition/collect_stats.h"
 #include "partition/shard/internal.h"
 #include "partition/shard/shard.h"
+#include "record/control.h"
+#include "segment/internal.h"
 
 static void open_store(struct shard_fixture *life, struct sim_disk *disk)
 {
@@ -338,6 +342,37 @@ TEST(shard_partition_open, raises_the_epoch)
     shard_case_destroy(&life);
 }
 
+TEST(shard_partition_open, refuses_a_log_that_has_used_its_last_epoch)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 1);
+    struct partition *log = life.logs[0];
+    const struct partition_options options = log->options;
+    log->epoch = (EPOCH_ROUNDS_MAX * EPOCH_NODES) + EPOCH_NODE_EMBEDDED;
+    shard_partition_release(log);
+
+    CHECK_INT(shard_partition_open(life.shard, shard_case_name(0), &options, &log, &life.error),
+              PYR_ERR_FAILED);
+
+    CHECK(strstr(life.error.message, "has used all its epochs"));
+    shard_case_destroy(&life);
+}
+
+/* PAR-6: the WAL's entries name their log by its id. */
+TEST(shard_partition_open, refuses_the_id_of_another_log)
+{
+    struct shard_fixture life;
+    struct partition *log = NULL;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 0);
+    const struct partition_options options = shard_case_open_replica(&life)->options;
+
+    CHECK_INT(shard_partition_open(life.shard, "other-0", &options, &log, &life.error),
+              PYR_ERR_EXISTS);
+
+    CHECK_INT(shard_partitions(life.shard), 1);
+    shard_case_destroy(&life);
+}
+
 TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -381,6 +416,84 @@ TEST(shard_health, stays_failed_but_readable_after_a_write_error)
     CHECK(life.logs[0]->offset_end >= 4);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_destroy(&life);
+}
+
+/* The checkpoint needs the segment's last block. The WAL still has the records. */
+TEST(shard_health, fails_if_a_segment_is_truncated_before_its_sync)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 1);
+    shard_case_fill(&life, 0, 1);
+    shard_case_run(&life, 50);
+    CHECK(life.logs[0]->offset_synced < life.logs[0]->offset_written);
+    CHECK(sim_disk_truncate(life.disk, "/data/orders-0/00000000000000000000.log", 10));
+
+    CHECK_INT(shard_save(life.shard, &life.error), PYR_ERR_FAILED);
+
+    CHECK(strstr(life.error.message, "cannot read back the end of log 'orders-0'"));
+    shard_case_end(&life);
+    shard_case_open_logs(&life, life.disk, 4, 1);
+    CHECK_INT(life.logs[0]->offset_end, 10);
+    CHECK(shard_case_check(&life, 0, false));
+    shard_case_destroy(&life);
+}
+
+/* SEG-6. Otherwise the cache would fill up, and appends would wait forever. */
+TEST(shard_health, fails_if_a_log_can_no_longer_be_flushed)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 1);
+    life.logs[0]->segments->has_failed = true;
+
+    CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
+    shard_case_run(&life, 50);
+
+    CHECK_INT(shard_health(life.shard, NULL), PYR_ERR_FAILED);
+    shard_case_destroy(&life);
+}
+
+/* Under sync policy `os`, only the queue's length makes the shard sync. That sync is slow here. */
+TEST(partition_append, waits_while_the_queue_of_unsynced_appends_is_full)
+{
+    enum { LAZY = 6 };
+
+    const struct sim_fault slow = {.kind = SIM_SYNC,
+                                   .name = ".wal",
+                                   .effect = SIM_SLOW,
+                                   .delay_ns = 3 * NS_PER_S};
+    uint8_t data[CONTROL_BATCH_BYTES_MAX];
+    struct shard_fixture life;
+    shard_case_init(&life, sim_disk_create(), 3);
+    life.mask = 1U << LAZY;
+    life.is_small = true;
+    life.wal_file_bytes = 16 * MIB;
+    life.cache_bytes_max = 64 * MIB;
+    life.buffer_time_ns = 3600 * NS_PER_S;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    struct partition *log = life.logs[LAZY];
+    struct partition *replica = shard_case_open_replica(&life);
+    struct partition_options options = log->options;
+    options.segment_bytes = GIB;
+    partition_update_options(log, &options);
+    CHECK_INT(partition_promise(replica, 1025, NULL), PYR_OK);
+    shard_case_run(&life, 50);
+    sim_fault_add(life.sim, &slow);
+    while (life.shard->pending_count < SHARD_PENDING_MAX) {
+        CHECK(log->offset_end < SHARD_PENDING_MAX);
+        CHECK_INT(shard_case_append(&life, LAZY, 1), PYR_OK);
+    }
+
+    const struct bytes_mut batch = control_build((struct bytes_mut){data, sizeof data},
+                                                 &(struct control){.type = CONTROL_CLOCK}, 0);
+    batch_set_offset_and_epoch(batch, 0, 1025);
+    CHECK_INT(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
+                                        &(size_t){0}, NULL),
+              PYR_ERR_BUSY);
+    CHECK_INT(shard_case_append(&life, LAZY, 1), PYR_OK);
+
+    CHECK(log->offset_durable > 0);
+    shard_case_crash(&life);
+    sim_disk_destroy(life.disk);
 }
 
 /* Shift the entry numbers of log 0 by @step, append, crash, and return the result of reopening. */
@@ -478,4 +591,33 @@ TEST(orphans, that_hold_batches_go_to_quarantine)
     CHECK_INT(io_stat(life.io, "/data/fresh-0", &stat), 0); /* Empty, so treated as a new log. */
     shard_case_end(&life);
     sim_disk_destroy(disk);
+}
+
+/* FLD-3: a rename would replace what has that name. */
+TEST(dir_quarantine, leaves_a_file_in_place_if_no_name_is_known_to_be_free)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 0);
+    CHECK_INT(io_create_dir(life.io, "/data/odd"), 0);
+    sim_fault_add(life.sim,
+                  &(struct sim_fault){.kind = SIM_STAT, .name = "odd.", .times = UINT64_MAX});
+
+    CHECK_INT(dir_quarantine(&life.dir, "odd", NULL), PYR_ERR_IO);
+
+    CHECK_INT(io_stat(life.io, "/data/odd", &(struct io_stat){0}), 0);
+    shard_case_destroy(&life);
+}
+
+TEST(shard_collect_logs, counts_the_logs_whose_rolls_are_deferred)
+{
+    struct shard_fixture life;
+    struct stats_rows rows = {0};
+    shard_case_open_logs(&life, sim_disk_create(), 3, 3);
+    life.logs[1]->segment_memory.mode = ROLL_DEFERRED;
+
+    shard_collect_logs(life.shard, &rows);
+
+    CHECK_INT(rows.summary.deferred_rolls, 1);
+    stats_rows_deinit(life.io, &rows);
+    shard_case_destroy(&life);
 }

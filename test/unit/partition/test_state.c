@@ -9,6 +9,7 @@
 #include "base/prng.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
+#include "partition/state/config_history.h"
 #include "partition/state/state.h"
 #include "record/control.h"
 
@@ -324,6 +325,39 @@ TEST(state, becomes_unknown_when_out_of_memory)
         partition_state_clear(&state);
         model_end();
     }
+}
+
+/* The rebuild must start over, or it would end with an outdated configuration. */
+TEST(state, becomes_unknown_if_a_rebuild_cannot_keep_a_configuration)
+{
+    const struct config_history_row row = {
+        .config = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
+                   .voters[0] = {.node = {1}, .storage = {{1}}}}};
+    uint8_t text[CONTROL_CONFIG_BYTES_MAX];
+    uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
+    const struct control control = {
+        .type = CONTROL_CONFIG,
+        .as.config = {text, config_history_write(&row, (struct bytes_mut){text, sizeof text})}};
+    const struct bytes_mut built =
+        control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
+    const struct bytes batch = {built.data, built.count};
+    struct config_history membership;
+    struct partition_state state;
+    batch_set_offset_and_epoch(built, 0, 1025);
+    const struct batch_header header = batch_header_of(batch);
+    model_begin();
+    config_history_init(&membership, io);
+    partition_state_init(&state, io);
+    state.membership = &membership;
+    partition_state_start(&state, 0, 0);
+
+    io_testing_fail_allocation(io, 1);
+    partition_state_append(&state, batch, &header);
+
+    CHECK(!state.is_known);
+    CHECK(!config_history_newest(&membership));
+    config_history_deinit(&membership);
+    model_end();
 }
 
 /* A state loaded from a snapshot has no undo records below it. */
