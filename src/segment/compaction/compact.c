@@ -336,14 +336,33 @@ static bool plan_drop(struct segment_compact *compact, const struct segment_drop
     compact->drops_gaps = true;
     compact->epochs_start = 0; /* Empty batches should get the epochs of those that they replace. */
     compact->drop = *drop;
-    compact->epochs = segment_log_copy_epochs(compact->log);
-    compact->epoch_count = compact->log->epoch_count;
     compact->group_next = segment->info.identity.offset_base;
     compact->mapped_end = segment->info.end.offset;
     compact->phase = PHASE_FREE; /* No keys are needed, so continue by claiming the segment. */
     if (drop->settles_transactions) {
         lost_markers_init(&compact->lost_markers, compact->log, &segment->info);
         compact->phase = PHASE_MARKERS;
+    }
+    return true;
+}
+
+/* Copy the log's epochs and the caller's batches, both of which may change before the drop ends.
+ * Returns false if out of memory. */
+static bool copy_drop_inputs(struct segment_compact *compact)
+{
+    struct bytes *copies = &compact->drop.copies;
+
+    compact->epochs = segment_log_copy_epochs(compact->log);
+    compact->epoch_count = compact->log->epoch_count;
+    if (!compact->epochs) {
+        return false;
+    }
+    if (copies->count > 0) {
+        compact->copies = io_alloc_raw(compact->io, copies->count, 1);
+        if (!compact->copies) {
+            return false;
+        }
+        copies->data = memcpy(compact->copies, copies->data, copies->count);
     }
     return true;
 }
@@ -376,14 +395,10 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         *ret_compact = NULL;
         return PYR_OK;
     }
-    struct bytes *copies = &compact->drop.copies;
-    if (copies->count > 0) { /* The caller may free its own before the compaction ends. */
-        compact->copies = io_alloc_raw(log->io, copies->count, 1);
-        if (!compact->copies) {
-            io_free(log->io, compact);
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing '%s'", log->dir);
-        }
-        copies->data = memcpy(compact->copies, copies->data, copies->count);
+    if (options->drop && !copy_drop_inputs(compact)) {
+        io_free(log->io, compact->epochs);
+        io_free(log->io, compact);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing '%s'", log->dir);
     }
     segment_job_begin(log, SEGMENT_JOB_COMPACT);
     *ret_compact = compact;

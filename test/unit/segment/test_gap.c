@@ -725,6 +725,32 @@ TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
     }
 }
 
+/* The index is damaged too, so the compaction needs its copy of the log's epochs. */
+TEST(segment_gap, filling_can_be_repeated_after_any_shortage)
+{
+    for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
+        struct fixture fixture;
+        setup(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+        CHECK(sim_disk_flip(fixture.disk, log_case_path(&fixture.log, 0, SEGMENT_KIND_DIGEST),
+                            digest_entry_position(2), 0));
+
+        sim_sweep_arm(&sweep, fixture.sim);
+        enum segment_compact_step step = fill(&fixture, true);
+        sim_sweep_disarm(&sweep, fixture.sim);
+
+        if (step != SEGMENT_COMPACT_DONE && !err_is_shortage(fixture.log.error.code)) {
+            fail_msg("%s %" PRIu64 ": %s", sweep.name, sweep.nth, fixture.log.error.message);
+        }
+        if (step != SEGMENT_COMPACT_DONE) {
+            CHECK_INT(fill(&fixture, true), SEGMENT_COMPACT_DONE);
+        }
+        reopen(&fixture);
+        CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
+        teardown(&fixture);
+    }
+}
+
 /* The file is useless after a failed write, and may have filled the disk. */
 TEST(fill_file, is_read_back_or_reports_a_shortage_and_is_removed_after_a_failed_write)
 {
