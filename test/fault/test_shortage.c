@@ -391,6 +391,36 @@ TEST(shortage, while_a_shard_is_saved_is_transient)
     }
 }
 
+/* The WAL has a copy of the damaged batch, so an operator must not be asked to accept its loss. */
+TEST(shortage, while_a_segment_is_scanned_is_no_loss)
+{
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct sim_disk *disk = life_begin(&(struct settings){0}, 1);
+        struct loss_scan scan;
+        append(0, 8);
+        append(0, 8);
+        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 100, 3));
+        CHECK_INT(loss_scan_begin(life.logs[0], 0, &scan, NULL), PYR_OK);
+
+        sim_sweep_arm(&sweep, life.sim);
+        enum pyr_err err = loss_scan_run(&scan, MIB, &life.error);
+        sim_sweep_disarm(&sweep, life.sim);
+
+        if (err != PYR_OK) {
+            check_shortage(&sweep, err, life.error.message);
+            CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
+        }
+        if (scan.found.record_count > 0) {
+            fail_msg("%s %" PRIu64 ": records are reported as lost", sweep.name, sweep.nth);
+        }
+        CHECK(scan.has_restored);
+        loss_scan_end(life.logs[0], &scan);
+        life_crash();
+        sim_disk_destroy(disk);
+    }
+}
+
 TEST(shortage, only_delays_the_drop_of_lost_records)
 {
     struct sim_disk *disk = life_begin(&(struct settings){0}, 1);

@@ -56,12 +56,13 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
         if (err_is_shortage(job->cursor.error.code)) {
             return err_set(reterr, job->cursor.error.code, "%s", job->cursor.error.message);
         }
-        if (err_is_shortage(err)) {
-            return err;
+        if (err == PYR_OK) {
+            err = pass_batches(job, reterr);
+            /* After a shortage, the next call finds the batches intact and sees no gap. */
+            scan->has_restored |= err == PYR_OK || err_is_shortage(err);
         }
-        if (err == PYR_OK && pass_batches(job, NULL) == PYR_OK) {
-            scan->has_restored = true;
-            return PYR_OK;
+        if (err == PYR_OK || err_is_shortage(err)) {
+            return err;
         }
         scan->wal_offset = job->cursor.is_at_end ? INT64_MAX : job->cursor.append.offset;
     }
