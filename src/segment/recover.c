@@ -293,6 +293,20 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     return PYR_OK;
 }
 
+/* Return the error to report after a second attempt has failed with @error. That is @first_err,
+ * which is more useful, unless the second attempt lacked memory or descriptors. It may then succeed
+ * later, so the segment must not count as damaged. */
+static enum pyr_err choose_error(struct recovery *recovery,
+                                 enum pyr_err first_err,
+                                 const struct pyr_error *error)
+{
+    if (!err_is_shortage(error->code)) {
+        return first_err;
+    }
+    segment_copy_error(recovery->reterr, error);
+    return error->code;
+}
+
 /* Rebuild the last segment up to the recovery point. A crash may have torn its last, partly filled
  * disk block, so on corruption, retry with each of the two backups of that block. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
@@ -304,17 +318,17 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     }
     for (uint32_t turn = 0; turn < 2 && err == PYR_ERR_CORRUPT; turn++) {
         bool has_changed = false;
-        struct pyr_error ignored; /* Keep the first error, which is more useful. */
-        if (segment_tail_restore(rebuild->io, rebuild->dir, &rebuild->info.identity, turn,
-                                 &has_changed, &ignored) != PYR_OK ||
-            !has_changed) {
-            continue;
+        struct pyr_error error = {0};
+        error.code = segment_tail_restore(rebuild->io, rebuild->dir, &rebuild->info.identity, turn,
+                                          &has_changed, &error);
+        if (error.code == PYR_OK && has_changed) {
+            *rebuild = fresh;
+            error.code = segment_rebuild(rebuild, &error);
+            if (error.code == PYR_OK) {
+                err = check_recovery_point(recovery, rebuild);
+            }
         }
-        *rebuild = fresh;
-        if (segment_rebuild(rebuild, &ignored) == PYR_OK &&
-            check_recovery_point(recovery, rebuild) == PYR_OK) {
-            err = PYR_OK;
-        }
+        err = choose_error(recovery, err, &error);
     }
     return err;
 }
@@ -331,7 +345,7 @@ static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment
                                      .epoch = point->epoch,
                                      .internal_count = point->internal_count};
     struct segment_rebuild fresh = *rebuild;
-    struct pyr_error ignored; /* Keep the first error, which is more useful. */
+    struct pyr_error error = {0};
 
     rebuild->known_end = &end;
     enum pyr_err err = rebuild_tail(recovery, rebuild);
@@ -339,9 +353,8 @@ static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment
         *rebuild = fresh;
         rebuild->known_end = &end;
         rebuild->passes_damage = true;
-        if (segment_rebuild(rebuild, &ignored) == PYR_OK) {
-            err = PYR_OK;
-        }
+        error.code = segment_rebuild(rebuild, &error);
+        err = error.code == PYR_OK ? PYR_OK : choose_error(recovery, err, &error);
         if (err == PYR_OK && replaces_segments(point)) {
             err = segment_check_last_interval(recovery->log, point, &rebuild->info,
                                               rebuild->offset_damaged, recovery->reterr);
@@ -426,23 +439,27 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     return add_active_segment(recovery, &rebuild.info);
 }
 
-/* Return whether the segment is sealed and ends exactly at the recovery point. */
-static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
+/* Recover the segment that holds the recovery point. It stays sealed if it ends exactly there. */
+static enum pyr_err recover_last(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
     const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info info;
-    if (segment_probe(log->io, log->dir, &identity, &status, &info, NULL) != PYR_OK) {
-        return false;
+    if (offset_base >= recovery_point->offset_end) {
+        return recover_tail(recovery, offset_base);
     }
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
     bool is_whole = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
     bool is_claimed =
         !recovery_point->has_end_digest ||
         (info.history_digest == recovery_point->digest && info.end.epoch == recovery_point->epoch);
-    return is_whole && info.end.offset == recovery_point->offset_end && is_claimed &&
-           is_contiguous(recovery, &info);
+    if (is_whole && info.end.offset == recovery_point->offset_end && is_claimed &&
+        is_contiguous(recovery, &info)) {
+        return recover_sealed(recovery, offset_base, recovery_point->offset_end);
+    }
+    return recover_tail(recovery, offset_base);
 }
 
 /* -- All segments -- */
@@ -554,9 +571,7 @@ static enum pyr_err recover_one_segment(struct recovery *recovery, int64_t base)
     struct digest_entry start;
 
     if (base >= point->segment_base) {
-        bool is_sealed = base < point->offset_end && is_sealed_end(recovery, base);
-        return is_sealed ? recover_sealed(recovery, base, point->offset_end)
-                         : recover_tail(recovery, base);
+        return recover_last(recovery, base);
     }
     int64_t offset_end = point->segment_base;
     if (recovery->next < recovery->bases.count) {
@@ -622,13 +637,10 @@ static enum pyr_err recover_segments(struct recovery *recovery)
         recovery->next++;
         bool has_next = recovery->next < recovery->bases.count &&
                         recovery->bases.rows[recovery->next] <= recovery_point->offset_end;
-        if (has_next) {
-            TRY(recover_sealed(recovery, base, recovery->bases.rows[recovery->next]));
-        } else if (base < recovery_point->offset_end && is_sealed_end(recovery, base)) {
-            TRY(recover_sealed(recovery, base, recovery_point->offset_end));
-        } else {
-            return recover_tail(recovery, base);
+        if (!has_next) {
+            return recover_last(recovery, base);
         }
+        TRY(recover_sealed(recovery, base, recovery->bases.rows[recovery->next]));
     }
     return PYR_OK;
 }

@@ -503,10 +503,15 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
 
     /* restore() has left out the last entry. If there is none, the interval is the whole
      * segment. */
-    if (!is_new &&
-        digest_entry_read(rebuild->io, walk->digest, &info->identity, info->entry_count, &last) ==
-            0 &&
-        last.position == info->end.position) {
+    int errnum = ENOMSG;
+    if (!is_new) {
+        errnum =
+            digest_entry_read(rebuild->io, walk->digest, &info->identity, info->entry_count, &last);
+    }
+    if (errnum == ENOMEM) {
+        return err_set_errno(reterr, errnum, "cannot read a .digest file in '%s'", rebuild->dir);
+    }
+    if (errnum == 0 && last.position == info->end.position) {
         epoch = last.batch_epoch;
         info->end.clock_ms = last.clock_ms;
         info->end.timestamp_max = last.timestamp_max;

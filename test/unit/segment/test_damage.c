@@ -464,6 +464,92 @@ TEST(segment_recover, does_not_mistake_a_shortage_for_damage)
     sim_disk_destroy(sample_log.disk);
 }
 
+/* Open copies of the closed log in @plain with each shortage in turn. Each attempt, or else the
+ * next one, must find the whole log, with damage only if @is_damaged. Destroys @plain. */
+static void sweep_last_segment(struct plain_log *plain, bool is_damaged)
+{
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct sim_disk *disk = sim_disk_copy(plain->disk);
+        struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
+        struct log_case log;
+        log_case_init(&log, sim_io(sim), "/log", 10000);
+        log.recovery_point = plain->log.recovery_point;
+        log.may_repair = true;
+
+        sim_sweep_arm(&sweep, sim);
+        enum pyr_err err = log_case_open(&log);
+        sim_sweep_disarm(&sweep, sim);
+
+        if (err != PYR_OK && !err_is_shortage(err)) {
+            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
+        }
+        CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
+        CHECK_INT(log.report.offset_damaged >= 0, is_damaged);
+        CHECK_INT(log_case_end(&log), log.recovery_point.offset);
+        log_case_close(&log);
+        sim_destroy(sim);
+        sim_disk_destroy(disk);
+    }
+    plain_log_destroy(plain);
+}
+
+TEST(segment_recover, restores_a_torn_block_despite_a_shortage)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    const struct segment_end end = plain.log.recovery_point;
+
+    CHECK(sim_disk_flip(plain.disk, log_case_path(&plain.log, end.segment, SEGMENT_KIND_LOG),
+                        end.bytes - 1, 0));
+
+    sweep_last_segment(&plain, false);
+}
+
+/* The last batch starts before the last block, so no backup has the damaged byte. */
+TEST(segment_recover, keeps_a_damaged_last_segment_despite_a_shortage)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    log->options.segment_bytes_max = MIB;
+    log->value_bytes = BLOCK_BYTES;
+    log->epoch++; /* Only the last index entry says that the epoch has changed. */
+    CHECK_INT(log_case_open(log), PYR_OK);
+    CHECK_INT(log_case_append(log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(log), PYR_OK);
+    log_case_close(log);
+    const struct segment_end end = log->recovery_point;
+
+    CHECK(sim_disk_flip(plain.disk, log_case_path(log, end.segment, SEGMENT_KIND_LOG),
+                        end.bytes - BLOCK_BYTES, 0));
+
+    sweep_last_segment(&plain, true);
+}
+
+/* A log ends like this when it has just installed segments from another replica. */
+TEST(segment_recover, ends_at_a_compacted_segment_despite_a_shortage)
+{
+    struct plain_log plain;
+    plain_log_create(&plain, 1000);
+    struct log_case *log = &plain.log;
+    log->options.segment_bytes_max = MIB;
+    log->key = "overwritten";
+    CHECK_INT(log_case_open(log), PYR_OK);
+    CHECK_INT(log_case_append(log, 2), PYR_OK);
+    const struct segment_end end = segment_log_end(log->log);
+    segment_log_roll_soon(log->log);
+    CHECK_INT(log_case_append(log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(log), PYR_OK);
+    compact_below(log, end.offset);
+    CHECK_INT(log->log->rows[log->log->count - 2]->state, SEGMENT_STATE_CLEANED);
+    log_case_close(log);
+
+    remove_segment(log, end.offset);
+    log->recovery_point = end;
+
+    sweep_last_segment(&plain, false);
+}
+
 /* The log starts in the middle of its only epoch, so no index entry records that epoch. */
 TEST(segment_recover, finds_the_first_epoch_or_reports_a_lack_of_memory)
 {
