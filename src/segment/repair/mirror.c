@@ -27,16 +27,31 @@ static int mirror_open_copy(struct io *io,
 
 /* -- Startup -- */
 
-/* A crash can tear the last block of both copies. Write the checkpoint's into the second one. */
-static void mirror_restore_tail(const struct mirror_startup *startup)
+/* A crash can tear the last block of both copies of @log. If the second one is damaged, write the
+ * checkpoint's block into it. Fails only in a shortage, because the first copy may be intact. */
+static enum pyr_err mirror_restore_tail(struct mirror_startup *startup,
+                                        const struct mirror_file *log,
+                                        struct pyr_error *reterr)
 {
     struct io_file *file = NULL;
 
-    if (mirror_open_copy(startup->io, startup->dir, startup->end.segment, &file) == 0) {
-        (void)!io_write_whole(startup->io, file, startup->tail,
-                              startup->end.bytes - (int64_t)startup->tail.count, false);
+    enum pyr_err err = mirror_file_verify(log, SEGMENT_SUFFIX_COPY, reterr);
+    if (err != PYR_ERR_CORRUPT) {
+        return err_is_shortage(err) ? err : PYR_OK;
+    }
+    int errnum = mirror_open_copy(startup->io, startup->dir, startup->end.segment, &file);
+    if (errnum == 0) {
+        errnum = io_write_whole(startup->io, file, startup->tail,
+                                startup->end.bytes - (int64_t)startup->tail.count, false);
     }
     io_close(startup->io, file);
+    err = err_check_errno(reterr, errnum, "write '%s/%020" PRId64 ".log.copy'", startup->dir,
+                          startup->end.segment);
+    if (err == PYR_OK) {
+        err = mirror_file_verify(log, SEGMENT_SUFFIX_COPY, reterr);
+    }
+    startup->has_repaired |= err == PYR_OK;
+    return err_is_shortage(err) ? err : PYR_OK;
 }
 
 /* Restore the .digest from its copy, if that describes the batches in the .log (SEG-20). */
@@ -112,9 +127,8 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
     if (is_active ? info.end.position == 0 : info.end.offset <= startup->offset_start) {
         return PYR_OK;
     }
-    if (is_active && mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_ERR_CORRUPT) {
-        mirror_restore_tail(startup);
-        startup->has_repaired |= mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_OK;
+    if (is_active) {
+        TRY(mirror_restore_tail(startup, &log, reterr));
     }
     err = mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, reterr);
     if (err != PYR_ERR_CORRUPT) {

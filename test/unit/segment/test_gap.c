@@ -876,15 +876,21 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
     CHECK(tail_start > 0);
     startup.tail = (struct bytes){original + tail_start, (size_t)end.bytes - tail_start};
     (void)snprintf(copy, sizeof copy, "%s.copy", path_of(&fixture, end.segment));
-    log_case_poke(io, copy, 0, (struct bytes){original, count});
-    CHECK(sim_disk_flip(fixture.disk, copy, end.bytes - 1, 0));
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, end.segment), 100, 0));
 
-    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        log_case_poke(io, copy, 0, (struct bytes){original, (size_t)end.bytes});
+        CHECK(sim_disk_flip(fixture.disk, copy, end.bytes - 1, 0));
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, end.segment), 100, 0));
 
-    uint8_t *restored = log_case_load(io, path_of(&fixture, end.segment), &count);
-    CHECK_BYTES(restored, original, (size_t)end.bytes);
-    free(restored);
+        sim_sweep_arm(&sweep, fixture.sim);
+        enum pyr_err err = segment_mirror_restore(&startup, NULL);
+        sim_sweep_disarm(&sweep, fixture.sim);
+
+        CHECK_INT(err_is_shortage(err) ? segment_mirror_restore(&startup, NULL) : err, PYR_OK);
+        uint8_t *restored = log_case_load(io, path_of(&fixture, end.segment), &count);
+        CHECK_BYTES(restored, original, (size_t)end.bytes);
+        free(restored);
+    }
     free(original);
     teardown(&fixture);
 }
