@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/checksum.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "fault/shard_case.h"
@@ -95,6 +96,9 @@ static int64_t summarize_store(const struct settings *settings, char *summary)
         if (!settings->skips_margin) {
             strbuf_format(&text, ", end %" PRId64 ", digest %" PRIx64, log->offset_end,
                           segment_log_end(log->segments).digest);
+            strbuf_format(
+                &text, ", last block %" PRIx32,
+                checksum_crc32c(0, (struct bytes){log->flush.tail, log->flush.tail_bytes}));
         }
         ends += log->offset_end;
     }
@@ -248,6 +252,21 @@ TEST(shortage, while_uncommitted_batches_are_loaded)
     CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
     shard_case_follow_clock(replica, EPOCH + 1, 2);
     shard_case_run(&life, 20);
+    life_crash();
+
+    sweep_recovery(disk, &settings);
+}
+
+/* The checkpoint has copied a damaged last block, which was then repaired in the segment. */
+TEST(shortage, while_the_last_block_is_compared_with_the_checkpoint)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    struct partition *replica = shard_case_open_replica(&life);
+    follow_config(replica);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    replica->flush.tail[replica->flush.tail_bytes - 1] ^= 1;
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
     life_crash();
 
     sweep_recovery(disk, &settings);

@@ -35,13 +35,16 @@ static void report_add(struct shard_report *report, const struct segment_report 
 }
 
 /* Call when the last disk block that the checkpoint covers differs between the segment file and the
- * checkpoint's own copy in @state. Return whether the segment file has the valid version. That is
- * so if the segment was repaired from a peer, compacted or reconstructed after the checkpoint.
- * @is_whole says that the block could be read completely. */
-static bool tail_is_newer(struct io *io,
-                          const char *dir,
-                          const struct log_state *state,
-                          bool is_whole)
+ * checkpoint's own copy in @state. Set *@ret_is_newer if the segment file has the valid version.
+ * That is so if the segment was repaired from a peer, compacted or reconstructed after the
+ * checkpoint. @is_whole says that the block could be read completely. Fails only in a shortage,
+ * which leaves the question open. */
+static enum pyr_err check_tail(struct io *io,
+                               const char *dir,
+                               const struct log_state *state,
+                               bool is_whole,
+                               bool *ret_is_newer,
+                               struct pyr_error *reterr)
 {
     const struct segment_identity identity = {.log = state->id, .offset_base = state->segment_base};
     const struct digest_entry end = {.offset = state->offset_end,
@@ -50,11 +53,16 @@ static bool tail_is_newer(struct io *io,
     enum segment_status status;
     struct segment_info info;
 
-    if (state->is_replicated && is_whole && segment_tail_is_intact(io, dir, &identity, &end)) {
-        return true;
+    if (state->is_replicated && is_whole) {
+        enum pyr_err err = segment_tail_verify(io, dir, &identity, &end, reterr);
+        if (err == PYR_OK || err_is_shortage(err)) {
+            *ret_is_newer = err == PYR_OK;
+            return err;
+        }
     }
-    return segment_probe(io, dir, &identity, &status, &info, NULL) == PYR_OK &&
-           (segment_is_lost(&info) || info.is_cleaned);
+    enum pyr_err err = segment_probe(io, dir, &identity, &status, &info, reterr);
+    *ret_is_newer = err == PYR_OK && (segment_is_lost(&info) || info.is_cleaned);
+    return err_is_shortage(err) ? err : PYR_OK;
 }
 
 /* Restore the segment's partly filled last disk block, which a later append may have torn, from the
@@ -94,7 +102,16 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_read_whole(io, file, span, position, &count);
     }
     bool is_torn = error == 0 && !bytes_equal(state->tail, (struct bytes){found, count});
-    if (is_torn && tail_is_newer(io, dir, state, count == state->tail.count)) {
+    bool is_newer = false;
+    if (is_torn) {
+        enum pyr_err err =
+            check_tail(io, dir, state, count == state->tail.count, &is_newer, reterr);
+        if (err != PYR_OK) {
+            io_close(io, file);
+            return err;
+        }
+    }
+    if (is_newer) {
         memcpy(partition->flush.tail, found, count);
         is_torn = false;
     }

@@ -180,51 +180,78 @@ enum pyr_err segment_repair_write(struct segment_view *view,
 }
 
 /* Search a segment's checksum index (.digest file) for the last valid entry that points at or
- * before byte @position of the segment's .log file. */
-static bool find_entry_before(struct io *io,
-                              struct io_file *digest,
-                              const struct segment_identity *identity,
-                              int64_t position,
-                              struct digest_entry *ret_point)
+ * before byte @position of the segment's .log file. Returns ENOMSG if there is none. */
+static int find_entry_before(struct io *io,
+                             struct io_file *digest,
+                             const struct segment_identity *identity,
+                             int64_t position,
+                             struct digest_entry *ret_point)
 {
     int64_t bytes = 0;
 
-    uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? digest_entry_slots(bytes) : 0;
-    bool is_found = false;
-    for (; slot > 0 && !is_found; slot--) {
-        is_found = digest_entry_read(io, digest, identity, slot - 1, ret_point) == 0 &&
-                   ret_point->position <= position;
+    TRY_ERRNO(io_bytes(io, digest, &bytes));
+    for (uint32_t slot = digest_entry_slots(bytes); slot > 0; slot--) {
+        int errnum = digest_entry_read(io, digest, identity, slot - 1, ret_point);
+        if (errnum == ENOMEM || (errnum == 0 && ret_point->position <= position)) {
+            return errnum;
+        }
     }
-    return is_found;
+    return ENOMSG;
 }
 
-bool segment_tail_is_intact(struct io *io,
-                            const char *dir,
-                            const struct segment_identity *identity,
-                            const struct digest_entry *end)
+/* Verify the batches of @log from the last index entry before its last block up to @end. Returns
+ * ENOMSG if they do not match. */
+static int verify_tail(struct io *io,
+                       struct io_file *log,
+                       struct io_file *digest,
+                       const struct segment_identity *identity,
+                       const struct digest_entry *end)
+{
+    const struct segment_info info = {.identity = *identity};
+    struct segment_repair repair = {.after = *end};
+    int64_t last_block = (int64_t)align_down(end->position, BLOCK_BYTES);
+    size_t count = 0;
+
+    TRY_ERRNO(find_entry_before(io, digest, identity, last_block, &repair.before));
+    size_t bytes = end->position - repair.before.position;
+    if (bytes == 0 || bytes > RANGE_BYTES_MAX) {
+        return ENOMSG;
+    }
+    uint8_t *data = io_alloc_raw(io, bytes, 1);
+    if (!data) {
+        return ENOMEM;
+    }
+    int errnum =
+        io_read_whole(io, log, (struct bytes_mut){data, bytes}, repair.before.position, &count);
+    if (errnum == 0 && verify_replacement(&info, &repair, (struct bytes){data, count})) {
+        errnum = ENOMSG;
+    }
+    io_free(io, data);
+    return errnum;
+}
+
+enum pyr_err segment_tail_verify(struct io *io,
+                                 const char *dir,
+                                 const struct segment_identity *identity,
+                                 const struct digest_entry *end,
+                                 struct pyr_error *reterr)
 {
     const struct segment_file_name names[] = {{dir, identity->offset_base, SEGMENT_KIND_LOG},
                                               {dir, identity->offset_base, SEGMENT_KIND_DIGEST}};
-    const struct segment_info info = {.identity = *identity};
-    struct segment_repair repair = {.after = *end};
     struct io_file *log = NULL;
     struct io_file *digest = NULL;
     ASSERT(identity->offset_base >= 0);
 
-    bool has_point =
-        segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&
-        segment_file_open(io, &names[1], IO_OPEN_READ, &digest, NULL) == PYR_OK && log && digest &&
-        find_entry_before(io, digest, identity, (int64_t)align_down(end->position, BLOCK_BYTES),
-                          &repair.before);
-    size_t bytes = has_point ? end->position - repair.before.position : 0;
-    uint8_t *data = bytes > 0 && bytes <= RANGE_BYTES_MAX ? io_alloc_raw(io, bytes, 1) : NULL;
-    size_t count = 0;
-    bool is_whole = data &&
-                    io_read_whole(io, log, (struct bytes_mut){data, bytes}, repair.before.position,
-                                  &count) == 0 &&
-                    !verify_replacement(&info, &repair, (struct bytes){data, count});
-    io_free(io, data);
+    TRY(segment_file_open(io, &names[0], IO_OPEN_READ, &log, reterr));
+    enum pyr_err err = segment_file_open(io, &names[1], IO_OPEN_READ, &digest, reterr);
+    int errnum = log && digest ? verify_tail(io, log, digest, identity, end) : ENOMSG;
     io_close(io, digest);
     io_close(io, log);
-    return is_whole;
+    TRY(err);
+    if (errnum == ENOMSG) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "the end of '%s/%020" PRId64 ".log' is damaged",
+                       dir, identity->offset_base);
+    }
+    return err_check_errno(reterr, errnum, "read the end of '%s/%020" PRId64 ".log'", dir,
+                           identity->offset_base);
 }

@@ -58,11 +58,12 @@ MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              struct bytes batches,
                                              struct pyr_error *reterr);
 
-/** Return whether a segment's last disk block before @end matches its checksum. Opens the segment's
- * files itself. Recovery calls this before it undoes a torn write by restoring the block from a
- * copy in the checkpoint. It leaves an intact block alone, because the block may have been repaired
- * after the checkpoint copied it, and the copy would then be corrupt. */
-bool segment_tail_is_intact(struct io *io,
-                            const char *dir,
-                            const struct segment_identity *identity,
-                            const struct digest_entry *end);
+/** Return PYR_OK if a segment's last disk block before @end matches its checksum. Opens the
+ * segment's files itself. Recovery calls this before it undoes a torn write by restoring the block
+ * from a copy in the checkpoint. It leaves an intact block alone, because the block may have been
+ * repaired after the checkpoint copied it, and the copy would then be corrupt. */
+MUST_CHECK enum pyr_err segment_tail_verify(struct io *io,
+                                            const char *dir,
+                                            const struct segment_identity *identity,
+                                            const struct digest_entry *end,
+                                            struct pyr_error *reterr);
