@@ -388,6 +388,29 @@ TEST(shortage, while_the_wal_is_moved)
     sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
 }
 
+/* A directory that the start has created again must be synced, and known to have been lost. */
+TEST(shortage, while_a_lost_directory_is_synced)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    follow_config(shard_case_open_replica(&life));
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    life_crash();
+    sim_damage_delete_tree(disk, "/data/replica-0");
+
+    bool has_failed = true;
+    for (uint64_t nth = 1; has_failed; nth++) {
+        life_init(sim_disk_copy(disk), &settings);
+        sim_fault_add(life.sim,
+                      &(struct sim_fault){.kind = SIM_SYNC_DIR, .nth = nth, .error = EMFILE});
+        CHECK(shard_case_open(&life) != PYR_OK || life.shard->partitions->has_lost_dir);
+        has_failed = sim_fault_count(life.sim) > 0;
+        life_crash();
+        sim_disk_destroy(life.disk);
+    }
+    sim_disk_destroy(disk);
+}
+
 /* -- After the start -- */
 
 TEST(shortage, while_a_shard_is_saved_is_transient)

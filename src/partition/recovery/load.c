@@ -439,8 +439,8 @@ static enum pyr_err inline_recover(struct log_load *load)
     return PYR_OK;
 }
 
-/* Create a replica's directory again if it is gone, and return whether that happened. Its files
- * are then repaired like any other missing ones. */
+/* Create a replica's directory again if it is gone, and return whether that happened. The caller
+ * must then sync its parent. Its files are repaired like any other missing ones. */
 static bool dir_recreate(const struct log_load *load)
 {
     const struct dir *data_dir = load->shard->dir;
@@ -459,7 +459,7 @@ static bool dir_recreate(const struct log_load *load)
         is_only_copy(load->shard, &load->state) && !wal_has_whole_log(load)) {
         return false;
     }
-    return io_create_dir(io, dir) == 0 && io_dir_sync(io, data_dir->path, NULL) == PYR_OK;
+    return io_create_dir(io, dir) == 0;
 }
 
 /* Repair a log's partition.metadata from the checkpoint. Return whether it was damaged. */
@@ -596,6 +596,9 @@ static enum pyr_err load_partition(struct log_load *load)
     const struct log_state *state = &load->state;
     bool has_install_file = false;
     bool has_lost_dir = dir_recreate(load);
+    if (has_lost_dir) {
+        TRY(io_dir_commit(load->shard->io, load->shard->dir->path, &load->error));
+    }
     bool is_repaired = metadata_repair(load);
     if (state->is_inline && !MUTANT(inline_dir_ignored)) {
         TRY(inline_recover(load));
