@@ -19,6 +19,7 @@ struct wal_inspect {
     struct wal_replay replay;
     uint64_t rejected_sequence; /* See wal_inspect_reject(); 0 if there is none. */
     struct pyr_error rejection;
+    struct pyr_error shortage; /* Why wal_inspect_entry() has stopped early, if it has. */
     bool is_ended;
     bool is_rest_begun;
     struct wal_inspect_end end;
@@ -233,12 +234,21 @@ enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
     return wal_replay_discard_if_torn(&inspect->replay, ret_is_torn, reterr);
 }
 
+static enum pyr_err check_shortage(const struct wal_inspect *inspect, struct pyr_error *reterr)
+{
+    if (inspect->shortage.code != PYR_OK) {
+        return err_set(reterr, inspect->shortage.code, "%s", inspect->shortage.message);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                const struct wal_flush_header **ret_header,
                                struct pyr_error *reterr)
 {
     struct pyr_error error = inspect->rejection;
     *ret_header = NULL;
+    TRY(check_shortage(inspect, reterr));
     enum pyr_err err;
     if (inspect->replay.link.sequence + 1 == inspect->rejected_sequence) {
         err = PYR_ERR_CORRUPT;
@@ -264,7 +274,13 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
     if (!wal_replay_entry(&inspect->replay, &view)) {
         return false;
     }
-    if (wal_replay_expand(&inspect->replay, &view, NULL) != PYR_OK) {
+    struct pyr_error error;
+    enum pyr_err err = wal_replay_expand(&inspect->replay, &view, &error);
+    if (err_is_shortage(err)) {
+        inspect->shortage = error;
+        return false;
+    }
+    if (err != PYR_OK) {
         inspect->replay.entry.entry.parts[0].count = 0;
     }
     *ret_entry = (struct wal_inspect_entry){
@@ -310,6 +326,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
 {
     ASSERT(inspect->is_ended);
 
+    TRY(check_shortage(inspect, reterr));
     if (!inspect->is_rest_begun) {
         inspect->is_rest_begun = true;
         wal_replay_scan_start(&inspect->replay);

@@ -98,7 +98,8 @@ MUST_CHECK enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
                                                     struct pyr_error *reterr);
 
 /** Read the next intact entry of the current WAL flush (one group-commit write), or return false if
- * there is none. Its payload is valid until the next WAL flush is read. */
+ * there is none. Its payload is valid until the next WAL flush is read. Also returns false if there
+ * is no memory to decompress the entry; reading the next flush then fails. */
 bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *ret_entry);
 
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */

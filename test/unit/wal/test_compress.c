@@ -5,6 +5,7 @@
 #include "io/testing.h"
 #include "unit/wal/wal_case.h"
 #include "wal/compress.h"
+#include "wal/inspect.h"
 #include "wal/internal.h"
 
 enum { BATCH_BYTES = 16 << 10 };
@@ -46,6 +47,56 @@ TEST(compress, applies_only_on_a_slow_device_and_if_allowed)
     CHECK_INT(append_and_replay(DISK_BYTES_PER_S_MAX, false), 0);
     CHECK_INT(append_and_replay(DISK_FAST_BYTES_PER_S, true), 0);
     CHECK_INT(append_and_replay(0, true), 0);
+}
+
+/* Count the bytes that an inspection of @c finds in appends. With @rewinds, read the WAL as a
+ * repair of segments does. */
+static enum pyr_err count_inspected(struct wal_case *c, bool rewinds, size_t *ret_bytes)
+{
+    struct wal_inspect *inspect = NULL;
+    const struct wal_flush_header *header = NULL;
+    enum pyr_err err;
+
+    TRY(wal_inspect_open(c->io, c->options.dir, c->options.dir, NULL, &inspect, NULL));
+    if (rewinds) {
+        wal_inspect_rewind(inspect);
+    }
+    do {
+        err = rewinds ? wal_inspect_next_lost(inspect, &header, NULL)
+                      : wal_inspect_flush(inspect, &header, NULL);
+        struct wal_inspect_entry found;
+        while (err == PYR_OK && header && wal_inspect_entry(inspect, &found)) {
+            *ret_bytes += found.entry.kind == WAL_ENTRY_APPEND ? found.entry.parts[0].count : 0;
+        }
+    } while (err == PYR_OK && header);
+    wal_inspect_close(inspect);
+    return err;
+}
+
+/* The entry may be the last copy of its records. */
+TEST(compress, hides_no_entry_from_an_inspection_that_lacks_memory)
+{
+    struct disk_scheduler disk = {.bytes_per_s = DISK_BYTES_PER_S_MAX};
+    struct wal_case c;
+    wal_case_init(&c);
+    c.options.scheduler = &disk;
+    wal_case_start(&c);
+    wal_allow_compression(c.wal);
+    wal_case_wait(&c, wal_case_append(&c, "large", BATCH_BYTES));
+    CHECK(c.wal->counters.bytes_saved > 0);
+    wal_case_stop(&c);
+
+    for (int rewinds = 0; rewinds <= 1; rewinds++) {
+        const uint64_t failed = io_failed_allocations(c.io);
+        for (uint64_t nth = 1; io_failed_allocations(c.io) == failed + nth - 1; nth++) {
+            size_t bytes = 0;
+            io_testing_fail_allocation(c.io, nth);
+            enum pyr_err err = count_inspected(&c, rewinds, &bytes);
+            CHECK(err == PYR_OK ? bytes == BATCH_BYTES : err == PYR_ERR_NO_MEMORY);
+        }
+    }
+    io_testing_fail_allocation(c.io, 0);
+    wal_case_deinit(&c);
 }
 
 TEST(compress, gives_up_on_a_batch_that_starts_with_random_bytes)
