@@ -413,6 +413,7 @@ static void on_diverged(struct consensus *consensus,
 
     bool is_new = response->position > 0 && response->position > matched &&
                   response->position <= consensus->epochs.offset_end &&
+                  response->epoch_end.end >= 0 &&
                   (!progress->is_probing || response->position == progress->next);
     if (!is_new || stop_if_ahead(consensus, response, member, now_ns)) {
         return;
