@@ -196,7 +196,7 @@ static bool checkpoint_is_due(struct shard *shard)
     if (shard->is_space_low && usage.files_used > 2) {
         return true; /* Disk space is low, and a checkpoint lets the WAL reuse its files. */
     }
-    return 2 * files > usage.files_max && files > 1;
+    return 2 * files > usage.files_max;
 }
 
 /* Return how much may be appended before a checkpoint that starts now runs at full speed: half of

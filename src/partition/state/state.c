@@ -280,9 +280,7 @@ void partition_state_truncate(struct partition_state *state, int64_t offset)
     if (!state->is_known || offset >= state->conditions.offset_end) {
         return;
     }
-    bool can_undo = offset >= state->conditions.undo_start &&
-                    offset >= state->producers.undo_start &&
-                    offset >= state->conditions.committed && offset >= state->tier.committed_end;
+    bool can_undo = offset >= state->conditions.committed && offset >= state->tier.committed_end;
     if (!can_undo || !producers_truncate(&state->producers, offset) ||
         !conditions_truncate(&state->conditions, offset)) {
         partition_state_clear(state);
