@@ -145,6 +145,40 @@ TEST(checkpoint_entry, rejects_impossible_bounds)
     }
 }
 
+/* Recovery rebuilds lost files from these fields, and compaction purges by them. */
+TEST(checkpoint_entry, rejects_impossible_boundaries_and_spans)
+{
+    static const struct log_state rows[] = {
+        {.has_boundaries = true, .purged_to = 2, .purged_marker_span = 2}, /* Valid. */
+        {.has_boundaries = true, .first.internal_count = -1},
+        {.has_boundaries = true, .first = {.offset = 1, .internal_count = 2}},
+        {.has_boundaries = true, .first.epoch = -2},
+        {.has_boundaries = true, .uncompacted.epoch = -2},
+        {.purged_to = 2, .purged_marker_span = 3},
+        {.purged_marker_span = -1, .retaining_to = 2, .retaining_marker_span = 1},
+        {.retaining_to = 2, .retaining_marker_span = 3},
+        {.retaining_to = 2, .retaining_since_ms = -1},
+        {.tombstones_end = -1, .markers_end = 1},
+        {.tombstones_end = 1, .markers_end = -1},
+        {.record_start = {-1}},
+        {.internal_count = -1},
+        {.tier_mark = {.phase = 1, .start = -1}},
+        {.is_inline = true},
+        {.is_inline = true, .is_replicated = true, .offset_end = 1},
+    };
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        uint8_t body[BODY_BYTES];
+        struct log_state state = rows[row];
+        size_t position = checkpoint_header_bytes();
+        state.name[0] = 'x';
+        const struct bytes encoded = {body, body_build(body, &state)};
+
+        CHECK_INT(checkpoint_entry_decode(encoded, &position, &state, NULL),
+                  row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+    }
+}
+
 /* A truncated body must fail at every length, without reading past its end. */
 TEST(checkpoint_entry, refuses_every_truncation)
 {

@@ -94,6 +94,31 @@ TEST(membership, round_trips)
     CHECK(!config_history_read((struct bytes){text, sizeof golden}, &read));
 }
 
+/* The counts index arrays of a fixed size, and the text is long enough for any of them. */
+TEST(membership, rejects_counts_and_flags_that_are_out_of_range)
+{
+    static const struct {
+        size_t position;
+        uint8_t value;
+    } rows[] = {{0, 0},
+                {0, QUORUM_CONFIGURATIONS_MAX + 1},
+                {1, QUORUM_VOTERS_MAX + 1},
+                {4, 2},
+                {5, QUORUM_LEARNERS_MAX + 1}};
+    const struct config_history_row joint = {.is_joint = true,
+                                             .config = config_of(1, 9, 0),
+                                             .next = config_of(5, 9, 9)};
+    uint8_t text[CONTROL_CONFIG_BYTES_MAX];
+    struct config_history_row read;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        size_t bytes = config_history_write(&joint, (struct bytes_mut){text, sizeof text});
+        text[rows[row].position] = rows[row].value;
+        CHECK(!config_history_read((struct bytes){text, bytes}, &read));
+    }
+    CHECK(!config_history_read((struct bytes){0}, &read));
+}
+
 /* MBS-1: truncation restores earlier configurations, and rows before the committed one are
  * dropped. */
 TEST(membership, follows_appends_and_truncations)

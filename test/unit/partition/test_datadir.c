@@ -361,6 +361,42 @@ TEST(dir_open, refuses_more_shards_than_it_can_open)
     fixture_close(&fixture);
 }
 
+/* A store that guessed its shard count or WAL generation would replay the wrong WALs. */
+TEST(dir_open, refuses_a_marker_with_an_invalid_line)
+{
+    static const char *const rows[][5] = {
+        {"2", "00112233445566778899aabbccddeeff", "1", "1", "ready"}, /* Valid. */
+        {"x", "00112233445566778899aabbccddeeff", "1", "1", "ready"},
+        {"2", "00112233445566778899aabbccddee", "1", "1", "ready"},
+        {"2", "00112233445566778899aabbccddeefg", "1", "1", "ready"},
+        {"2", "00112233445566778899aabbccddeeff", "0", "1", "ready"},
+        {"2", "00112233445566778899aabbccddeeff", "1x", "1", "ready"},
+        {"2", "00112233445566778899aabbccddeeff", "1", "4294967297", "ready"},
+        {"2", "00112233445566778899aabbccddeeff", "1", "1", "done"},
+        {"3", "00112233445566778899aabbccddeeff", "1", "1", "ready"}, /* It needs a wal-dir. */
+    };
+    struct fixture fixture = fixture_open();
+    CHECK_INT(mkdir(fixture.path, 0700), 0);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        char text[DIR_MARKER_BYTES_MAX];
+        struct dir dir;
+        (void)snprintf(text, sizeof text,
+                       "pyralog-store %s\nstorage %s\nshards %s\nwal-generation %s\nstate %s\n"
+                       "created-by 0.5.0\n",
+                       rows[row][0], rows[row][1], rows[row][2], rows[row][3], rows[row][4]);
+        (void)marker_add_checksum(text);
+        file_write(fixture.path, "pyralog.store", text);
+        file_write(fixture.path, "pyralog.store.copy", text);
+
+        CHECK_INT(dir_try(&fixture, &dir, NULL), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+        if (row == 0) {
+            dir_close(&dir);
+        }
+    }
+    fixture_close(&fixture);
+}
+
 /* Retention treats the segments of old stores differently, so a new marker must keep the
  * version. */
 TEST(dir_open, remembers_that_a_store_predates_the_expiry_clock)

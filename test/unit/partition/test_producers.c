@@ -659,6 +659,36 @@ TEST(producers, remember_a_single_batch_at_any_offset)
     end();
 }
 
+/* A first batch is usually stored in a short form, which has no space for these. */
+TEST(producers, remember_an_unusual_first_batch)
+{
+    static const struct producer_entry entries[] = {
+        {0, UINT16_MAX + 1, {0}, .sequence_count = UINT16_MAX + 1},
+        {0, 1, {0}, .sequence_count = 1, .refusal = 1},
+        {0, 1, {0}, .sequence_count = 5},
+        {INT64_C(1) << 33, (INT64_C(1) << 33) + 1, {1}, .sequence_count = 1},
+    };
+    struct producers *producers = begin();
+
+    for (size_t id = 0; id < COUNT_OF(entries); id++) {
+        const struct producer_entry *entry = &entries[id];
+        const struct producer_row row = {.id = (int64_t)id,
+                                         .offset_end = entry->offset_end,
+                                         .account = ANN,
+                                         .count = 1,
+                                         .next_slot = 1};
+        CHECK(producer_table_put(&producers->table, &row, entry, 0, PRODUCER_AFTER_ALL));
+
+        uint32_t index = producer_table_find(&producers->table, row.id);
+        const struct producer_entry found = producer_table_entry(&producers->table, index, 0);
+        CHECK_INT(found.offset_end, entry->offset_end);
+        CHECK_INT(found.record_offset.value, entry->record_offset.value);
+        CHECK_INT(found.sequence_count, entry->sequence_count);
+        CHECK_INT(found.refusal, entry->refusal);
+    }
+    end();
+}
+
 /* -- Encodings -- */
 
 /* Encode @producers as @plan says, and return the result of decoding that. */

@@ -5,6 +5,7 @@
  * The model log is an array of real batches. After appends, commits and truncations, the state is
  * compared with a full replay of that array.
  */
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/prng.h"
 #include "io/testing.h"
@@ -479,6 +480,47 @@ TEST(state, cannot_undo_an_expiry_record)
     CHECK_INT(state.producers.header.evicted.id, 1); /* PRD-5 */
     io_free(io, data);
     partition_state_clear(&state);
+    model_end();
+}
+
+/* A peer supplies snapshots too, so a valid checksum is not enough. */
+TEST(state, rejects_a_snapshot_with_an_impossible_field)
+{
+    static const struct {
+        size_t position;
+        int64_t value;
+    } rows[] = {
+        {48, 42},            /* A valid token. */
+        {24, -1},            /* The offset. */
+        {24, 3},             /* The offset, below the producers' end. */
+        {40, -1},   {40, 5}, /* The end of the data. */
+        {48, -2},            /* The token. */
+        {56, -1},   {56, 5}, /* The log start. */
+        {64, -1},   {64, 5}, /* Its record offset. */
+        {72, -1},   {72, 5}, /* The number of internal entries. */
+        {32, 1025},          /* The epoch, and no producer state. */
+    };
+    struct partition_state state;
+    size_t count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 4, 1025);
+    model_commit(&state, 4);
+    uint8_t *data = encode(&state, &count);
+    put_le64(data + 40, 0);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        uint8_t *field = data + rows[row].position;
+        const uint64_t original = get_le64(field);
+        put_le64(field, (uint64_t)rows[row].value);
+        put_le32(data + count - 4, checksum_crc32c(0, (struct bytes){data, count - 4}));
+        CHECK_INT(
+            partition_state_decode(&state, (struct bytes){data, count}, &log_id, &model.epochs, 4),
+            row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+        put_le64(field, original);
+    }
+    io_free(io, data);
     model_end();
 }
 

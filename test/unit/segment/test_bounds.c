@@ -3,9 +3,11 @@
  * Tests the maximum segment size, the digest entries at stride boundaries and the end of the
  * bypassed blocks (segment/append.c, segment/chain.c, segment/bypass.c).
  */
+#include "base/endian.h"
 #include "base/limits.h"
 #include "lib/case.h"
 #include "log_case.h"
+#include "record/batch.h"
 #include "segment/bypass.h"
 #include "segment/chain.h"
 #include "segment/internal.h"
@@ -82,6 +84,57 @@ TEST(segment_chain, refuses_a_batch_that_ends_past_four_gibibytes)
         const char *why = NULL;
         CHECK_INT(segment_chain_step(&info, data.data, (int64_t)data.count, &entry, &batch, &why),
                   excess == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+    }
+}
+
+/* The batch's checksum does not cover its offset, and headers are read before it is verified. */
+TEST(segment_batch_peek, refuses_offsets_that_are_negative_or_overflow)
+{
+    static const struct {
+        int64_t offset;
+        int32_t delta;
+    } rows[] = {{INT64_MAX - 3, 2} /* Valid. */, {INT64_MAX - 2, 2}, {-1, 2}, {0, -1}};
+
+    static uint8_t memory[4096];
+    struct log_case subject = {0};
+    const struct bytes data =
+        log_case_batch(&subject, (struct bytes_mut){memory, sizeof memory}, 0);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        struct segment_batch batch;
+        put_be64(memory + BATCH_OFFSET_POSITION, (uint64_t)rows[row].offset);
+        put_be32(memory + BATCH_LAST_OFFSET_DELTA_POSITION, (uint32_t)rows[row].delta);
+        CHECK_INT(segment_batch_peek(memory, (int64_t)data.count, &batch) == NULL, row == 0);
+    }
+}
+
+/* The .digest of another segment or log has valid checksums. */
+TEST(segment_digest_header, belongs_to_one_segment)
+{
+    const struct segment_identity rows[] = {{{{1}}, 10} /* Its own. */, {{{2}}, 10}, {{{1}}, 11}};
+    struct segment_digest_header header = {.identity = rows[0]};
+    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES];
+    segment_digest_header_put(data, &header);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        CHECK_INT(segment_digest_header_get(data, &rows[row], &header),
+                  row == 0 ? PYR_OK : PYR_ERR_FOREIGN);
+    }
+}
+
+/* Record offsets are computed from the internal count, and would be negative or too high. */
+TEST(digest_entry, refuses_an_impossible_internal_count)
+{
+    static const int64_t counts[] = {10 /* Valid. */, 11, -1};
+    const struct segment_identity identity = {0};
+    uint8_t data[DIGEST_ENTRY_BYTES];
+
+    for (size_t row = 0; row < COUNT_OF(counts); row++) {
+        struct digest_entry entry = {.kind = DIGEST_ENTRY_INDEX,
+                                     .offset = 10,
+                                     .internal_count = counts[row]};
+        digest_entry_put(data, &identity, 1, &entry);
+        CHECK_INT(digest_entry_get(data, &identity, 1, &entry), row == 0);
     }
 }
 

@@ -4,6 +4,7 @@
  * damage.
  */
 #include "base/bytes.h"
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/prng.h"
 #include "lib/case.h"
@@ -37,6 +38,41 @@ TEST(format, writes_the_file_header_as_documented)
     CHECK_INT(got.slot, 5);
     CHECK_INT(got.generation, 0x0807);
     CHECK_INT(got.identity.shard, identity.shard);
+}
+
+/* Positions are computed from these fields, so a valid checksum is not enough. */
+TEST(format, rejects_an_impossible_file_header)
+{
+    enum { CHECKED_BYTES = WAL_FILE_HEADER_BYTES - 8 };
+
+    static const struct {
+        uint64_t generation;
+        uint64_t file_bytes;
+        uint16_t units; /* The length of a file that is still short. */
+    } rows[] = {
+        {1, MIB, 1}, /* Valid. */
+        {0, MIB, 0},
+        {UINT64_MAX / MIB, MIB, 0},
+        {1, 0, 0},
+        {1, WAL_FILE_BYTES_MIN - BLOCK_BYTES, 0},
+        {1, WAL_FILE_BYTES_MAX + BLOCK_BYTES, 0},
+        {1, MIB + 1, 0},
+        {1, MIB, MIB / WAL_GROWTH_UNIT_BYTES},
+    };
+
+    static uint8_t block[BLOCK_BYTES];
+    struct wal_file_header header = {.identity = identity, .generation = 1};
+    wal_file_header_encode(&header, block);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        put_le16(block + 6, rows[row].units);
+        put_le64(block + 32, rows[row].generation);
+        put_le64(block + 40, rows[row].file_bytes);
+        put_le64(block + CHECKED_BYTES,
+                 checksum_hash64(WAL_FILE_MAGIC, (struct bytes){block, CHECKED_BYTES}));
+        CHECK_INT(wal_file_header_decode(block, &header),
+                  row == 0 ? WAL_HEADER_GOOD : WAL_HEADER_BAD);
+    }
 }
 
 /* The pinned checksum detects any change to the seed or the layout. */
