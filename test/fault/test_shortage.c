@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/checksum.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "fault/shard_case.h"
@@ -95,6 +96,9 @@ static int64_t summarize_store(const struct settings *settings, char *summary)
         if (!settings->skips_margin) {
             strbuf_format(&text, ", end %" PRId64 ", digest %" PRIx64, log->offset_end,
                           segment_log_end(log->segments).digest);
+            strbuf_format(
+                &text, ", last block %" PRIx32,
+                checksum_crc32c(0, (struct bytes){log->flush.tail, log->flush.tail_bytes}));
         }
         ends += log->offset_end;
     }
@@ -253,6 +257,21 @@ TEST(shortage, while_uncommitted_batches_are_loaded)
     sweep_recovery(disk, &settings);
 }
 
+/* The checkpoint has copied a damaged last block, which was then repaired in the segment. */
+TEST(shortage, while_the_last_block_is_compared_with_the_checkpoint)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    struct partition *replica = shard_case_open_replica(&life);
+    follow_config(replica);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    replica->flush.tail[replica->flush.tail_bytes - 1] ^= 1;
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    life_crash();
+
+    sweep_recovery(disk, &settings);
+}
+
 /* The checkpoint still lists the restored log as deleted, so only its state file describes it. */
 TEST(shortage, while_deleted_and_restored_logs_are_found)
 {
@@ -367,6 +386,29 @@ TEST(shortage, while_the_wal_is_moved)
     shard_case_end(&life);
 
     sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
+}
+
+/* A directory that the start has created again must be synced, and known to have been lost. */
+TEST(shortage, while_a_lost_directory_is_synced)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 0);
+    follow_config(shard_case_open_replica(&life));
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    life_crash();
+    sim_damage_delete_tree(disk, "/data/replica-0");
+
+    bool has_failed = true;
+    for (uint64_t nth = 1; has_failed; nth++) {
+        life_init(sim_disk_copy(disk), &settings);
+        sim_fault_add(life.sim,
+                      &(struct sim_fault){.kind = SIM_SYNC_DIR, .nth = nth, .error = EMFILE});
+        CHECK(shard_case_open(&life) != PYR_OK || life.shard->partitions->has_lost_dir);
+        has_failed = sim_fault_count(life.sim) > 0;
+        life_crash();
+        sim_disk_destroy(life.disk);
+    }
+    sim_disk_destroy(disk);
 }
 
 /* -- After the start -- */
