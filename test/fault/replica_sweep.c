@@ -92,7 +92,7 @@ static bool run_once(const struct trio_sweep *sweep, uint64_t nth, struct trio_s
 struct trio_sweep_result trio_sweep_run(const struct trio_sweep *sweep)
 {
     struct trio_sweep_result result = {0};
-    struct test_replica saved[REPLICAS];
+    static struct test_replica saved[REPLICAS];
     bool has_fault = true;
 
     trio.runs_in_turns = true;
