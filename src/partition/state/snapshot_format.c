@@ -83,9 +83,10 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     ASSERT(epochs->offset_end >= state->conditions.committed);
 
     struct conditions conditions = state->conditions;
-    bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
-                          conditions_truncate(&conditions, conditions.committed); /* FOL-3 */
-    if (!is_rolled_back || state->tier.committed_end > conditions.committed) {
+    int64_t committed = MAX(conditions.committed, options.is_for_peer ? state->loaded_end : 0);
+    bool is_rolled_back =
+        MUTANT(snapshot_ahead_of_log) || conditions_truncate(&conditions, committed); /* FOL-3 */
+    if (!is_rolled_back || state->tier.committed_end > committed) {
         return NULL;
     }
     if (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer) {
@@ -228,6 +229,7 @@ enum pyr_err partition_state_decode(struct partition_state *state,
         return PYR_ERR_OUT_OF_RANGE;
     }
     partition_state_start(state, offset, committed);
+    state->loaded_end = offset;
     state->conditions.last_data_offset = data_end;
     state->conditions.token = token;
     state->conditions.start = start;

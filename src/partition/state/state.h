@@ -78,6 +78,9 @@ struct partition_state {
     uint64_t seed;                 /* For the hash table of producers. */
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
+    /* The offset of the snapshot that the state was loaded from, or 0. It is committed, although
+     * the replica may have forgotten that in a crash. */
+    int64_t loaded_end;
     /* The end of the last transactional batch or marker applied since the state was loaded, or 0.
      * A truncation does not lower it. */
     int64_t transactional_end;
@@ -140,7 +143,8 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 struct snapshot_options {
     /* True if the snapshot is sent to another replica, and so must fit into one message. Such a
      * snapshot may also reflect an uncommitted expiry of producers. Waiting for that commit could
-     * deadlock, because the commit may need the receiving replica. */
+     * deadlock, because the commit may need the receiving replica. For the same reason, it does not
+     * wait for the commit offset to reach `loaded_end`. */
     bool is_for_peer;
 };
 

@@ -419,6 +419,33 @@ TEST(state, rejects_a_snapshot_that_does_not_match_the_log)
     model_end();
 }
 
+/* The commit offset may be unable to advance until a peer has got the snapshot. */
+TEST(state, passes_on_a_snapshot_that_is_ahead_of_the_commit_offset)
+{
+    const struct snapshot_options for_peer = {.is_for_peer = true};
+    struct partition_state state;
+    size_t count = 0;
+    size_t sent_count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    for (int batch = 0; batch < 4; batch++) {
+        put_records(&state, 1, 1, 1025);
+    }
+    model_commit(&state, 3);
+    uint8_t *data = encode(&state, &count);
+    const struct bytes snapshot = {data, count};
+    CHECK_INT(partition_state_decode(&state, snapshot, &log_id, &model.epochs, 1), PYR_OK);
+
+    uint8_t *sent = partition_state_encode(&state, &log_id, &model.epochs, for_peer, &sent_count);
+
+    CHECK(sent && bytes_equal((struct bytes){sent, sent_count}, snapshot));
+    partition_state_clear(&state);
+    io_free(io, sent);
+    io_free(io, data);
+    model_end();
+}
+
 TEST(state, rejects_a_damaged_snapshot)
 {
     struct partition_state state;
