@@ -11,10 +11,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/endian.h"
 #include "record/iterator.h"
 #include "record/marker.h"
 #include "sim/cluster_repair/internal.h"
 #include "sim/io/damage.h"
+#include "wal/format.h"
 
 enum sim_txn_log copies_log_of(const char *path)
 {
@@ -183,6 +185,10 @@ static void widen_wound(struct run *run, struct wound *wound)
     if (wound->undoes_compaction) {
         wound->position = 0;
     }
+    /* The page: a start on a full disk cannot write a segment again, as an old .log may require. */
+    if (wound->is_stale && run->states[wound->node].is_full) {
+        wound->position = 0;
+    }
     /* The page: damage in a segment that was rewritten can cost its whole interval. */
     if (is_rewritten(run, &index)) {
         wound->position -= RUN_INTERVAL_BYTES;
@@ -322,23 +328,26 @@ bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_
 
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path)
 {
-    int64_t last_end = 0;
+    enum { FLUSH_POSITION_POSITION = 8 }; /* See wal/format.h. */
+    const struct bytes_mut file = sim_damage_read(cluster_sim_disk(run->cluster, number), path);
+    struct wal_file_header owner;
+    uint64_t newest = 0;
     int64_t proven_end = 0;
-    const struct copies *newest = NULL;
 
-    /* The clients wait for each response, so two of their batches are in different flushes. The
-     * file may have been recycled, so its newest batches need not be its last. */
-    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-        if (!has_newer_record(&scan, newest)) {
-            continue;
+    bool has_owner =
+        file.count >= BLOCK_BYTES && wal_file_header_decode(file.data, &owner) == WAL_HEADER_GOOD;
+    /* The file may have been recycled, so its newest flush need not be its last. */
+    for (size_t at = 0; has_owner && at + WAL_FLUSH_HEADER_BYTES <= file.count; at += BLOCK_BYTES) {
+        uint64_t position = get_le64(file.data + at + FLUSH_POSITION_POSITION);
+        struct wal_flush_header flush;
+        if (position > newest && position % BLOCK_BYTES == 0 &&
+            wal_flush_header_decode(&owner.identity, position, file.data + at, &flush)) {
+            newest = position;
+            proven_end = (int64_t)at - (int64_t)(position - flush.durable_upto);
         }
-        newest = scan.found[0];
-        if (scan.position / BLOCK_BYTES > last_end / BLOCK_BYTES) {
-            proven_end = last_end;
-        }
-        last_end = scan.position_end;
     }
-    return proven_end;
+    free(file.data);
+    return MAX(proven_end, 0);
 }
 
 /* -- The audit -- */

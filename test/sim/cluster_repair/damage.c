@@ -122,8 +122,8 @@ static void draw_harm(struct run *run, struct strike *strike)
     }
     enum sim_txn_log log = copies_log_of(wound->path);
     bool is_compacted = log == SIM_TXN_COMPACTED || log == SIM_TXN_TABLE;
-    wound->undoes_compaction =
-        strike->harm == STALENESS && is_segment && is_compacted && run->nodes == 1;
+    wound->is_stale = strike->harm == STALENESS;
+    wound->undoes_compaction = wound->is_stale && is_segment && is_compacted && run->nodes == 1;
     wound->position_end = INT32_MAX;
     if (strike->harm == FLIP) {
         wound->position_end = wound->position + 1;
@@ -178,9 +178,7 @@ static bool may_look_torn(struct run *run, const struct strike *strike)
     const struct wound *wound = &strike->wound;
 
     return fnmatch("*.wal", wound->path, 0) == 0 && strike->harm < TRUNCATION &&
-           wound->position_end >
-               (int64_t)align_up((uint64_t)copies_proven_end(run, wound->node, wound->path),
-                                 BLOCK_BYTES);
+           wound->position_end > copies_proven_end(run, wound->node, wound->path);
 }
 
 /* Return whether @strike would leave a single node with a .log from before a compaction, and

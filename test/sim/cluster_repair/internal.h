@@ -77,6 +77,7 @@ struct wound {
     enum sim_txn_log log;
     int64_t raw;
     int64_t raw_end;
+    bool is_stale;          /* The file was replaced with an older version. */
     bool undoes_compaction; /* A single node may have got back a .log from before a compaction. */
 };
 
@@ -209,8 +210,7 @@ void copies_note_wound(struct run *run, struct wound wound);
 /** Find the records and markers that have no intact copy now. */
 void copies_audit(struct run *run);
 
-/** Return the end of the last batch in the WAL file @path that a later flush proves durable, or
- * 0. */
+/** Return the position in the WAL file @path up to which its newest flush proves it durable. */
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path);
 
 /** Note that a node cannot combine its replica of @log with another one. */
