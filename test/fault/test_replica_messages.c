@@ -53,35 +53,91 @@ TEST(replica_messages, refuses_batches_in_a_vote_request)
     trio_deinit();
 }
 
-/* A leader that was reverted to a snapshot has written other batches in the same epoch. A follower
- * that has restarted since does not know that its last batch is from that leader. */
-TEST(replica_messages, never_appends_a_batch_that_spans_the_log_end)
+/* Build a batch of @count records in @memory. */
+static struct bytes_mut batch_of(struct bytes_mut memory, int count)
 {
-    uint8_t memory[200];
     struct builder builder;
-    int leader = begin(1);
-    struct test_replica *node = &trio.nodes[(leader + 1) % REPLICAS];
-    struct peer_msg msg = message_from(leader, CONSENSUS_APPEND);
-    int32_t epoch = msg.message.epoch;
-    int64_t end = node->log->offset_end;
-    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    for (int count = 0; count < 2; count++) {
+
+    builder_init(&builder, memory);
+    for (int index = 0; index < count; index++) {
         CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
     }
-    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
-    batch_set_offset_and_epoch(batch, end - 1, epoch);
+    return builder_seal(&builder, &BATCH_IDENTITY_NONE);
+}
+
+/* Let replica @number receive @msg with one batch that is as @declared. */
+static void receive_batch(int number, struct peer_msg msg, struct consensus_batches declared)
+{
+    uint8_t memory[200];
+    const struct bytes_mut batch = batch_of((struct bytes_mut){memory, sizeof memory},
+                                            (int)(declared.offset_end - declared.before.end));
+
+    batch_set_offset_and_epoch(batch, declared.before.end, declared.epoch);
     msg.batches = (struct bytes){batch.data, batch.count};
-    msg.message.as.batches = (struct consensus_batches){.before = {epoch, end - 1},
-                                                        .epoch = epoch,
-                                                        .offset_end = end + 1};
+    msg.message.as.batches = declared;
+    CHECK_INT(replica_receive(trio.nodes[number].replica, &msg, NULL), PYR_OK);
+}
 
-    CHECK_INT(replica_receive(node->replica, &msg, NULL), PYR_OK);
-    CHECK_INT(replica_health(node->replica, NULL), PYR_OK);
-    node->replica->consensus.follower.matched = 0;
-    CHECK_INT(replica_receive(node->replica, &msg, NULL), PYR_OK);
+/* RPL-13. The followers have a batch that the leader forgot when it was reverted to a snapshot.
+ * After a restart, they no longer know that it came from this leader. */
+TEST(replica_messages, exposes_a_leader_whose_batch_spans_the_log_end)
+{
+    struct replica_proposal proposal;
+    struct bytes_mut space;
+    int leader = begin(1);
+    struct replica *reverted = trio.nodes[leader].replica;
+    const struct peer_msg msg = message_from(leader, CONSENSUS_APPEND);
+    int32_t epoch = msg.message.epoch;
+    int64_t end = trio.nodes[leader].log->offset_end;
+    for (int step = 1; step < REPLICAS; step++) {
+        int follower = (leader + step) % REPLICAS;
+        receive_batch(follower, msg,
+                      (struct consensus_batches){.before = {epoch, end},
+                                                 .epoch = epoch,
+                                                 .offset_end = end + 1});
+        trio_stop(follower, false);
+        trio_start(follower);
+    }
 
-    CHECK_INT(replica_health(node->replica, NULL), PYR_ERR_FAILED);
-    CHECK_INT(node->log->offset_end, end);
+    CHECK_INT(replica_reserve(reverted, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_append(reverted, batch_of(space, 2).count, 0, &proposal, NULL), PYR_OK);
+    replica_unreserve(reverted);
+    CHECK_INT(proposal.offset, end);
+    for (int tick = 0; replica_health(reverted, NULL) == PYR_OK; tick++) {
+        CHECK(tick < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+
+    CHECK(strstr(reverted->failure.message, "gone on without this one's 2 records"));
+    for (int step = 1; step < REPLICAS; step++) {
+        const struct test_replica *node = &trio.nodes[(leader + step) % REPLICAS];
+        CHECK_INT(replica_health(node->replica, NULL), PYR_OK);
+        CHECK_INT(node->log->offset_end, end + 1);
+    }
+    trio_deinit();
+}
+
+TEST(replica_messages, never_appends_a_batch_that_spans_the_truncated_log_end)
+{
+    int leader = begin(1);
+    int follower = (leader + 1) % REPLICAS;
+    struct peer_msg msg = message_from(leader, CONSENSUS_APPEND);
+    int32_t epoch = msg.message.epoch;
+    int64_t end = trio.nodes[follower].log->offset_end;
+    msg.message.epoch = epoch_of(epoch_round(epoch) + 1, epoch_node(epoch));
+    receive_batch(follower, msg,
+                  (struct consensus_batches){.before = {epoch, end},
+                                             .epoch = msg.message.epoch,
+                                             .offset_end = end + 1});
+
+    msg.message.epoch = epoch_of(epoch_round(epoch) + 2, epoch_node(epoch));
+    receive_batch(follower, msg,
+                  (struct consensus_batches){.before = {epoch, end - 1},
+                                             .epoch = epoch,
+                                             .offset_end = end + 1});
+
+    CHECK(strstr(trio.nodes[follower].replica->failure.message, "have no boundary"));
+    CHECK_INT(trio.nodes[follower].log->offset_end, end);
     trio_deinit();
 }
 

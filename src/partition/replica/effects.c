@@ -70,6 +70,7 @@ static enum pyr_err run_append(struct replica *replica,
         *batches = bytes_after(*batches, header.bytes);
         header = batch_header_of(*batches);
     }
+    /* A peer can make this log end inside one of its batches, by having it truncated first. */
     if (header.base_offset != replica->partition->offset_end) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "log '%s': the leader's batches of epoch %" PRId32

@@ -151,16 +151,14 @@ static enum pyr_err msg_dispatch(struct replica *replica,
     return PYR_OK;
 }
 
-/* Return whether a batch in the APPEND @msg spans the end of what this follower has already
- * received from the same leader. Only a leader that was reverted to a snapshot sends one. */
-static bool spans_received_end(const struct replica *replica, const struct peer_msg *msg)
+/* Return whether a batch in the APPEND @msg spans the end of this replica's log, and has the epoch
+ * of its last batch. That epoch's leader was then reverted to a snapshot, and the logs differ. */
+static bool spans_log_end(const struct replica *replica, const struct peer_msg *msg)
 {
-    const struct consensus *consensus = &replica->consensus;
-    int64_t end = consensus->epochs.offset_end;
-    bool is_from_leader = consensus->role == CONSENSUS_FOLLOWER &&
-                          msg->message.epoch == consensus->promised_epoch &&
-                          consensus->follower.matched == end;
-    if (!is_from_leader || msg->message.as.batches.before.end >= end) {
+    const struct consensus_batches *declared = &msg->message.as.batches;
+    const struct epoch_row *last = epochs_last(&replica->consensus.epochs);
+    int64_t end = replica->consensus.epochs.offset_end;
+    if (declared->before.end >= end || !last || last->epoch != declared->epoch) {
         return false;
     }
 
@@ -203,11 +201,14 @@ static enum pyr_err msg_route(struct replica *replica,
         }
         return PYR_OK;
     }
-    if (kind == CONSENSUS_APPEND && spans_received_end(replica, msg)) {
-        /* Treat it as a probe. The response shows the leader that the logs differ (RPL-13). */
+    if (kind == CONSENSUS_APPEND && spans_log_end(replica, msg)) {
+        /* Treat it as a probe of the log end. The hash in the response shows the leader that the
+         * logs differ (RPL-13). */
         struct peer_msg probe = *msg;
+        struct consensus_batches *declared = &probe.message.as.batches;
         probe.batches = (struct bytes){0};
-        probe.message.as.batches.offset_end = probe.message.as.batches.before.end;
+        declared->offset_end = replica->consensus.epochs.offset_end;
+        declared->before = (struct quorum_position){declared->epoch, declared->offset_end};
         return msg_dispatch(replica, &probe, reterr);
     }
     return msg_dispatch(replica, msg, reterr);
