@@ -265,8 +265,8 @@ static bool can_start(const struct segment_read *want,
            digest_entry_record_offset(after) > want->offset;
 }
 
-/* Advance to the batch that holds the requested offset, or to the end. */
-static enum pyr_err seek_offset(struct reader *reader)
+/* Advance to the batch that holds the requested offset and describe it, or advance to the end. */
+static enum pyr_err seek_offset(struct reader *reader, struct segment_batch *ret_batch)
 {
     const struct segment_info *info = &reader->view->info;
     TRY(choose_start(reader));
@@ -283,8 +283,7 @@ static enum pyr_err seek_offset(struct reader *reader)
         const uint8_t *header = NULL;
         TRY(current_header(reader, &header));
         struct digest_entry before = reader->point;
-        struct segment_batch batch;
-        TRY(step_over(reader, header, &batch));
+        TRY(step_over(reader, header, ret_batch));
         if (can_start(reader->want, &before, &reader->point)) {
             reader->point = before;
             return PYR_OK;
@@ -316,34 +315,28 @@ static enum pyr_err extend_data_window(struct reader *reader, size_t count)
     return err;
 }
 
-/* Load the data to return: up to the size limit, but at least one whole batch. */
-static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
+/* Load the data to return: up to the size limit, but at least the first batch of @first_bytes. */
+static enum pyr_err fetch(struct reader *reader, uint32_t first_bytes, struct bytes *ret_data)
 {
     struct segment_view *view = reader->view;
     const struct segment_read *want = reader->want;
-    const uint8_t *header = NULL;
-    struct segment_batch batch;
-    TRY(current_header(reader, &header));
-    int64_t left = (int64_t)view->info.end.position - reader->point.position;
-    const char *why = segment_batch_peek(header, left, &batch);
-    if (why) {
-        return report_corruption(reader, why);
-    }
-    size_t count = MAX(want->bytes_max, batch.bytes);
-    count = MIN((size_t)left, count);
+    size_t left = view->info.end.position - reader->point.position;
+    size_t count = MAX(want->bytes_max, first_bytes);
+    count = MIN(left, count);
     if (is_zero_copy(view)) {
-        *ret_data = (struct bytes){.data = header, .count = count};
+        *ret_data =
+            (struct bytes){.data = view->handle->log_map + reader->point.position, .count = count};
         return PYR_OK;
     }
-    if (want->buffer.count < batch.bytes) {
-        reader->run->bytes_needed = batch.bytes;
+    if (want->buffer.count < first_bytes) {
+        reader->run->bytes_needed = first_bytes;
         return err_set(reader->reterr, PYR_ERR_TOO_LARGE,
-                       "a batch of %" PRIu32 " bytes does not fit the buffer of %zu", batch.bytes,
+                       "a batch of %" PRIu32 " bytes does not fit the buffer of %zu", first_bytes,
                        want->buffer.count);
     }
     count = MIN(want->buffer.count, count);
     struct window *data_window = &reader->data_window;
-    if (!window_holds(data_window, reader->point.position, batch.bytes)) {
+    if (!window_holds(data_window, reader->point.position, first_bytes)) {
         TRY(extend_data_window(reader, count));
     }
     size_t skipped = reader->point.position - data_window->position;
@@ -456,7 +449,8 @@ static enum pyr_err read_run(struct reader *reader)
 {
     const struct segment_info *info = &reader->view->info;
     struct segment_run *run = reader->run;
-    TRY(seek_offset(reader));
+    struct segment_batch first = {0};
+    TRY(seek_offset(reader, &first));
     struct digest_entry after = reader->point;
     run->internal_count = after.internal_count;
     run->epoch_before = after.epoch;
@@ -464,7 +458,7 @@ static enum pyr_err read_run(struct reader *reader)
     run->position = after.position;
     if (reader->point.position < info->end.position) {
         struct bytes data = {0};
-        TRY(fetch(reader, &data));
+        TRY(fetch(reader, first.bytes, &data));
         TRY(collect_batches(reader, data));
     }
     bool is_unwanted = run->batches == 0 && reader->point.position > after.position;

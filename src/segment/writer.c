@@ -480,9 +480,7 @@ enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error
     ASSERT(writer->stream.count == 0);
 
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        if (!writer->files[kind]) {
-            continue;
-        }
+        ASSERT(writer->files[kind]); /* Sealing has opened all files. */
         int errnum = io_sync(writer->io, writer->files[kind]);
         if (check_file_op(writer, kind, errnum, "sync", reterr) != PYR_OK) {
             /* A failed fsync is permanent, whatever its errno. */

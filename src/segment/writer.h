@@ -120,7 +120,7 @@ MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
 MUST_CHECK enum pyr_err segment_writer_seal(struct segment_writer *writer,
                                             struct pyr_error *reterr);
 
-/** Sync the files of the segment. */
+/** Sync the files of the segment, which @writer must have sealed. */
 MUST_CHECK enum pyr_err segment_writer_sync(struct segment_writer *writer,
                                             struct pyr_error *reterr);
 

@@ -224,9 +224,11 @@ static void find_next_gap(struct interval *interval)
 {
     if (!interval->has_intact_headers) {
         interval->gap_start = interval->gap_end = interval->after;
-    } else if (!split_by_checksums(interval, interval->gap_end)) {
-        interval->gap_end = interval->after; /* The last batch may have a wrong end offset. */
+        return;
     }
+    /* split_interval() has accepted the same headers, in the same buffer. */
+    bool is_intact = split_by_checksums(interval, interval->gap_end);
+    ASSERT(is_intact);
 }
 
 /* -- Intervals -- */
