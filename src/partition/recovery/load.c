@@ -365,9 +365,6 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     if (state->offset_end < end->offset) {
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
         state->entry_number = MAX(manifest.entry_number, state->entry_number);
-        if (!state->has_boundaries) {
-            state->loss_ms = 0;
-        }
         state->has_boundaries = true;
         state->first = manifest.start;
         state->uncompacted = *end;
@@ -618,7 +615,7 @@ static enum pyr_err load_partition(struct log_load *load)
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->damage_offset = known_damage(partition, load);
-    partition->loss_ms = state->has_boundaries ? state->loss_ms : 0;
+    partition->loss_ms = state->loss_ms;
     if (load->found.has_reassembled) {
         partition->has_restored_file = true;
     }
