@@ -17,6 +17,7 @@
 #include "record/marker.h"
 #include "segment/aborted.h"
 #include "segment/compaction/compact.h"
+#include "segment/compaction/compact_internal.h"
 #include "segment/compaction/offset_map.h"
 #include "segment/internal.h"
 #include "segment/repair/fill_file.h"
@@ -603,6 +604,22 @@ TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
 }
 
 /* SEG-6 */
+TEST(segment_recreate, ends_if_the_log_is_reset_during_the_pass)
+{
+    struct fixture fixture;
+    setup(&fixture);
+    struct segment_log *log = fixture.log.log;
+    delete_segment(&fixture, 0);
+    CHECK_INT(recreate_step(&fixture), PYR_OK);
+    CHECK_INT(segment_log_reset_check(log, NULL), PYR_OK);
+    segment_log_reset(log, &(struct segment_end){.segment = RECORDS, .offset = RECORDS});
+
+    CHECK(!segment_recreate_plan(log, &(struct segment_recreate){0}));
+
+    CHECK(!segment_recreate_is_due(log));
+    teardown(&fixture);
+}
+
 TEST(segment_recreate, fails_the_log_if_lost_batches_are_past_the_checkpoint)
 {
     struct fixture fixture;
@@ -721,6 +738,40 @@ TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
         CHECK_INT(iter.header.producer_id, 7);
         CHECK_INT((iter.header.attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) == 0, settles);
         free(file);
+        teardown(&fixture);
+    }
+}
+
+/* A copy, or a batch that is compressed again, may be larger than the original. The second batch is
+ * the copy, and the third is an original. */
+TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
+{
+    static uint8_t memory[BLOCK_BYTES];
+
+    for (int64_t offset = BATCH_RECORDS; offset <= 2 * BATCH_RECORDS; offset += BATCH_RECORDS) {
+        struct segment_compact *compaction = NULL;
+        struct fixture fixture;
+        setup(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+        const struct segment_drop permit = {
+            .copies = log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory},
+                                     BATCH_RECORDS)};
+        const struct segment_compact_options options = {.drop = &permit,
+                                                        .offset_limit =
+                                                            fixture.log.recovery_point.segment};
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+
+        while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
+            if (compaction->group.info.end.offset == offset) {
+                compaction->group.info.end.position = SEGMENT_BYTES_MAX;
+            }
+            segment_compact_run(compaction, 1);
+        }
+
+        CHECK(segment_compact_error(compaction, &fixture.log.error) != PYR_OK);
+        CHECK(strstr(fixture.log.error.message, "maximum segment size"));
+        segment_compact_destroy(compaction);
+        CHECK_INT(survey(&fixture).record_count, BATCH_RECORDS);
         teardown(&fixture);
     }
 }

@@ -13,8 +13,10 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "record/builder.h"
 #include "segment/internal.h"
 #include "segment/repair/install.h"
+#include "segment/state_file.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS };
@@ -225,8 +227,14 @@ TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
     struct fixture fixture;
     setup(&fixture);
     struct io *io = fixture.log.io;
-    log_case_poke(io, "/log/" SEGMENT_INSTALL_FILE_NAME, 0, bytes_of_text("mold"));
+    uint8_t data[8] = "mold";
+    const struct bytes mold = {data, sizeof data};
+    log_case_poke(io, "/log/" SEGMENT_INSTALL_FILE_NAME, 0, mold);
 
+    CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
+    CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
+    put_le32(data + 4, checksum_crc32c(0, (struct bytes){data, 4}));
+    CHECK_INT(state_file_write(io, "/log", SEGMENT_INSTALL_FILE_NAME, mold, NULL), PYR_OK);
     CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
 
     CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
@@ -291,6 +299,53 @@ TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
     segment_install_apply(&install, log, false);
 
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    teardown(&fixture);
+}
+
+TEST(segment_install, does_not_start_without_memory_for_the_new_segments)
+{
+    struct segment_install install;
+    struct fixture fixture;
+    setup(&fixture);
+    struct segment_log *log = fixture.log.log;
+    uint8_t *manifest = install_begin(&fixture, &install);
+    log->capacity = log->count;
+
+    io_testing_fail_allocation(fixture.log.io, 1);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_NO_MEMORY);
+
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    teardown(&fixture);
+}
+
+/* The source had to guess the epoch of an empty batch that stands for a gap. */
+TEST(segment_install, refuses_a_batch_of_another_epoch_unless_it_is_empty)
+{
+    uint8_t memory[BLOCK_BYTES];
+    struct builder builder;
+    struct segment_install install;
+    struct fixture fixture;
+    setup(&fixture);
+    uint8_t *manifest = install_begin(&fixture, &install);
+    const struct bytes_mut space = {memory, sizeof memory};
+    fixture.log.epoch++;
+
+    const struct bytes full = log_case_batch(&fixture.log, space, 0);
+    CHECK_INT(segment_install_write(&install, full, 0, BATCH_RECORDS), PYR_ERR_CORRUPT);
+    const struct batch_header header = batch_header_of(full);
+    builder_init_from(&builder, space, &header);
+    const struct bytes_mut empty = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    batch_set_offset_and_epoch(empty, 0, header.epoch);
+    CHECK_INT(
+        segment_install_write(&install, (struct bytes){empty.data, empty.count}, 0, BATCH_RECORDS),
+        PYR_OK);
+
+    CHECK_INT(install.writer.info->end.position, 0);
+    segment_install_discard(&install);
     segment_install_deinit(&install);
     io_free(fixture.log.io, manifest);
     teardown(&fixture);

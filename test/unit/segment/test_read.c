@@ -9,6 +9,8 @@
 #include "base/prng.h"
 #include "base/time_units.h"
 #include "io/full_io.h"
+#include "io/ops.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
@@ -439,6 +441,32 @@ TEST(digest_index, finds_a_ceiling_in_a_run_of_corrupt_entries_or_fails)
     teardown(&fixture);
 }
 
+/* The bisection stays below the corrupt entries in the middle, far from the position. */
+TEST(digest_index, falls_back_to_the_segment_end_as_a_ceiling)
+{
+    enum { BATCHES = 260 };
+
+    struct digest_entry found;
+    struct segment_view view;
+    struct fixture fixture;
+    setup_filled(&fixture, BATCHES, 1500);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_view_open(&view, NULL), PYR_OK);
+    const struct digest_index index = {.io = view.io,
+                                       .digest = view.handle->digest,
+                                       .info = &view.info};
+    const uint32_t position = (BATCHES - 10) * (view.info.end.position / BATCHES);
+    for (uint32_t slot = BATCHES / 2 - 4; slot < BATCHES / 2 + 6; slot++) {
+        corrupt_entry(&fixture, slot);
+    }
+
+    CHECK_INT(digest_index_ceiling(&index, position, &(uint32_t){0}, &found, NULL), PYR_OK);
+
+    CHECK_INT(found.position, view.info.end.position);
+    segment_log_view_release(fixture.log.log, &view);
+    teardown(&fixture);
+}
+
 /* Change the position in the index entry @slot, and give the entry a valid checksum. */
 static void forge_entry(struct fixture *fixture, uint32_t slot, uint32_t position)
 {
@@ -622,20 +650,26 @@ static size_t copy_unguarded(const struct segment_guard *guard,
     return to.count;
 }
 
+/* Set up a log whose first segment is mapped, and is read through @guard. */
+static void setup_mapped(struct fixture *fixture, const struct segment_guard *guard)
+{
+    setup_filled(fixture, 2, 10);
+    segment_log_roll_soon(fixture->log.log);
+    CHECK_INT(log_case_append(&fixture->log, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+    log_case_close(&fixture->log);
+    fixture->log.options.use_mmap = true;
+    fixture->log.options.guard = guard;
+    CHECK_INT(log_case_open(&fixture->log), PYR_OK);
+}
+
 /* The event loop's thread must not wait for a page fault. */
 TEST(segment_read, copies_from_a_mapping_only_if_its_pages_are_resident)
 {
     static const struct segment_guard guard = {.copy = copy_unguarded};
     struct io_miss miss;
     struct fixture fixture;
-    setup_filled(&fixture, 2, 10);
-    segment_log_roll_soon(fixture.log.log);
-    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    log_case_close(&fixture.log);
-    fixture.log.options.use_mmap = true;
-    fixture.log.options.guard = &guard;
-    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+    setup_mapped(&fixture, &guard);
 
     for (int is_cold = 0; is_cold < 2; is_cold++) {
         fixture.miss = NULL;
@@ -646,5 +680,97 @@ TEST(segment_read, copies_from_a_mapping_only_if_its_pages_are_resident)
         expect_at(&fixture, 3, 1);
         CHECK_INT(fixture.reads > 0, is_cold);
     }
+    teardown(&fixture);
+}
+
+static int copies_left;
+
+static size_t copy_until_truncated(const struct segment_guard *guard,
+                                   struct bytes_mut to,
+                                   const uint8_t *from)
+{
+    return copies_left-- > 0 ? copy_unguarded(guard, to, from) : 0;
+}
+
+/* With a small buffer, a read copies the header first, and then the batch. */
+TEST(segment_read, reports_a_file_that_is_truncated_during_the_read)
+{
+    static const struct segment_guard guard = {.copy = copy_until_truncated};
+    struct fixture fixture;
+    setup_mapped(&fixture, &guard);
+    fixture.memory_bytes = 1000;
+    copies_left = 1;
+
+    CHECK_INT(read_at(&fixture, 0, 1), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(fixture.log.error.message, "truncated"));
+    teardown(&fixture);
+}
+
+/* -- Concurrent reads -- */
+
+/* Stands for another thread, which reads the same segment while a read allocates memory. */
+struct racer {
+    struct io_block_watch watch;
+    struct fixture *fixture; /* NULL once it has read. */
+};
+
+static void racer_on_alloc(struct io_block_watch *watch, struct bytes_mut memory)
+{
+    struct racer *racer = container_of(watch, struct racer, watch);
+    struct fixture *fixture = racer->fixture;
+    (void)memory;
+
+    if (fixture) {
+        racer->fixture = NULL;
+        fixture->log.log->rows[0]->handle->search_count--; /* The index is due for both. */
+        expect_at(fixture, 0, 1);
+    }
+}
+
+static void racer_on_free(struct io_block_watch *watch, void *memory)
+{
+    (void)watch;
+    free(memory);
+}
+
+/* Read until a read allocates memory. Check that only the racer's allocation is kept. */
+static void race_for_allocation(struct fixture *fixture)
+{
+    struct racer racer = {.watch = {racer_on_alloc, racer_on_free}, .fixture = fixture};
+    struct io *io = fixture->log.io;
+    uint64_t live = io_testing_allocations_live(io);
+
+    io->block_watch = &racer.watch;
+    for (int turn = 0; racer.fixture; turn++) {
+        CHECK(turn < 1000);
+        expect_at(fixture, 0, 1);
+    }
+    io->block_watch = NULL;
+    CHECK_INT(io_testing_allocations_live(io), live + 1);
+}
+
+TEST(resident_index, is_kept_once_if_two_reads_load_it)
+{
+    struct fixture fixture;
+    setup_full_segment(&fixture);
+    expect_at(&fixture, 0, 1);
+
+    race_for_allocation(&fixture);
+
+    CHECK(fixture.log.log->rows[0]->handle->resident);
+    teardown(&fixture);
+}
+
+TEST(drop_behind, keeps_one_set_of_notes_if_two_reads_create_them)
+{
+    struct fixture fixture;
+    setup_filled(&fixture, 80, 10000);
+    expect_at(&fixture, 0, 1);
+    fixture.drops_behind = true;
+
+    race_for_allocation(&fixture);
+
+    CHECK(fixture.log.log->rows[0]->handle->notes);
     teardown(&fixture);
 }
