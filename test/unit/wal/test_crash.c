@@ -866,3 +866,30 @@ TEST(growth, pauses_on_a_full_disk)
     sim_disk_destroy(disk);
     full_file_bytes = FILE_BYTES;
 }
+
+/* Checkpoints that free nothing have used up the WAL, so the last one cannot append its entry. */
+TEST(growth, is_not_awaited_by_a_stop_on_a_full_disk)
+{
+    static struct session session;
+    struct sim_disk *disk = sim_disk_create();
+    full_file_bytes = (uint64_t)16 * FILE_BYTES;
+    CHECK_INT(session_open(&session, disk, 2), PYR_OK);
+    run_workload(&session, NULL, 1);
+    sim_disk_set_space(disk, 0);
+    for (int count = 0; !wal_checkpoint_is_running(session.wal); count++) {
+        CHECK(count < 200);
+        session_checkpoint(&session);
+        for (int turn = 0; turn < 100 && wal_checkpoint_is_running(session.wal); turn++) {
+            session_poll(&session);
+        }
+    }
+
+    session_close(&session);
+
+    sim_disk_set_space(disk, UINT64_MAX);
+    CHECK_INT(session_open(&session, disk, 3), PYR_OK);
+    check_recovered(&session, 1, "after a stop on a full disk");
+    session_close(&session);
+    sim_disk_destroy(disk);
+    full_file_bytes = FILE_BYTES;
+}
