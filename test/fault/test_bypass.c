@@ -15,7 +15,9 @@
 #include "partition/log/internal.h"
 #include "partition/offline/offline.h"
 #include "partition/shard/internal.h"
+#include "record/builder.h"
 #include "segment/bypass.h"
+#include "sim/io/damage.h"
 #include "wal/internal.h"
 
 enum {
@@ -535,6 +537,43 @@ TEST(bypass, batch_that_is_damaged_in_quarantine_too_is_lost)
     CHECK_INT(rig.log->offset_end, offset + LARGE + LARGE);
     shard_case_destroy(&rig.fixture);
     CHECK_INT(rig.fixture.allocations_live, 0);
+}
+
+/* Without the WAL, these batches may be uncommitted, so a checkpoint would have to store them. */
+TEST(bypass, replica_adopts_no_more_batches_than_a_checkpoint_can_store)
+{
+    static uint8_t value[MIB];
+    static uint8_t memory[sizeof value + BLOCK_BYTES];
+    static struct rig rig;
+    struct builder builder;
+    struct io_file *file = NULL;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    int64_t end = rig.log->offset_end;
+    int64_t position = bypass_position(rig.log);
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &(struct record){.value = {value, sizeof value}}, NULL),
+              PYR_OK);
+    const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    int32_t epoch = rig.log->epoch;
+    shard_case_crash(&rig.fixture);
+    struct io *io = sim_io(sim_create(&(struct sim_options){.disk = disk}));
+    CHECK_INT(io_open(io, SEGMENT_PATH, IO_OPEN_WRITE, &file), 0);
+    for (int64_t index = 0; index < (int64_t)(UNCOMMITTED_BYTES_MAX / sizeof value); index++) {
+        batch_set_offset_and_epoch(batch, end + index, epoch);
+        CHECK_INT(
+            io_write_whole(io, file, (struct bytes){batch.data, batch.count}, position, false), 0);
+        position += (int64_t)batch.count;
+    }
+    io_close(io, file);
+    io_destroy(io);
+    sim_damage_delete_wal(disk);
+
+    CHECK_INT(rig_open(&rig, disk, true, 3), PYR_OK);
+
+    CHECK_INT(rig.log->offset_end, end);
+    CHECK(lost_tail_is_unknown(rig.log));
+    shard_case_destroy(&rig.fixture);
 }
 
 TEST(bypass, failed_write_or_sync_is_not_acknowledged)

@@ -27,6 +27,7 @@ test('partition', executable('test_partition',
   'test_throttle.c',
   'test_recovery.c',
   'test_reshard.c',
+  'test_reshard_steps.c',
   'test_evict.c',
   'test_scrub.c',
   'test_shard.c',
@@ -34,5 +35,5 @@ test('partition', executable('test_partition',
   'test_checkpoint_space.c',
   'test_backpressure.c',
   'test_prefault.c',
-  link_args: '-Wl,--allow-multiple-definition', # test_evict.c includes cache.c.
+  link_args: '-Wl,--allow-multiple-definition', # test_reshard_steps.c includes reshard.c.
   dependencies: [node_dep, shard_case_dep]), protocol: 'tap', suite: 'unit')

@@ -8,6 +8,7 @@
 
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
@@ -239,6 +240,26 @@ TEST(partition_delete, keeps_the_name_until_it_is_done)
 }
 
 /* Includes records that were only cached, with and without a crash before the restore. */
+/* Retention remembers the log at which it waits for a job slot. */
+TEST(partition_delete, moves_retention_on_to_the_next_log)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create());
+    struct partition *first = life.shard->partitions;
+    struct partition *next = first->next;
+
+    enum pyr_err err = PYR_ERR_BUSY;
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
+        shard_case_tick(&life);
+        life.shard->retention.removal_next = first;
+        err = shard_partition_delete(life.shard, first->name, NULL);
+    }
+
+    CHECK_INT(err, PYR_OK);
+    CHECK(life.shard->retention.removal_next == next);
+    shard_case_destroy(&life);
+}
+
 TEST(partition_restore, brings_every_record_back)
 {
     for (int round = 0; round < 3; round++) {
@@ -499,6 +520,42 @@ TEST(deleted, is_not_removed_while_it_holds_an_unknown_directory)
     deleted_name_format(shard_case_name(LOG), &id, name);
     (void)snprintf(path, sizeof path, "/data/%s/quarantine/mine", name);
     CHECK_INT(io_remove(life.io, path), 0);
+    (void)shard_case_idle(&life, 4000);
+    CHECK(!dir_is_there(&life, &id));
+    shard_case_destroy(&life);
+}
+
+static const struct io_ops *real_ops;
+
+/* List @path as a file system would that has no limit on the length of a name. */
+static int list_with_long_name(struct io *io, const char *path, struct io_entries *ret_entries)
+{
+    static char name[PATH_BYTES_MAX];
+
+    TRY_ERRNO(real_ops->list(io, path, ret_entries));
+    if (strstr(path, "-deleted") && ret_entries->count > 0) {
+        ret_entries->rows[0].name = memset(name, 'x', sizeof name - 1);
+    }
+    return 0;
+}
+
+/* A truncated path could name another file. */
+TEST(deleted, is_not_removed_while_it_holds_a_file_whose_path_is_too_long)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create());
+    const struct log_id id = life.logs[LOG]->id;
+    CHECK_INT(delete_log(&life), PYR_OK);
+    release_log(&life);
+    real_ops = life.io->ops;
+    struct io_ops ops = *real_ops;
+    ops.list = list_with_long_name;
+
+    life.io->ops = &ops;
+    (void)shard_case_idle(&life, 4000);
+    life.io->ops = real_ops;
+
+    CHECK(dir_is_there(&life, &id));
     (void)shard_case_idle(&life, 4000);
     CHECK(!dir_is_there(&life, &id));
     shard_case_destroy(&life);

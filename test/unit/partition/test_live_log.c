@@ -3,9 +3,11 @@
  * Tests how partition/offline/live_log.c handles failures while another process has the store open.
  */
 #include "fault/shard_case.h"
+#include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/offline/live_log.h"
+#include "segment/writer.h"
 #include "sim/io/sweep.h"
 
 #define LOG_PATH "/data/orders-0"
@@ -73,5 +75,39 @@ TEST(live_log, gives_up_on_a_compaction_that_never_ends)
     CHECK_INT(read_all(&error), PYR_ERR_BUSY);
 
     CHECK(strstr(error.message, "open the store once"));
+    end();
+}
+
+static const struct io_ops *real_ops;
+
+/* Just before a segment is opened, give its directory to a new log. */
+static int open_after_replacing(struct io *io,
+                                const char *path,
+                                uint32_t flags,
+                                struct io_file **ret_file)
+{
+    const struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
+    char text[SEGMENT_METADATA_BYTES_MAX];
+
+    if (strstr(path, ".log")) {
+        const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, &other)};
+        CHECK_INT(segment_file_replace(life.io, LOG_PATH, SEGMENT_METADATA_FILE_NAME, data, NULL),
+                  PYR_OK);
+    }
+    return real_ops->open(io, path, flags, ret_file);
+}
+
+TEST(live_log, does_not_read_a_new_log_that_has_taken_the_name)
+{
+    struct pyr_error error;
+    begin();
+    real_ops = sim_io(reader)->ops;
+    struct io_ops ops = *real_ops;
+    ops.open = open_after_replacing;
+    sim_io(reader)->ops = &ops;
+
+    CHECK_INT(read_all(&error), PYR_ERR_NOT_FOUND);
+
+    CHECK(strstr(error.message, "just been deleted"));
     end();
 }

@@ -15,6 +15,7 @@
 #include "partition/shard/shard.h"
 #include "record/batch.h"
 #include "record/builder.h"
+#include "sim/io/damage.h"
 
 enum { HOUR_NS_LOW = 3600, BATCH_SPACE = 4096 };
 
@@ -388,4 +389,121 @@ TEST(recovery, reports_a_reference_to_nothing_as_lost)
     CHECK(!shard_case_check(&life, 0, false));
     CHECK_INT(life.error.code, PYR_ERR_CORRUPT);
     shard_case_destroy(&life);
+}
+
+/* Write an entry for two batches of one record each, from @offset on, that have bypassed the WAL.
+ * Their only whole block is all zeros, so it needs no segment. */
+static void write_reference_and_crash(struct shard_fixture *life, int64_t offset)
+{
+    enum { HEAD_BYTES = 200 };
+
+    static const uint8_t zeros[BLOCK_BYTES + HEAD_BYTES];
+    uint8_t space[2 * BLOCK_BYTES];
+    struct builder builder;
+    struct wal_entry entry = entry_above(life->logs[0], WAL_ENTRY_APPEND_INDIRECT, offset);
+    size_t bytes = 0;
+
+    for (size_t index = 0; index < 2; index++) {
+        builder_init(&builder, (struct bytes_mut){space + bytes, sizeof space - bytes});
+        const struct record record = {.value = {zeros, index * sizeof zeros}};
+        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+        batch_set_offset_and_epoch(batch, offset + (int64_t)index, entry.epoch);
+        bytes += batch.count;
+    }
+    entry.segment =
+        (struct wal_segment_ref){offset, BLOCK_BYTES - HEAD_BYTES, (uint32_t)bytes, offset + 2};
+    entry.parts[0] = (struct bytes){space, HEAD_BYTES};
+    entry.parts[1] =
+        (struct bytes){space + HEAD_BYTES + BLOCK_BYTES, bytes - HEAD_BYTES - BLOCK_BYTES};
+    write_entry_and_crash(life, &entry);
+}
+
+TEST(recovery, skips_the_bypassed_batches_that_the_log_already_has)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+    append_each(&life, 5);
+    write_reference_and_crash(&life, 4);
+
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+
+    CHECK_INT(life.logs[0]->offset_end, 6);
+    CHECK_INT(life.report.logs_with_loss, 0);
+    shard_case_destroy(&life);
+}
+
+TEST(recovery, refuses_bypassed_batches_that_do_not_continue_the_log)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+    append_each(&life, 5);
+    write_reference_and_crash(&life, 6);
+
+    CHECK_INT(open_store(&life, disk, 0), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(life.error.message, "the WAL continues at offset 6, but the log ends at 5"));
+    shard_case_destroy(&life);
+}
+
+TEST(recovery, refuses_a_checkpoint_that_lists_a_log_twice)
+{
+    uint8_t body[BLOCK_BYTES];
+    struct log_state state;
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    struct wal *wal = life.shard->wal;
+    size_t bytes = checkpoint_header_bytes();
+    checkpoint_header_encode(body, 2);
+    checkpoint_entry_fill(life.logs[0], &state);
+    for (int count = 0; count < 2; count++) {
+        bytes += checkpoint_entry_write(life.logs[0], &state, body + bytes);
+    }
+    CHECK_INT(
+        wal_checkpoint_begin(wal, (struct bytes){body, bytes}, wal_durable_position(wal), NULL),
+        PYR_OK);
+    while (wal_checkpoint_is_running(wal)) {
+        shard_case_tick(&life);
+    }
+    shard_case_crash(&life);
+
+    CHECK_INT(open_store(&life, disk, 0), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(life.error.message, "there are two logs called"));
+    shard_case_destroy(&life);
+}
+
+/* The checkpoint has no copy of the last block of the segment that replaces the deleted one. */
+TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    bool is_reached = false;
+    shard_case_open_logs(&life, disk, 5, 1);
+    shard_case_fill(&life, 0, 3);
+    shard_case_end(&life);
+    CHECK_INT(disk_remove(disk, "/data/orders-0/00000000000000000000.log"), 0);
+    CHECK_INT(disk_remove(disk, "/data/orders-0/00000000000000000000.digest"), 0);
+    sim_damage_delete_wal(disk);
+
+    for (uint64_t nth = 1; !is_reached; nth++) {
+        CHECK(nth < 100);
+        shard_case_init(&life, sim_disk_crash(disk, SIM_CRASH_ALL, 0), 5);
+        life.mask = 1;
+        sim_fault_add(
+            life.sim,
+            &(struct sim_fault){.kind = SIM_OPEN, .name = ".log", .nth = nth, .error = EMFILE});
+
+        enum pyr_err err = shard_case_open(&life);
+
+        CHECK(err == PYR_OK || err_is_shortage(err));
+        is_reached = err != PYR_OK && strstr(life.error.message, "cannot read the end of");
+        shard_case_destroy(&life);
+        CHECK_INT(life.allocations_live, 0);
+    }
+    sim_disk_destroy(disk);
 }
