@@ -3,6 +3,7 @@
  * Tests that damage on a single node never changes the outcome of a transaction unnoticed. Covers
  * segment/repair/lost_markers.c.
  */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/time_units.h"
@@ -564,6 +565,34 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
     }
 }
 
+/* LOS-2: a new leader refuses markers until it has committed its first batch. */
+TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    int64_t position = write_abort(&load, path);
+    fixture_produce(fixture, BLOCK_RECORDS);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    fixture_resume(fixture);
+    fixture_run_s(fixture, 2);
+    struct replica *replica = fixture_partition(fixture)->replica;
+    int64_t epoch_start = replica->consensus.leadership.epoch_start;
+
+    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    replica->consensus.leadership.epoch_start = INT64_MAX;
+    fixture_run_s(fixture, 2);
+    CHECK(replica_loss(replica));
+    replica->consensus.leadership.epoch_start = epoch_start;
+
+    (void)fixture_accept_loss(fixture);
+    CHECK(fixture->has_aborted);
+    workload_finish(&load, 0);
+}
+
 /* LOS-2: the new abort marker covers both transactions, but no search gets as far as that. */
 TEST(loss, a_transaction_that_ended_in_a_gap_stays_aborted_if_the_next_began_there)
 {
@@ -625,6 +654,32 @@ TEST(loss, a_lost_marker_is_reported_although_earlier_damage_waits_for_it)
 
     CHECK_INT(fixture_accept_loss(fixture), 1);
     CHECK(fixture->has_aborted);
+    workload_finish(&load, 0);
+}
+
+/* The search for lost markers fails in the second segment, which is then examined first. */
+TEST(loss, a_rewrite_is_repeated_if_a_later_marker_could_not_be_read)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char paths[2][PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    (void)write_late_abort(&load, paths[1]);
+    fixture_find_segment(fixture, 0, paths[0]);
+    fixture_stop(fixture);
+    fixture_inflict(fixture, paths[0], DAMAGE_BIT, SEGMENT_BYTES / 2);
+    fixture_resume(fixture);
+    CHECK(read_committed(&load, 0, MIB) >= 0);
+    fixture_run_s(fixture, 2);
+    struct sim *sim = sim_of(fixture_partition(fixture)->shard->io);
+    /* A failed read is repeated once, to look for a gap. */
+    sim_fault_add(
+        sim, &(struct sim_fault){.kind = SIM_READ, .name = paths[1], .times = 2, .error = EACCES});
+
+    CHECK_INT(fixture_accept_loss(fixture), 1);
+
+    CHECK_INT(sim_fault_count(sim), 2);
+    CHECK(!fixture->has_aborted);
     workload_finish(&load, 0);
 }
 
