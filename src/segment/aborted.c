@@ -123,6 +123,11 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
         (void)err_set(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced",
                       log->dir);
     }
+    bool is_outdated = search->rewrite_id != 0 && search->rewrite_id != segment_log_rewrite_id(log);
+    if (is_outdated && !MUTANT(abort_search_ignores_rewrite)) {
+        (void)err_set(&search->error, PYR_ERR_BUSY, "a segment of '%s' was rewritten during a read",
+                      log->dir);
+    }
     for (size_t index = segment_log_index_of(log, search->offset);
          index < log->count && search->offset < search->offset_end && search->error.code == PYR_OK;
          index++) {

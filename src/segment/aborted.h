@@ -28,7 +28,7 @@ struct aborted_txn {
     int64_t raw_marker;
 };
 
-/* To start, set the first five fields and zero the others. All offsets are raw. */
+/* To start, set the first six fields and zero the others. All offsets are raw. */
 struct abort_search {
     struct io *io;
     int64_t offset; /* The segments have yet to be searched from here to `offset_end`. */
@@ -39,6 +39,9 @@ struct abort_search {
     /* Unless 0, `range_end` is lowered once the segments have yielded this many transactions. Only
      * those that are open at that point are added afterward. */
     size_t count_max;
+    /* segment_log_rewrite_id() from before the caller read the batches, or 0 if it reads them only
+     * afterward. A rewrite may remove an aborted batch and then its marker. */
+    uint64_t rewrite_id;
 
     struct aborted_txn *rows; /* Sorted by producer and offset when the search has ended. */
     size_t count;
@@ -69,7 +72,8 @@ bool aborted_is_counted(struct bytes batch);
 bool abort_search_add(struct abort_search *search, struct bytes batches);
 
 /** Return true if abort_search_run() must read a segment of @log, or false if the search has ended.
- * It fails with PYR_ERR_BUSY while the segments are being replaced. */
+ * It fails with PYR_ERR_BUSY while the segments are being replaced, and if any was rewritten since
+ * `rewrite_id`. The caller must then read its batches again. */
 bool abort_search_next(struct abort_search *search, struct segment_log *log);
 
 /** Read some abort markers. Blocks; any thread. */

@@ -53,8 +53,9 @@ struct segment_log {
     struct segment **rows; /* Segments in offset order (SEG-7). */
     size_t count;
     size_t capacity;
-    uint64_t tail_bytes;  /* The sum of the segments' `tail_bytes`. */
-    uint64_t serial_last; /* Last serial number given to a segment. */
+    uint64_t tail_bytes;       /* The sum of the segments' `tail_bytes`. */
+    uint64_t serial_last;      /* Last serial number given to a segment. */
+    uint64_t rewritten_serial; /* Last one given to a segment in the compacted format, or 0. */
     /* Where the log ends while it has no segments: the end offset, the leader epoch at that offset,
      * and the running hash of all batches before that offset. */
     struct digest_entry first;

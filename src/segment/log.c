@@ -65,6 +65,14 @@ enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
     return has_space ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
+static void assign_serial(struct segment_log *log, struct segment *segment)
+{
+    segment->serial = ++log->serial_last;
+    if (segment->info.is_cleaned) {
+        log->rewritten_serial = segment->serial;
+    }
+}
+
 void segment_log_push(struct segment_log *log, struct segment *segment)
 {
     ASSERT(segment->state != SEGMENT_STATE_DELETED);
@@ -77,7 +85,7 @@ void segment_log_push(struct segment_log *log, struct segment *segment)
         ASSERT(segment->info.identity.offset_base == end.offset); /* SEG-7 */
         ASSERT(segment->info.start.digest == end.digest);         /* SEG-7 */
     }
-    segment->serial = ++log->serial_last;
+    assign_serial(log, segment);
     log->rows[log->count++] = segment;
     log->cleaned_end = segment->info.is_cleaned ? segment->info.end.offset : log->cleaned_end;
 }
@@ -134,7 +142,7 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     ASSERT(log->count < log->capacity);
     memmove(&log->rows[first + 1], &log->rows[first],
             (log->count - first) * sizeof(struct segment *));
-    segment->serial = ++log->serial_last;
+    assign_serial(log, segment);
     log->rows[first] = segment;
     log->count++;
     log->cleaned_end = MAX(log->cleaned_end, segment->info.end.offset);
@@ -220,8 +228,8 @@ void segment_log_on_new_files(struct segment_log *log,
     ASSERT(segment->info.end.internal_count == info->end.internal_count); /* SEG-21 */
 
     file_cache_evict(log->files, segment);
-    segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */
     segment->info = *info;
+    assign_serial(log, segment); /* No reader may cache a handle of the old files. */
     segment->info.bytes_allocated = info->end.position;
     log->dir_dirty = true;
 }
@@ -363,14 +371,7 @@ int64_t segment_log_cleaned_end(const struct segment_log *log)
 
 uint64_t segment_log_rewrite_id(const struct segment_log *log)
 {
-    uint64_t serial_max = 0;
-
-    for (size_t index = 0; index < log->count; index++) {
-        if (log->rows[index]->info.is_cleaned) {
-            serial_max = MAX(log->rows[index]->serial, serial_max);
-        }
-    }
-    return serial_max;
+    return log->rewritten_serial + 1;
 }
 
 int64_t segment_log_close_at(struct segment_log *log, int64_t offset)

@@ -339,8 +339,7 @@ static void outcomes_continue(struct io_job *job)
     }
     read->error = lookup->search.error;
     read->err = read->error.code;
-    if (replica_status(hosted->replica).cleaned->purged_to != fetch->purged_to ||
-        partition_record_bounds(partition).start.value > fetch->offset.value) {
+    if (partition_record_bounds(partition).start.value > fetch->offset.value) {
         /* A transaction marker may have been removed since the batches were read, so read again. */
         read->err = PYR_ERR_BUSY;
     } else if (segment_error_is_damage(read->err) || read->err == PYR_ERR_IO) {
@@ -379,11 +378,13 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
         return err_set(&read->error, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
                        hosted->name);
     }
-    *lookup = (struct outcome_lookup){
-        .job.ctx = lookup,
-        .hosted = hosted,
-        .read = {.reader = read->reader, .ctx = read->ctx},
-        .search = {.io = io, .offset = run.offset_next, .range_end = run.offset_next}};
+    *lookup = (struct outcome_lookup){.job.ctx = lookup,
+                                      .hosted = hosted,
+                                      .read = {.reader = read->reader, .ctx = read->ctx},
+                                      .search = {.io = io,
+                                                 .offset = run.offset_next,
+                                                 .range_end = run.offset_next,
+                                                 .rewrite_id = fetch->rewrite_id}};
     read->reader = (struct log_reader){0};
     if (abort_search_add(&lookup->search, run.data)) {
         partition_search_cached_aborts(hosted->partition, &lookup->search);
@@ -463,7 +464,7 @@ static void fetch_segment(struct hosted_partition *hosted,
                                            .drops_behind = true,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
-    fetch->purged_to = replica_status(hosted->replica).cleaned->purged_to;
+    fetch->rewrite_id = segment_log_rewrite_id(hosted->partition->segments);
     fetch->marks = partition_compaction_marks(hosted->partition, &view->segment);
     fetch->marks.purged_to -= fetch->marks.marker_span; /* A consumer needs no markers. */
     fetch_memory_promise(hosted->broker, fetch, read_charge(fetch));

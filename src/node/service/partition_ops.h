@@ -221,9 +221,7 @@ struct fetch_op {
     /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,
      * so a retry of the fetch first restores it from this copy. */
     int64_t cleaned_to_given;
-    /* The offset below which compaction had purged tombstones and transaction markers when the
-     * segment read began. If that offset changes during the read, the fetch reads again. */
-    int64_t purged_to;
+    uint64_t rewrite_id; /* segment_log_rewrite_id() when the segment read began. */
     /* How far the segment was compacted when its read began, with `purged_to` for tombstones
      * only. */
     struct compaction_marks marks;

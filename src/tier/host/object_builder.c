@@ -16,6 +16,7 @@ struct object_builder {
     struct object_order *order; /* Likewise. */
     struct segment_log *segments;
 
+    uint64_t rewrite_id; /* segment_log_rewrite_id() before the first read. */
     int64_t raw_first;
     int64_t raw_next;  /* Where to continue, once `has_position`. */
     int64_t raw_limit; /* That of the order, or less once the object is full. */
@@ -193,7 +194,8 @@ static enum task_result copy_batches(struct task *task)
     if (builder->has_transactions) {
         builder->aborts = (struct abort_search){.io = task->broker->io,
                                                 .offset = builder->raw_first,
-                                                .range_end = builder->raw_next};
+                                                .range_end = builder->raw_next,
+                                                .rewrite_id = builder->rewrite_id};
         partition_search_cached_aborts(task->hosted->partition, &builder->aborts);
     }
     return TASK_NEXT;
@@ -319,6 +321,7 @@ bool object_order_start(struct object_order *order, struct task *round)
         builder->round = round;
         builder->order = order;
         builder->segments = round->hosted->partition->segments;
+        builder->rewrite_id = segment_log_rewrite_id(builder->segments);
         builder->raw_limit = order->raw_limit;
         order->builder = &builder->task;
     }

@@ -321,6 +321,8 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     struct segment_log *log = fixture.log.log;
     struct abort_search stale = search_of(&fixture, undecided, undecided + 1);
     struct abort_search waiting = stale;
+    struct abort_search outdated = stale;
+    outdated.rewrite_id = segment_log_rewrite_id(log);
 
     segment_job_begin(log, SEGMENT_JOB_INSTALL);
     CHECK(!abort_search_next(&waiting, log));
@@ -328,11 +330,15 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     CHECK(abort_search_next(&stale, log));
     abort_search_run(&stale);
     CHECK_INT(stale.error.code, PYR_ERR_CORRUPT);
-    segment_log_drop(log, 0, log->count - 1);
+    const struct segment_loss any = {INT64_MAX, 0, {stale.offset}, {INT64_MAX}, 1};
+    CHECK_INT(drop(&fixture, any), SEGMENT_COMPACT_DONE);
     CHECK(!abort_search_next(&stale, log));
+    CHECK(!abort_search_next(&outdated, log));
 
     CHECK_INT(waiting.error.code, PYR_ERR_BUSY);
     CHECK_INT(stale.error.code, PYR_ERR_BUSY);
+    CHECK_INT(outdated.error.code, PYR_ERR_BUSY); /* Its caller may hold an aborted batch. */
+    abort_search_deinit(&outdated, log);
     abort_search_deinit(&waiting, log);
     abort_search_deinit(&stale, log);
     teardown(&fixture);
