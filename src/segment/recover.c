@@ -546,7 +546,13 @@ static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
     if (recovery->recovery_point->is_only_copy || is_uncompacted) {
         err = segment_reassemble(&remains, &segment, recovery->reterr);
     }
-    /* The node must start before it can free space. */
+    if (err == PYR_ERR_DISK_FULL && recovery->recovery_point->is_only_copy) {
+        return err_set(recovery->reterr, err,
+                       "disk full: cannot save the intact records of '%s/%020" PRId64
+                       ".log'; free space for a copy of it, or remove it to give them up",
+                       recovery->log->dir, offset);
+    }
+    /* Peers have the batches, and the node must start before it can free space. */
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_DISK_FULL) {
         TRY(set_aside_before(recovery, remains.outline.end.offset));
         TRY(segment_reconstruct_lost(&remains.outline, info, recovery->reterr));

@@ -185,10 +185,6 @@ static void widen_wound(struct run *run, struct wound *wound)
     if (wound->undoes_compaction) {
         wound->position = 0;
     }
-    /* The page: a start on a full disk cannot write a segment again, as an old .log may require. */
-    if (wound->is_stale && run->states[wound->node].is_full) {
-        wound->position = 0;
-    }
     /* The page: damage in a segment that was rewritten can cost its whole interval. */
     if (is_rewritten(run, &index)) {
         wound->position -= RUN_INTERVAL_BYTES;

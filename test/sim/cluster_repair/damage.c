@@ -122,8 +122,8 @@ static void draw_harm(struct run *run, struct strike *strike)
     }
     enum sim_txn_log log = copies_log_of(wound->path);
     bool is_compacted = log == SIM_TXN_COMPACTED || log == SIM_TXN_TABLE;
-    wound->is_stale = strike->harm == STALENESS;
-    wound->undoes_compaction = wound->is_stale && is_segment && is_compacted && run->nodes == 1;
+    wound->undoes_compaction =
+        strike->harm == STALENESS && is_segment && is_compacted && run->nodes == 1;
     wound->position_end = INT32_MAX;
     if (strike->harm == FLIP) {
         wound->position_end = wound->position + 1;

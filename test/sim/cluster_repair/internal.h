@@ -77,7 +77,6 @@ struct wound {
     enum sim_txn_log log;
     int64_t raw;
     int64_t raw_end;
-    bool is_stale;          /* The file was replaced with an older version. */
     bool undoes_compaction; /* A single node may have got back a .log from before a compaction. */
 };
 

@@ -356,6 +356,26 @@ TEST(repeated_damage, a_node_stops_although_a_full_disk_keeps_it_from_syncing_it
     cluster_sim_destroy(fixture.cluster);
 }
 
+TEST(repeated_damage, a_start_on_a_full_disk_gives_up_no_intact_records)
+{
+    struct fixture fixture;
+    struct pyr_error error;
+    start_with_records(&fixture, RECORDS);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    fixture_stop(&fixture);
+    fixture_inflict(&fixture, first.log, DAMAGE_BIT, 5000);
+    fixture_inflict(&fixture, first.digest, DAMAGE_DELETED, 0);
+    cluster_sim_fill_disk(fixture.cluster, 0, 0);
+
+    CHECK_INT(cluster_sim_try_start(fixture.cluster, 0, &error), PYR_ERR_DISK_FULL);
+
+    CHECK(strstr(error.message, "free space for a copy"));
+    cluster_sim_fill_disk(fixture.cluster, 0, UINT64_MAX);
+    fixture_resume(&fixture);
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* The crash tears the last block of the second copy. Nobody checks it before the first is lost. */
 TEST(repeated_damage, a_second_copy_that_a_crash_has_torn_restores_the_first)
 {
