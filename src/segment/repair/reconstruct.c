@@ -401,6 +401,9 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
         /* The next index is damaged too, and will be rebuilt to continue this one. */
         outline->end = *found;
         outline->end.offset = offset_next;
+        /* A placeholder at the end can stand for the first batch of a later epoch. */
+        outline->end.epoch =
+            MAX(segment_outline_epochs(outline, offset_next - 1).min, found->epoch);
     } else {
         TRY(err);
     }
