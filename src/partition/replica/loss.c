@@ -515,8 +515,9 @@ static void abort_unmarked_transactions(struct replica *replica)
     struct producer_row row = producers_oldest_open(producers);
 
     while (producers_may_lack_marker(producers, &row)) {
+        /* The transaction may really be open. Fence its producer, or the rest could commit. */
         const struct marker marker = {.producer_id = row.id,
-                                      .producer_epoch = row.epoch,
+                                      .producer_epoch = (int16_t)MIN(row.epoch + 1, INT16_MAX),
                                       .coordinator_epoch = row.txn.coordinator_epoch};
         struct replica_response response;
         if (replica_append_marker(replica, &marker, row.account, &response, NULL) != PYR_OK ||

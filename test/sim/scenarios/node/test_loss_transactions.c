@@ -593,6 +593,31 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
     workload_finish(&load, 0);
 }
 
+/* Without a snapshot, nothing says that the transaction is still open. */
+TEST(loss, an_open_transaction_that_the_loss_has_aborted_cannot_go_on)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[0]);
+    fixture->end++;
+    fixture_produce(fixture, 3 * BLOCK_RECORDS);
+    fixture_run_s(fixture, 2);
+    fixture_find_segment(fixture, 0, path);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
+    fixture_resume(fixture);
+    CHECK_INT(fixture_accept_loss(fixture), 1);
+
+    write_record(&load, &load.writers[0]);
+
+    CHECK(fixture->has_aborted);
+    CHECK(load.writers[0].has_failed);
+    workload_finish(&load, 0);
+}
+
 /* LOS-2: the new abort marker covers both transactions, but no search gets as far as that. */
 TEST(loss, a_transaction_that_ended_in_a_gap_stays_aborted_if_the_next_began_there)
 {
