@@ -13,7 +13,10 @@
 #include "cli/common/confirm.h"
 #include "cli/data/consume.h"
 
-enum { ACCEPT_LOSS_POLL_MS = 200 };
+enum {
+    ACCEPT_LOSS_POLL_MS = 200,
+    HINT_POLLS = 50, /* After this many polls for one loss, say what it may be waiting for. */
+};
 
 static void print_loss(const struct cli_session *session,
                        uint32_t number,
@@ -57,6 +60,7 @@ static enum pyr_err accept_partition(struct cli_session *session,
     const struct client_route route = {.partition =
                                            client_topic_partition(client, session->topic, number)};
     int64_t printed_end = -1;
+    int poll_count = 0;
 
     while (!interrupt_is_requested(&session->interrupt)) {
         struct wire_message message = {.kind = WIRE_ACCEPT_LOSS};
@@ -71,6 +75,12 @@ static enum pyr_err accept_partition(struct cli_session *session,
             printed_end = loss.end;
             *record_count += loss.record_count;
             print_loss(session, number, &loss);
+            poll_count = 0;
+        }
+        if (++poll_count == HINT_POLLS && !session->is_json) {
+            (void)fprintf(stderr,
+                          "Still waiting. Transactions that are open in or before the damaged "
+                          "segment must end first; see pyralog txn list.\n");
         }
         TRY_WRAP(engine_pause(client, ACCEPT_LOSS_POLL_MS, reterr), reterr,
                  "the node still drops the records that were listed");
@@ -105,7 +115,8 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
     if (!session->is_json && record_count == 0) {
         (void)printf("No record of %s is known to be damaged.\n", name);
     } else if (!session->is_json) {
-        (void)printf("Done. Consumers now skip these offsets.\n");
+        (void)printf("Done. Consumers now skip these offsets. Restart any producer that fails "
+                     "because its last batch was among them.\n");
     }
     return PYR_OK;
 }
@@ -124,8 +135,9 @@ const struct args_command topic_accept_loss_command = {
         "past them. All other records keep their offsets, and the damaged bytes are moved to the",
         "partition's quarantine directory. In a table or a compacted topic, a key whose latest",
         "record is dropped gets its previous value again. The node needs free disk space for a",
-        "copy of the damaged segment. A transaction whose outcome is lost is aborted in this",
-        "partition. See also the setting storage.accept_loss."),
+        "copy of the damaged segment, and waits for the transactions that are open there to end.",
+        "A transaction whose outcome may be lost is aborted in this partition, and its producer is",
+        "fenced. See also the setting storage.accept_loss."),
     COMMON_OPTIONS(accept_loss_table),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic accept-loss orders-0"),
