@@ -36,7 +36,7 @@ void copy_conflict_on_refusal(struct copy_conflict *conflict,
         return;
     }
     bool is_first = conflict->refused == 0;
-    conflict->refused |= UINT32_C(1) << peer;
+    conflict->refused |= repair_responded_peers(replica, &msg->envelope.from);
     conflict->sources[peer].rewrite_id = response->rewrite_id;
     if (!is_first && peer != replica->consensus.peer) {
         return;

@@ -583,13 +583,13 @@ static void install_on_missing(struct replica_install *install, const struct pee
 {
     const struct replica *replica = install->replica;
     const struct digest_entry end = boundary_of(&msg->message.as.repair);
-    int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+    uint32_t peers = repair_responded_peers(replica, &msg->envelope.from);
 
     if (install->lacking == 0) {
         install->gap_end = install->files.manifest.end;
     }
-    if (peer != QUORUM_NO_MEMBER && end.offset > install->offset && end.internal_count >= 0) {
-        install->lacking |= UINT32_C(1) << peer;
+    if (peers != 0 && end.offset > install->offset && end.internal_count >= 0) {
+        install->lacking |= peers;
         if (end.offset < install->gap_end.offset) {
             install->gap_end = end;
         }

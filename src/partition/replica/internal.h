@@ -820,6 +820,10 @@ void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
 
+/** Return a bit mask of the peers for which a response of @from counts: that replica, and any that
+ * it has replaced on its node. */
+uint32_t repair_responded_peers(const struct replica *replica, const struct replica_id *from);
+
 /** Handle @msg, a response to a REPAIR message of any subject. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 

@@ -30,7 +30,7 @@
  * what it can. Other damage between the same two index entries can never reproduce their digest, so
  * whole segments are replaced if a peer has any of it. The repair leaves the rest to loss.c. From
  * then on it only checks whether the first gap is still there. A replica that is silent may have
- * the batch, so it prevents that conclusion.
+ * the batch, so it prevents that conclusion, unless its replacement on the same node responds.
  *
  * A replica repairs one range at a time. If no peer supplies the range, it retries later. If the
  * range begins before the log start offset, the peers may have deleted it, so whole segments are

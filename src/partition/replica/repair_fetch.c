@@ -32,17 +32,6 @@ enum { REQUESTS_PER_PEER = 3 };
 
 /* -- Requests -- */
 
-/* Return the index of the replica @id in repair->holders, or holder_count if it is not there. */
-static uint32_t find_holder(const struct replica_repair *repair, const struct replica_id *id)
-{
-    uint32_t index = 0;
-
-    while (index < repair->holder_count && !replica_id_equal(&repair->holders[index], id)) {
-        index++;
-    }
-    return index;
-}
-
 void repair_list_holders(struct replica_repair *repair)
 {
     const struct replica *replica = repair->replica;
@@ -153,6 +142,14 @@ void repair_request_snapshot(struct replica *replica, int64_t offset)
 
 /* -- Responses -- */
 
+/* Return whether a response from the replica @from also counts for @member. A node has only one
+ * replica of a log, so any other member on that node is gone, usually with its disk, and will never
+ * respond. It cannot be removed first, because its replacement cannot copy past the damage. */
+static bool responds_for(const struct replica_id *from, const struct replica_id *member)
+{
+    return node_id_equal(from->node, member->node);
+}
+
 /* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt
  * part of the local log. Return whether it was accepted. The state is rebuilt after the write; if
  * the write fails, that finds the damage again. */
@@ -192,13 +189,25 @@ static void repair_forgo_snapshot(struct replica *replica)
     }
 }
 
-static void note_lacking(struct replica_repair *repair, const struct replica_id *id)
+uint32_t repair_responded_peers(const struct replica *replica, const struct replica_id *from)
 {
-    uint32_t holder = find_holder(repair, id);
+    uint32_t peers = 0;
 
-    if (holder < repair->holder_count && (repair->lacking >> holder & 1) == 0) {
-        repair->lacking |= UINT32_C(1) << holder;
-        repair->refusals++;
+    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
+        if (responds_for(from, consensus_peer(&replica->consensus, peer))) {
+            peers |= UINT32_C(1) << peer;
+        }
+    }
+    return peers;
+}
+
+static void note_lacking(struct replica_repair *repair, const struct replica_id *from)
+{
+    for (uint32_t holder = 0; holder < repair->holder_count; holder++) {
+        if (responds_for(from, &repair->holders[holder]) && (repair->lacking >> holder & 1) == 0) {
+            repair->lacking |= UINT32_C(1) << holder;
+            repair->refusals++;
+        }
     }
 }
 

@@ -12,7 +12,7 @@ scenarios = {
   'healing': ['node/test_healing.c'],
   'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c', 'node/test_repeated_damage.c'],
   'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_lost_partition.c', 'node/test_lost_wal.c', 'node/test_mirror.c',
-    'node/shared_loss_fixture.c', 'node/test_shared_loss.c', 'node/test_wal_dir.c'],
+    'node/shared_loss_fixture.c', 'node/test_shared_loss.c', 'node/test_shared_loss_new_disk.c', 'node/test_wal_dir.c'],
   'many_partitions': ['node/test_many_partitions.c'],
   'large_cluster': ['node/test_add_nodes.c', 'node/test_large_cluster.c'],
   'admin': ['node/test_admin.c', 'node/test_feature_level.c', 'node/test_leader_call.c', 'kafka/test_kafka_admin.c'],

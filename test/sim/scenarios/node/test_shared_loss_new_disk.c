@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests damage that two replicas share after the third has lost its disk. The replacement cannot
+ * copy past the damage, so the lost replica remains a voter until the damage is resolved.
+ *
+ * Covers partition/replica/repair_fetch.c and partition/replica/install_segments.c.
+ */
+#include "lib/case.h"
+#include "node/internal.h"
+#include "partition/replica/internal.h"
+#include "sim/scenarios/node/shared_loss_fixture.h"
+
+enum { REPLACED = NODES - 1, DAMAGED = 30 };
+
+/* Crash all nodes, and empty one disk. On the others, damage a record in the segments, and also in
+ * the WAL unless @has_wal_copy. */
+static void lose_disk_and_record(struct scene *scene, bool has_wal_copy)
+{
+    scene_start(scene, NODES);
+    crash_all(scene);
+    cluster_sim_disk_replace(scene->cluster, REPLACED);
+    for (int32_t number = 0; number < REPLACED; number++) {
+        if (has_wal_copy) {
+            flip_in_files(scene, number, DAMAGED, ".log");
+        } else {
+            flip_record(scene, number, DAMAGED);
+        }
+    }
+}
+
+/* Check that the partition takes writes, and serves all records but the damaged one. */
+static void expect_gap(struct scene *scene)
+{
+    wait_s(scene, 30);
+    append_record(scene);
+    expect_records(scene, RECORD(DAMAGED), 0);
+    CHECK(strstr(scene->message, "the record at offset 30,"));
+}
+
+/* -- Tests -- */
+
+TEST(shared_loss, a_lost_disk_does_not_block_the_copy_in_the_wal)
+{
+    struct scene scene;
+    lose_disk_and_record(&scene, true);
+
+    start_all(&scene);
+
+    expect_healed(&scene, 0);
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(shared_loss, a_lost_disk_does_not_block_a_fill)
+{
+    struct scene scene;
+    lose_disk_and_record(&scene, false);
+
+    start_all(&scene);
+
+    expect_gap(&scene);
+    fill_losses(&scene);
+    expect_healed(&scene, 0);
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(shared_loss, a_lost_disk_blocks_accepting_the_loss_only_while_its_node_is_down)
+{
+    struct scene scene;
+    lose_disk_and_record(&scene, false);
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.log = scene.log};
+    cluster_sim_start_nodes(scene.cluster, REPLACED);
+    wait_s(&scene, 15);
+    (void)fetch_record(&scene, DAMAGED);
+    wait_s(&scene, 30);
+    CHECK_INT(ask_leader(&scene, accept).as.outcome.error, PYR_ERR_UNSUPPORTED);
+
+    cluster_sim_start(scene.cluster, REPLACED);
+
+    expect_gap(&scene);
+    accept_losses(&scene);
+    expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(shared_loss, a_lost_disk_does_not_block_replicas_without_snapshots)
+{
+    struct scene scene;
+    lose_disk_and_record(&scene, false);
+
+    for (int32_t number = 0; number < REPLACED; number++) {
+        delete_files(&scene, number, ASK_TOPIC "-0/" SNAPSHOT_FILE_NAME);
+    }
+    start_all(&scene);
+
+    expect_gap(&scene);
+    accept_losses(&scene);
+    expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
+
+/* Other damage in the same interval of the index makes each replica copy whole segments. */
+TEST(shared_loss, a_lost_disk_does_not_block_a_copy_of_segments)
+{
+    struct scene scene;
+    lose_disk_and_record(&scene, false);
+
+    flip_record(&scene, 0, DAMAGED - 1);
+    flip_record(&scene, 1, DAMAGED + 1);
+    start_all(&scene);
+
+    expect_gap(&scene);
+    accept_losses(&scene);
+    expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
