@@ -9,6 +9,7 @@
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/read.h"
+#include "segment/repair/reconstruct.h"
 
 enum { READ_BYTES = 2 * SEGMENT_INDEX_INTERVAL_BYTES, READS_PER_RUN = 64 };
 
@@ -150,6 +151,9 @@ static enum pyr_err seek_abort(struct abort_search *search)
 {
     struct segment_view *view = &search->view;
     struct digest_range range;
+    if (segment_is_lost(&view->info)) {
+        return PYR_OK; /* Its entries mark the epochs, and do not know the aborts before them. */
+    }
     TRY(segment_view_open(view, &search->error));
 
     const struct digest_index index = {.io = view->io,

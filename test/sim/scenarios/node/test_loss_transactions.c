@@ -10,6 +10,7 @@
 #include "lib/case.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
+#include "segment/repair/recreate.h"
 #include "segment/state_file.h"
 #include "sim/cluster/txn_client.h"
 #include "sim/io/damage.h"
@@ -701,6 +702,37 @@ TEST(loss, a_log_from_before_an_accepted_loss_does_not_bring_back_aborted_record
 
     fixture_put_back(fixture, paths[0], original);
     fixture_resume(fixture);
+
+    CHECK_INT(read_committed(&load, 0, 1), 0);
+    workload_finish(&load, 0);
+}
+
+/* The search for aborts ends where the cache begins, which is at an epoch's entry in the index. */
+TEST(loss, a_search_for_aborts_does_not_pass_the_uncached_part_of_a_lost_segment)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[0]);
+    fixture->end++;
+    fixture_produce(fixture, SEGMENT_RECORDS + 2);
+    end_transaction(&load, &load.writers[0], false);
+    fixture->end++;
+    fixture_run_s(fixture, 2);
+    fixture_stop(fixture);
+    fixture_resume(fixture);
+    fixture_produce(fixture, SEGMENT_RECORDS);
+    fixture_run_s(fixture, 10);
+    shard_checkpoint_request(fixture_partition(fixture)->shard);
+    fixture_run_s(fixture, 2);
+    fixture_find_segment(fixture, SEGMENT_RECORDS + 10, path);
+
+    cluster_sim_close_segments(fixture->cluster, 0);
+    sim_damage_delete_segment(cluster_sim_disk(fixture->cluster, 0), path);
+    segment_recreate_request(fixture_partition(fixture)->segments);
+    fixture_produce(fixture, 1);
+    fixture_run_s(fixture, 10);
 
     CHECK_INT(read_committed(&load, 0, 1), 0);
     workload_finish(&load, 0);
