@@ -121,9 +121,10 @@ void loss_free(struct replica *replica)
 bool loss_is_measured(const struct replica *replica, int64_t offset)
 {
     const struct replica_loss *loss = replica->loss;
+    const struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
 
-    return loss && loss->error.code == PYR_OK && loss->offset == offset &&
-           loss->scan.start.value == replica->partition->record_start.value;
+    return loss && loss->error.code == PYR_OK && loss->offset == offset && marks &&
+           marks->is_measured && loss->scan.start.value == replica->partition->record_start.value;
 }
 
 /* Report to the node how many records no replica can repair. An operator must decide whether to

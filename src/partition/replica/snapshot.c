@@ -64,6 +64,9 @@ struct state_build {
     struct segment_read want;
     /* The range of unreadable batches that the last read ran into, or all zeros. */
     struct segment_gap gap;
+    /* What the build has skipped in the segment of its latest gap, and that segment's base. */
+    struct segment_loss skipped;
+    int64_t skipped_base;
 };
 
 /* -- The snapshot -- */
@@ -348,6 +351,27 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     return PYR_OK;
 }
 
+/* Have the segment of @gap measured again if the build skips more of it than is known to be lost.
+ * Nobody has searched the WAL for the additional batches, or given them up (LOS-5). */
+static void check_gap_is_measured(struct replica *replica, const struct segment_gap *gap)
+{
+    struct state_build *build = replica->build;
+    const struct partition *partition = replica->partition;
+    struct segment_damage *marks = segment_damage_at(partition->segments, gap->offset);
+    if (!marks) {
+        return;
+    }
+    int64_t base = segment_log_segment_of(partition->segments, gap->offset);
+    if (base != build->skipped_base) {
+        build->skipped = (struct segment_loss){0};
+        build->skipped_base = base;
+    }
+    segment_loss_add(&build->skipped, gap, partition->record_start);
+    if (!segment_loss_covers(&marks->loss, &build->skipped)) {
+        marks->is_measured = false;
+    }
+}
+
 /* Continue to rebuild the state after @gap, a range of damaged batches that no replica can repair.
  * Otherwise producers would have to wait until an operator gives those batches up with `topic
  * accept-loss` (loss.c). */
@@ -357,6 +381,7 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
         damage_queue_add(replica, gap->offset);
         damage_queue_add_gap(replica, gap->offset);
     }
+    check_gap_is_measured(replica, gap);
     /* If a file is truncated, its last block can still come back from memory. */
     segment_recreate_request(replica->partition->segments);
     partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);

@@ -119,13 +119,7 @@ static struct segment_gap gap_split(struct segment_gap *gap, struct offset_pair 
 
 static bool is_loss_accepted(const struct segment_compact *compact)
 {
-    const struct segment_loss *lost = &compact->report.lost;
-    const struct segment_loss *accepted = &compact->drop.accepted;
-
-    bool is_in_range = lost->record_count == 0 || (lost->first.value >= accepted->first.value &&
-                                                   lost->end.value <= accepted->end.value);
-    return is_in_range && lost->record_count <= accepted->record_count &&
-           lost->abort_count <= accepted->abort_count;
+    return segment_loss_covers(&compact->drop.accepted, &compact->report.lost);
 }
 
 /* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */

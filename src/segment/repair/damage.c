@@ -3,6 +3,14 @@
 
 #include "segment/internal.h"
 
+bool segment_loss_covers(const struct segment_loss *whole, const struct segment_loss *part)
+{
+    bool is_in_range = part->record_count == 0 || (part->first.value >= whole->first.value &&
+                                                   part->end.value <= whole->end.value);
+    return is_in_range && part->record_count <= whole->record_count &&
+           part->abort_count <= whole->abort_count;
+}
+
 struct segment_damage *segment_damage_at(struct segment_log *log, int64_t offset)
 {
     size_t index = segment_log_index_of(log, offset);

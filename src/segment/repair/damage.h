@@ -44,6 +44,9 @@ struct segment_damage_summary {
     struct segment_loss loss;
 };
 
+/** Return whether @part is within the range of @whole, and has no more records or abort markers. */
+bool segment_loss_covers(const struct segment_loss *whole, const struct segment_loss *part);
+
 /** Return the marks of the segment of @log that holds @offset, or NULL if there is none. The caller
  * may change them, until the list of segments changes. */
 struct segment_damage *segment_damage_at(struct segment_log *log, int64_t offset);

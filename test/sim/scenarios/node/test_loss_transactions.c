@@ -450,6 +450,35 @@ TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_the_wal)
     CHECK(load.records[1].offset >= 0);
 }
 
+/* LOS-5: the state is built around damage that is newer than the report of the loss. */
+TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    for (int turn = 0; turn < 2; turn++) {
+        write_record(&load, &load.writers[0]);
+        fixture->end++;
+        fixture_produce(fixture, BLOCK_RECORDS);
+    }
+    int64_t position = find_batch(&load, BATCH_DATA, path);
+    fixture_produce(fixture, BLOCK_RECORDS);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, 10000); /* After both batches. */
+    fixture_resume(fixture);
+
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    CHECK_INT(replica_accept_loss(fixture_partition(fixture)->replica, NULL), PYR_OK);
+    fixture_run_s(fixture, 5);
+    fixture_inflict(fixture, path, DAMAGE_BIT, position); /* The sector is readable again. */
+    fixture_run_s(fixture, 30);
+
+    load.writers[0].has_failed = true;
+    workload_finish(&load, 0);
+}
+
 /* The state is built around the truncated end, and the last block then comes back from memory. */
 TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_memory)
 {
