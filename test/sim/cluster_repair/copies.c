@@ -369,6 +369,36 @@ static bool has_copy(const struct run *run, enum sim_txn_log log, const struct c
     return nodes != 0;
 }
 
+static int64_t pass_unbroken_batches(struct run *run, int32_t number, const char *path, int64_t end)
+{
+    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+        if (scan.header.base_offset == end) {
+            end = batch_offset_end(&scan.header);
+        }
+    }
+    return end;
+}
+
+/* Return the end of the batches in the segments of node @number that continue @log from the raw
+ * offset @end without a hole. */
+static int64_t find_unbroken_end(struct run *run, int32_t number, enum sim_txn_log log, int64_t end)
+{
+    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+    char path[PATH_BYTES_MAX];
+    int64_t previous = -1;
+
+    while (end != previous && end != INT64_MAX) { /* The files are in no order. */
+        previous = end;
+        for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+            if (is_user_segment(path) && copies_log_of(path) == log) {
+                end = pass_unbroken_batches(run, number, path, end);
+            }
+        }
+    }
+    return end;
+}
+
 static void audit_batch(struct run *run,
                         int32_t number,
                         const char *path,
@@ -399,6 +429,25 @@ static void audit_node(struct run *run, int32_t number)
         }
         for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
             audit_batch(run, number, path, &scan);
+        }
+    }
+}
+
+/* The page: beyond the last sync before a crash, a segment's batches count only up to a hole. */
+static void forgo_torn_copies(struct run *run, int32_t number)
+{
+    int64_t ends[SIM_TXN_LOGS];
+
+    for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
+        ends[log] = find_unbroken_end(run, number, log, run->states[number].replay_start[log]);
+    }
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        if (record->copies.raw >= ends[record->log]) {
+            record->copies.in_segment &= ~NODE_BIT(number);
+        }
+        if (record->txn->producer >= 0 && record->txn->marker.raw >= ends[record->log]) {
+            record->txn->marker.in_segment &= ~NODE_BIT(number);
         }
     }
 }
@@ -434,6 +483,7 @@ void copies_audit(struct run *run)
     }
     for (int32_t number = 0; number < run->nodes; number++) {
         audit_node(run, number);
+        forgo_torn_copies(run, number);
     }
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
