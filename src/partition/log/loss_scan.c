@@ -66,6 +66,7 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
         }
         scan->wal_offset = job->cursor.is_at_end ? INT64_MAX : job->cursor.append.offset;
     }
+    scan->has_gaps = true;
     segment_loss_add(&scan->found, &gap, scan->start);
     segment_loss_add_range(&scan->ranges, &gap, scan->start);
     scan->offset = gap.offset_end;

@@ -16,8 +16,9 @@
  *
  * Normally an operator must accept the loss, which means to give up the records with `topic
  * accept-loss`. That is not needed if no record is lost, which is the case if only internal entries
- * are damaged, or if the WAL, the object store or the page cache had a copy. These states do not
- * survive a restart: the damage is then found again, unless the new segment is already in place.
+ * are damaged, or if the WAL, the object store or the page cache had a copy. A segment that the WAL
+ * has repaired completely is not rewritten. These states do not survive a restart: the damage is
+ * then found again, unless the new segment is already in place.
  *
  * Every replica counts its own lost records, but only the leader rewrites a segment. The repairs of
  * the followers then find that the leader has compacted the range, and copy its segments.
@@ -225,6 +226,19 @@ static void measure_run(struct io_job *job)
     loss->error.code = loss_scan_run(&loss->scan, MEASURE_STEP_BYTES, &loss->error);
 }
 
+/* The WAL has filled every gap of the segment with @marks, so check the segment instead of
+ * rewriting it. A rewrite changes its batches, and the WAL could then repair no further damage. If
+ * the check fails, as at a sector that does not heal, the next measurement ends in a rewrite. */
+static void finish_restore(struct replica *replica, struct segment_damage *marks)
+{
+    marks->was_restored = true;
+    marks->needs_check = true;
+    marks->is_measured = false;
+    marks->loss = (struct segment_loss){0};
+    loss_free(replica);
+    repair_on_rewrite(replica);
+}
+
 static void measure_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -239,9 +253,13 @@ static void measure_step(struct replica *replica)
         return;
     }
     loss_scan_end(replica->partition, &loss->scan);
-    segment_damage_at(replica->partition->segments, loss->offset)->is_measured = true;
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, loss->offset);
+    bool is_restored = loss->scan.is_damaged && !loss->scan.has_gaps;
+    marks->is_measured = true;
     if (loss->error.code != PYR_OK) {
         announce_loss(replica);
+    } else if (is_restored && !marks->was_restored) {
+        finish_restore(replica, marks);
     } else if (loss->scan.found.record_count == 0) {
         accept_records(loss, 0);
     } else {
@@ -732,6 +750,9 @@ void loss_step(struct replica *replica)
     }
     if (loss->state == LOSS_MEASURING) {
         measure_step(replica);
+    }
+    if (!replica->loss) {
+        return; /* The WAL has repaired the segment. */
     }
     if (loss->state == LOSS_EVICTING) {
         evict_step(replica);

@@ -33,6 +33,8 @@ struct segment_damage {
     int64_t gap_offset;       /* With `has_gaps`: where a scan first fails. */
     bool is_measured;         /* With `has_gaps`: the WAL was searched for them. */
     struct segment_loss loss; /* What the gaps hold; zeros until they are measured. */
+    /* With `has_gaps`: the WAL has filled them all, but no check has found the segment intact. */
+    bool was_restored;
 };
 
 /* The marks of a whole log. Each offset is -1 if there is no such segment. */

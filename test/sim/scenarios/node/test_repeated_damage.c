@@ -424,6 +424,26 @@ TEST(repeated_damage, the_last_segment_keeps_its_records_if_the_hash_at_its_star
     cluster_sim_destroy(fixture.cluster);
 }
 
+TEST(repeated_damage, the_wal_repairs_a_segment_more_than_once)
+{
+    struct fixture fixture;
+    start_with_records(&fixture, RECORDS);
+    const struct segment_paths first = find_paths(&fixture, 0);
+
+    for (int turn = 0; turn < 3; turn++) {
+        partition_drop_cache(fixture_partition(&fixture));
+        fixture_inflict(&fixture, first.log, DAMAGE_BIT, 4500);
+        (void)fetch_error_at(&fixture, 4);
+        fixture_run_s(&fixture, 5);
+
+        CHECK_INT(fixture_partition(&fixture)->replica->counts.repairs, turn + 1);
+        CHECK_INT(fetch_error_at(&fixture, 4), PYR_OK);
+        CHECK(!replica_is_damaged(fixture_partition(&fixture)->replica));
+    }
+    CHECK_TEXT(fixture.message, "");
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* LOS-1: after the report, one record becomes readable again, and another one is damaged. */
 TEST(repeated_damage, accepting_one_loss_does_not_drop_another_of_the_same_size)
 {
