@@ -162,6 +162,20 @@ static bool is_rewritten(struct run *run, const struct wound *index)
     return has_flag;
 }
 
+/* Extend @wound over the lost batches that may share an interval with @original. */
+static void reach_lost_batches(struct run *run, const struct wound *original, struct wound *wound)
+{
+    for (struct file_scan scan = scan_begin(run, wound->node, wound->path);
+         scan_next(run, &scan);) {
+        bool is_near = scan.position < original->position_end + RUN_INTERVAL_BYTES &&
+                       original->position < scan.position_end + RUN_INTERVAL_BYTES;
+        if (is_near && batch_is_lost(&scan.header)) {
+            wound->position = MIN(wound->position, scan.position);
+            wound->position_end = MAX(wound->position_end, scan.position_end);
+        }
+    }
+}
+
 /* Extend @wound, which is in a .log, over the intact batches that it may cost. */
 static void widen_wound(struct run *run, struct wound *wound)
 {
@@ -191,6 +205,7 @@ static void widen_wound(struct run *run, struct wound *wound)
         wound->position_end += RUN_INTERVAL_BYTES;
     }
     /* The page: two places of one interval are damaged, which costs the batches between them. */
+    reach_lost_batches(run, &original, wound);
     for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
         if (other->node == wound->node && strcmp(other->path, wound->path) == 0 &&
             other->position < original.position_end + RUN_INTERVAL_BYTES &&
