@@ -225,7 +225,8 @@ struct segment_end segment_log_synced(const struct segment_log *log);
  * as they were appended. */
 int64_t segment_log_cleaned_end(const struct segment_log *log);
 
-/** Return a positive number that changes whenever a segment of the open @log is rewritten. */
+/** Return a positive number that changes whenever a segment of the open @log is rewritten, or
+ * replaced with a copy from other replicas. */
 uint64_t segment_log_rewrite_id(const struct segment_log *log);
 
 /** Stop appending to the segment that holds @offset, and return its end, or the next end that is

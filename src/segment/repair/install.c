@@ -623,6 +623,7 @@ void segment_install_apply(struct segment_install *install,
         log->rows[index]->serial = ++log->serial_last;
         install->segments[index] = NULL;
     }
+    log->rewritten_serial = log->serial_last; /* The copy may lack markers of the old segments. */
     if (replaces_all) {
         log->epoch_count = 0;
         for (uint32_t index = 0; index < manifest->epoch_count; index++) {

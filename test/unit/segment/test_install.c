@@ -304,6 +304,26 @@ TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
     teardown(&fixture);
 }
 
+/* LOS-2: the copy may lack a marker whose transaction was read from the old segments. */
+TEST(segment_install, counts_as_a_rewrite)
+{
+    struct segment_install install;
+    struct fixture fixture;
+    setup(&fixture);
+    struct segment_log *log = fixture.log.log;
+    uint64_t rewrite_id = segment_log_rewrite_id(log);
+    uint8_t *manifest = install_begin(&fixture, &install);
+    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, RECORDS), PYR_OK);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_OK);
+
+    segment_install_apply(&install, log, true);
+
+    CHECK(segment_log_rewrite_id(log) != rewrite_id);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    teardown(&fixture);
+}
+
 TEST(segment_install, does_not_start_without_memory_for_the_new_segments)
 {
     struct segment_install install;
