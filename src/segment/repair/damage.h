@@ -33,6 +33,8 @@ struct segment_damage {
     int64_t gap_offset;       /* With `has_gaps`: where a scan first fails. */
     bool is_measured;         /* With `has_gaps`: the WAL was searched for them. */
     struct segment_loss loss; /* What the gaps hold; zeros until they are measured. */
+    /* With `has_gaps`: the WAL has filled them all, but no check has found the segment intact. */
+    bool was_restored;
 };
 
 /* The marks of a whole log. Each offset is -1 if there is no such segment. */
@@ -43,6 +45,9 @@ struct segment_damage_summary {
     uint32_t gap_segment_count;
     struct segment_loss loss;
 };
+
+/** Return whether @part is within the range of @whole, and has no more records or abort markers. */
+bool segment_loss_covers(const struct segment_loss *whole, const struct segment_loss *part);
 
 /** Return the marks of the segment of @log that holds @offset, or NULL if there is none. The caller
  * may change them, until the list of segments changes. */
