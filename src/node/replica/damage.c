@@ -296,7 +296,8 @@ static void report_dropped(struct hosted_partition *hosted, struct logged_events
     int64_t loss_ms = replica_last_loss_ms(hosted->replica);
     char text[PYR_ERROR_MESSAGE_MAX];
 
-    if (loss_ms == logged->loss_ms || !service_setting(broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+    if (loss_ms == logged->loss_ms || !service_setting(broker, CLUSTER_CONFIG_ACCEPT_LOSS) ||
+        own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE) {
         return;
     }
     logged->loss_ms = loss_ms;

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "io/full_io.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
@@ -519,7 +520,12 @@ static enum pyr_err settle_log(struct partition *partition,
         partition->offset_committed = partition->offset_end;
         shard_dirty(partition->shard, partition);
     }
-    if (holes->is_patched) {
+    /* The checkpoint must remember the loss, and has a place for that only if a segment exists. */
+    bool has_loss = holes->may_lack_changes && partition->offset_end > 0;
+    if (has_loss) {
+        partition->loss_ms = expiry_clock_now_ms(partition->shard->io);
+    }
+    if (holes->is_patched || has_loss) {
         inline_request_dir(partition);
     }
     partition->offset_durable = partition->offset_end;

@@ -309,6 +309,14 @@ int64_t replica_last_loss_ms(const struct replica *replica)
     return replica->partition->loss_ms;
 }
 
+void replica_forget_loss(struct replica *replica)
+{
+    if (replica->partition->loss_ms != 0) {
+        replica->partition->loss_ms = 0;
+        shard_checkpoint_request(replica->partition->shard);
+    }
+}
+
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica)
 {
     bool is_waiting = replica_loss(replica) && replica->loss->state == LOSS_FOUND;

@@ -737,6 +737,9 @@ bool replica_loss_may_abort(const struct replica *replica);
  * io/expiry_clock.h, or 0 if never. */
 int64_t replica_last_loss_ms(const struct replica *replica);
 
+/** Note that the owner of @replica has durably made up for the changes that it may lack. */
+void replica_forget_loss(struct replica *replica);
+
 /** Return the offset ranges of the corrupt records that no replica can repair (see replica_loss()).
  * Returns NULL unless an operator has yet to decide whether to give them up or to restore them from
  * a backup. */

@@ -42,8 +42,7 @@ bool replica_is_damaged(const struct replica *replica)
 
 bool replica_may_lack_changes(const struct replica *replica)
 {
-    return replica->partition->holes.may_lack_changes || replica->counts.lost_ends > 0 ||
-           replica->counts.losses > 0;
+    return replica->partition->loss_ms != 0 || replica->counts.lost_ends > 0;
 }
 
 bool replica_is_recovering(const struct replica *replica)

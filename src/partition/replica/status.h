@@ -133,7 +133,7 @@ bool replica_is_damaged(const struct replica *replica);
 
 /** Return whether @replica holds an internal topic, such as the group offsets, and may have lost
  * its latest records. That happens if the WAL is corrupt and no other replica has those records, or
- * if an operator has given up damaged records. */
+ * if an operator has given up damaged records. A restart does not change the answer. */
 bool replica_may_lack_changes(const struct replica *replica);
 
 /** Return whether @replica is recovering writes that it may have lost in a crash. This equals

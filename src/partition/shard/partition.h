@@ -486,7 +486,8 @@ struct partition {
     uint32_t peer_acks_bytes;
 
     /* Owner: replica/loss.c. When unrepairable, corrupt records were last removed from the log, as
-     * a time of io/expiry_clock.h; 0 if never. */
+     * a time of io/expiry_clock.h; 0 if never. For an internal topic, recovery also sets it if the
+     * WAL may have lost records. */
     int64_t loss_ms;
 
     /* Owner: replica/snapshot.c. Signal: deleted or truncated files of this log were created again

@@ -327,6 +327,26 @@ static void save_retired_producers(struct txn_host *txns)
     }
 }
 
+/* Let the log forget its loss once every producer's retirement is committed. Until then, a restart
+ * must retire the producers again. */
+static void check_retired_producers(struct txn_host *txns)
+{
+    struct replica *replica = txns->host.hosted->replica;
+    struct txn_cursor cursor = {.order = TXN_ORDER_ALL, .position = txns->retired_position};
+    if (!replica_may_lack_changes(replica) || !txn_table_is_current(&txns->table)) {
+        return;
+    }
+    while (txn_table_next(&txns->table, &cursor) && must_retire_producer(txns, &cursor.txn)) {
+        struct txn retired = cursor.txn;
+        txn_retire_producer(&retired);
+        if (retired.epoch != cursor.txn.epoch) {
+            return;
+        }
+        txns->retired_position = cursor.position + 1;
+    }
+    replica_forget_loss(replica);
+}
+
 /* Rewrite the next transaction to time out if its record is older than TXN_CLOCK_SAVE_MS. */
 static void save_clock(struct txn_host *txns)
 {
@@ -635,6 +655,7 @@ static void begin_txn_step(struct coordinator_host *host)
     run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_DELETE);
     sweep_idle_ids(txns);
     save_retired_producers(txns);
+    check_retired_producers(txns);
     save_clock(txns);
 }
 

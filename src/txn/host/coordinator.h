@@ -38,7 +38,8 @@ struct txn_host {
     uint64_t sweep_ns;
     /* The first producer id that this coordinator got, or 0. All lower ones are older. */
     int64_t first_producer;
-    int64_t retire_position; /* Where in TXN_ORDER_ALL the retiring of producers continues. */
+    int64_t retire_position;  /* Where in TXN_ORDER_ALL the retiring of producers continues. */
+    int64_t retired_position; /* Before this position, that is known to be committed. */
 };
 
 extern const struct coordinator_kind txn_coordinator;

@@ -845,6 +845,33 @@ TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
     }
 }
 
+TEST(loss, the_producers_retire_once_although_the_node_crashes_after_losing_its_wal)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    workload_start(&load, 1);
+    fixture_stop(fixture);
+    fixture_resume(fixture);
+    init_writer(&load, 0);
+    int64_t producer = load.writers[0].request.producer;
+    cluster_sim_crash(fixture->cluster, 0);
+    sim_damage_delete_wal(cluster_sim_disk(fixture->cluster, 0));
+    cluster_sim_start(fixture->cluster, 0);
+
+    cluster_sim_crash(fixture->cluster, 0);
+    fixture_resume(fixture);
+
+    init_writer(&load, 0);
+    CHECK(load.writers[0].request.producer > producer);
+    producer = load.writers[0].request.producer;
+    fixture_stop(fixture);
+    fixture_resume(fixture);
+    init_writer(&load, 0);
+    CHECK_INT(load.writers[0].request.producer, producer);
+    txn_client_deinit(&load.client);
+    cluster_sim_destroy(fixture->cluster);
+}
+
 /* Return the size of the used part of the WAL's newest file, and get its path. */
 static int64_t find_wal_end(struct fixture *fixture, char ret_path[PATH_BYTES_MAX])
 {
