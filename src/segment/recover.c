@@ -324,9 +324,9 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
         if (error.code == PYR_OK && has_changed) {
             *rebuild = fresh;
             error.code = segment_rebuild(rebuild, &error);
-            if (error.code == PYR_OK) {
-                err = check_recovery_point(recovery, rebuild);
-            }
+        }
+        if (error.code == PYR_OK && has_changed) {
+            err = check_recovery_point(recovery, rebuild);
         }
         err = choose_error(recovery, err, &error);
     }
