@@ -340,7 +340,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (!loss && replica->has_repair_failed) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "another replica of log '%s' may have the damaged records; start any that "
-                       "is down, or remove its node from the cluster",
+                       "is down, with an empty directory if its disk is lost",
                        name);
     }
     if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {
