@@ -431,6 +431,13 @@ static enum pyr_err check_fill_part(const struct replica *replica,
                        "backup cannot bring back; accept the loss, which aborts that transaction",
                        partition->name);
     }
+    /* LOS-5: a fill saves a snapshot, after which no state would know of the other gaps. */
+    if (replica_damage(replica).gap_segment_count > 1 && replica_loss_holds_transactions(replica)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "log '%s' has several damaged segments that may hold open transactions, so "
+                       "they cannot be filled one by one; run 'pyralog topic accept-loss'",
+                       partition->name);
+    }
     bool is_outdated = part->compacted_end.value != compacted_end.value &&
                        !MUTANT(fill_ignores_compaction); /* LOS-4 */
     if (is_outdated || part->position < 0 || part->position > loss->stored_bytes) {

@@ -623,6 +623,30 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
     workload_finish(&load, 0);
 }
 
+/* LOS-5: the second gap could become readable after the snapshot has forgotten it. */
+TEST(loss, one_of_several_gaps_that_may_hide_a_transaction_cannot_be_filled)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char paths[2][PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    (void)write_abort(&load, paths[0]);
+    fixture_produce(fixture, 2 * SEGMENT_RECORDS);
+    fixture_run_s(fixture, 2);
+    fixture_find_segment(fixture, SEGMENT_RECORDS + BLOCK_RECORDS, paths[1]);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, paths[0]);
+    fixture_inflict(fixture, paths[0], DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
+    fixture_inflict(fixture, paths[1], DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
+    fixture_resume(fixture);
+
+    const struct wire_message fill = {
+        .kind = WIRE_FILL_LOSS,
+        .as.fill_loss = {.log = fixture->log, .batches = fixture_value_at(0)}};
+    CHECK_INT(fixture_ask(fixture, fill).as.outcome.error, PYR_ERR_UNSUPPORTED);
+    workload_finish(&load, 0);
+}
+
 /* Without a snapshot, nothing says that the transaction is still open. */
 TEST(loss, an_open_transaction_that_the_loss_has_aborted_cannot_go_on)
 {
