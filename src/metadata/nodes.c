@@ -38,7 +38,11 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
 /* Record that @partition's replica on @node is now on the node's current disk. Returns false if
  * nothing changed. A replica's storage id combines a disk id with the number of the reassignment
  * that added the replica. Keep the number that the replica had on @old_disk, so that its data is
- * recognized if that disk comes back. */
+ * recognized if that disk comes back.
+ *
+ * This includes a replica that a reassignment is removing. The node then opens an empty replica,
+ * which responds to repair requests for the lost one (partition/replica/repair_fetch.c). Without
+ * that response, damage that the other replicas share would block the reassignment forever. */
 static bool update_replica_storage(struct cluster_partition *partition,
                                    const struct cluster_node *node,
                                    const struct storage_id *old_disk)
@@ -47,8 +51,10 @@ static bool update_replica_storage(struct cluster_partition *partition,
 
     struct cluster_partition before = *partition;
     bool is_new = false;
-    for (int32_t index = 0; index < partition->replica_count; index++) {
-        struct replica_id *replica = &partition->replicas[index];
+    for (int32_t index = 0; index < partition->replica_count + partition->removed_count; index++) {
+        struct replica_id *replica = index < partition->replica_count
+                                         ? &partition->replicas[index]
+                                         : &partition->removed[index - partition->replica_count];
         if (node_id_equal(replica->node, node->id) &&
             !storage_id_same_disk(&replica->storage, &node->storage)) {
             uint32_t epoch = storage_id_same_disk(&replica->storage, old_disk)

@@ -6,9 +6,10 @@
  * identity and addresses with the controller at startup. A record is written only if something has
  * changed.
  *
- * A node that registers with a new storage id has an empty disk. Its partitions are reassigned to
- * the new storage id, a few thousand per batch, and the node record is updated last. Each
- * partition's leader then performs the membership change (partition/replica/replica.h).
+ * A node that registers with a new storage id has an empty disk. Its partitions, including those
+ * that are moving off it, are reassigned to the new storage id, a few thousand per batch, and the
+ * node record is updated last. Each partition's leader then performs the membership change
+ * (partition/replica/replica.h).
  *
  * Threads: the controller's thread.
  */

@@ -27,14 +27,17 @@ void wait_s(struct scene *scene, uint64_t seconds)
 
 struct replica *replica_on(struct scene *scene, int32_t number)
 {
-    return hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log)->replica;
+    const struct hosted_partition *hosted =
+        hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log);
+
+    return hosted ? hosted->replica : NULL;
 }
 
 /* Return the number of the leader's node, or -1. */
 static int32_t find_leader(struct scene *scene)
 {
     for (int32_t number = 0; number < scene->nodes; number++) {
-        if (cluster_sim_is_up(scene->cluster, number) &&
+        if (cluster_sim_is_up(scene->cluster, number) && replica_on(scene, number) &&
             replica_leads(replica_on(scene, number), NULL)) {
             return number;
         }
@@ -190,6 +193,10 @@ void expect_healed(struct scene *scene, uint64_t dropped)
 {
     wait_s(scene, 40);
     for (int32_t number = 0; number < scene->nodes; number++) {
+        if (number == scene->bystander) {
+            CHECK(!replica_on(scene, number));
+            continue;
+        }
         CHECK_INT(replica_on(scene, number)->damage, -1);
         make_leader(scene, number);
         expect_records(scene, 0, dropped);
@@ -318,7 +325,7 @@ void scene_start(struct scene *scene, int32_t nodes)
                                                       .timeout_ms = 5000}};
 
     sim_put_settings(&create, (struct sim_settings){.segment_bytes = SEGMENT_BYTES});
-    *scene = (struct scene){.nodes = nodes};
+    *scene = (struct scene){.nodes = nodes, .bystander = -1};
     scene->cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = nodes,
                                       .seed = case_seed(7),
@@ -336,6 +343,10 @@ void scene_start(struct scene *scene, int32_t nodes)
     wait_s(scene, 2);
     damage_fixture_checkpoint(&(struct damage_fixture){.cluster = scene->cluster, .nodes = nodes});
     for (int32_t number = 0; number < nodes; number++) {
-        partition_drop_cache(replica_on(scene, number)->partition);
+        if (replica_on(scene, number)) {
+            partition_drop_cache(replica_on(scene, number)->partition);
+        } else {
+            scene->bystander = number;
+        }
     }
 }

@@ -15,6 +15,7 @@ enum { ALL_NODES = (1 << NODES) - 1 };
 struct scene {
     struct cluster_sim *cluster;
     int32_t nodes;
+    int32_t bystander; /* The node that should have no replica of the log, or -1. */
     struct log_id log;
     int64_t end;
     char message[512]; /* The last one about damage in any node's log. */
@@ -23,7 +24,7 @@ struct scene {
 /** Run the simulation for @seconds. */
 void wait_s(struct scene *scene, uint64_t seconds);
 
-/** Return the replica on node @number. */
+/** Return the replica on node @number, or NULL if it has none. */
 struct replica *replica_on(struct scene *scene, int32_t number);
 
 /** Wait for a leader, and return its node's number. */
