@@ -503,6 +503,10 @@ bool loss_may_return(const struct replica *replica)
     if (state->producers.gap_end == 0 || MUTANT(reported_gap_is_trusted)) {
         return false;
     }
+    /* Only a peer can supply what the WAL has lost. */
+    if (!replica->has_skipped_damage && segment_log_is_only_copy(replica->partition->segments)) {
+        return false;
+    }
     bool is_deleted = state->producers.gap_end <= conditions_start(&state->conditions);
     bool is_given_up = loss && loss->state >= LOSS_ACCEPTED && loss->scan.found.record_count > 0;
     return !is_deleted && !is_given_up && replica_damage(replica).loss.record_count > 0;

@@ -382,6 +382,9 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
         damage_queue_add_gap(replica, gap->offset);
     }
     check_gap_is_measured(replica, gap);
+    if (!gap->is_from_wal) {
+        replica->has_skipped_damage = true;
+    }
     /* If a file is truncated, its last block can still come back from memory. */
     segment_recreate_request(replica->partition->segments);
     partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);
@@ -456,6 +459,7 @@ static enum pyr_err build_start(struct replica *replica)
     replica->snapshot_awaited = (struct quorum_position){0};
     replica->counts.state_builds++;
     replica->has_closed_gap = false;
+    replica->has_skipped_damage = false;
     replica->partition->has_recreated_files = false;
     file_write_free(&replica->write);
     build = io_alloc(replica->state.io, sizeof *build, alignof(struct state_build));

@@ -11,6 +11,7 @@
 #include "record/batch.h"
 #include "segment/aborted.h"
 #include "segment/digest_index.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/repair/repair.h"
 
 /* An interval ends with the first batch that reaches the next multiple of the index's spacing. It
@@ -307,23 +308,26 @@ static uint32_t count_aborts(const struct interval *interval,
     return count;
 }
 
-/* Return how many offsets of the gap in @interval are only a safety margin. */
-static int64_t count_margin(const struct interval *interval)
+/* Set the fields of @gap, the gap in @interval, that depend on its lost batches. */
+static void describe_lost_batches(const struct interval *interval, struct segment_gap *gap)
 {
     struct digest_entry point = interval->gap_start;
-    int64_t count = 0;
 
+    gap->is_from_wal = !segment_is_reconstructed(&interval->view->info);
     while (point.position < interval->gap_end.position) {
         struct batch_header header;
         const struct bytes batch = step_batch(interval, &point);
+        bool is_lost = batch.count > 0 && batch_read_verified(batch, &header, NULL) == PYR_OK &&
+                       batch_is_lost(&header);
+        if (!is_lost) {
+            gap->is_from_wal = false;
+        } else if (batch_is_margin(&header)) {
+            gap->margin_count += batch_offset_end(&header) - header.base_offset;
+        }
         if (batch.count == 0) {
             break;
         }
-        if (batch_read_verified(batch, &header, NULL) == PYR_OK && batch_is_margin(&header)) {
-            count += batch_offset_end(&header) - header.base_offset;
-        }
     }
-    return count;
 }
 
 /* Return where the first batch of the gap in @interval begins, as far as that is known. */
@@ -345,7 +349,7 @@ static struct segment_gap interval_gap(const struct interval *interval)
     uint32_t intact_count = count_aborts(interval, interval->before, start->position) +
                             count_aborts(interval, *end, interval->after.position);
 
-    return (struct segment_gap){
+    struct segment_gap gap = {
         .offset = start->offset,
         .offset_end = end->offset,
         .batch_offset = first_batch_offset(interval),
@@ -354,8 +358,9 @@ static struct segment_gap interval_gap(const struct interval *interval)
         .position = start->position,
         .position_end = end->position,
         .abort_count = abort_count - MIN(intact_count, abort_count),
-        .margin_count = count_margin(interval),
     };
+    describe_lost_batches(interval, &gap);
+    return gap;
 }
 
 /* -- Reading -- */

@@ -32,6 +32,7 @@ struct segment_gap {
     uint32_t position_end;
     uint32_t abort_count; /* Lost markers of aborted transactions. This may be too high. */
     int64_t margin_count; /* See struct segment_loss. */
+    bool is_from_wal;     /* It consists of lost batches that stand for a hole in the WAL. */
 };
 
 enum { SEGMENT_LOSS_RANGES_MAX = 64 };

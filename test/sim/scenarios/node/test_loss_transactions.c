@@ -935,10 +935,6 @@ TEST(loss, a_long_hole_in_the_wal_fences_the_producers_as_the_loss_of_its_end_do
 
     CHECK(fixture->has_lost_wal);
     CHECK(!strstr(fixture->message, "safety margin"));
-    /* LOS-5: no transaction can be aborted before the loss is accepted. */
-    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
-                                        .as.accept_loss.log = fixture->log};
-    CHECK_INT(fixture_ask(fixture, accept).as.accept_loss_response.error, PYR_OK);
     int64_t producer = load.writers[0].request.producer;
     for (uint32_t index = 0; index < WRITERS; index++) {
         init_writer(&load, index);
