@@ -394,22 +394,30 @@ static int64_t pass_unbroken_batches(struct run *run, int32_t number, const char
     return end;
 }
 
+/* Call pass_unbroken_batches() once for each segment of @log on node @number. */
+static int64_t pass_segments(struct run *run, int32_t number, enum sim_txn_log log, int64_t end)
+{
+    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (is_user_segment(path) && copies_log_of(path) == log) {
+            end = pass_unbroken_batches(run, number, path, end);
+        }
+    }
+    return end;
+}
+
 /* Return the end of the batches in the segments of node @number that continue @log from the raw
  * offset @end without a hole. */
 static int64_t find_unbroken_end(struct run *run, int32_t number, enum sim_txn_log log, int64_t end)
 {
-    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
-    char path[PATH_BYTES_MAX];
     int64_t previous = -1;
 
     while (end != previous && end != INT64_MAX) { /* The files are in no order. */
         previous = end;
-        for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-            if (is_user_segment(path) && copies_log_of(path) == log) {
-                end = pass_unbroken_batches(run, number, path, end);
-            }
-        }
+        end = pass_segments(run, number, log, end);
     }
     return end;
 }
