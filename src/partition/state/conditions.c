@@ -167,7 +167,8 @@ bool conditions_truncate(struct conditions *conditions, int64_t offset_end)
     if (offset_end < conditions->undo_start) {
         return false;
     }
-    while (conditions->offset_end > offset_end && conditions->undo_count > 0) {
+    while (conditions->offset_end > offset_end) { /* CND-3 */
+        ASSERT(conditions->undo_count > 0);
         uint32_t newest =
             (conditions->undo_first + conditions->undo_count - 1) % conditions->undo_count_max;
         const struct condition_undo *undo = &conditions->undos[newest];
@@ -179,6 +180,5 @@ bool conditions_truncate(struct conditions *conditions, int64_t offset_end)
         conditions->internal_count = undo->internal_count;
         conditions->undo_count--;
     }
-    ASSERT(conditions->offset_end <= offset_end); /* CND-3 */
     return true;
 }

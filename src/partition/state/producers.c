@@ -580,12 +580,12 @@ bool producers_truncate(struct producers *producers, int64_t offset_end)
     if (offset_end < producers->undo_start || offset_end < producers->expiry_end) {
         return false;
     }
-    while (producers->header.offset_end > offset_end && producers->undo_count > 0) {
+    while (producers->header.offset_end > offset_end) { /* PRD-3 */
+        ASSERT(producers->undo_count > 0);
         if (!undo_apply(producers, undo_at(producers, --producers->undo_count))) {
             return false;
         }
     }
-    ASSERT(producers->header.offset_end <= offset_end); /* PRD-3 */
     return true;
 }
 
