@@ -117,6 +117,21 @@ TEST(membership, rejects_counts_and_flags_that_are_out_of_range)
         CHECK(!config_history_read((struct bytes){text, bytes}, &read));
     }
     CHECK(!config_history_read((struct bytes){0}, &read));
+    CHECK(!config_history_read((struct bytes){text, 3}, &read));
+}
+
+TEST(membership, rejects_a_batch_with_an_invalid_configuration)
+{
+    static const uint8_t no_voters[] = {1, 0, 0, 0, 0, 0};
+    const struct control control = {.type = CONTROL_CONFIG,
+                                    .as.config = {no_voters, sizeof no_voters}};
+    uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
+    const struct bytes batch = {
+        memory, control_build((struct bytes_mut){memory, sizeof memory}, &control, 1).count};
+    const struct batch_header header = batch_header_of(batch);
+    struct config_history_row read;
+
+    CHECK(!config_history_read_batch(batch, &header, &read));
 }
 
 /* MBS-1: truncation restores earlier configurations, and rows before the committed one are
@@ -130,7 +145,9 @@ TEST(membership, follows_appends_and_truncations)
         append(&membership, first);
     }
 
+    config_history_truncate(&membership, 6);
     CHECK_INT(newest(&membership), 5);
+    CHECK_INT(membership.offset_end, 5);
     config_history_truncate(&membership, 3);
     CHECK_INT(newest(&membership), 3);
     append(&membership, 9);

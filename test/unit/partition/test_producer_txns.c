@@ -116,6 +116,11 @@ TEST(producer_txns, ignore_a_late_marker)
     CHECK_INT(table.header.txns.open_count, 1);
     CHECK_INT(mark(7, 1, 0), PRODUCER_ACCEPTED);
     CHECK_INT(table.header.txns.open_count, 0);
+
+    /* A producer without transactions has no coordinator epoch to compare with. */
+    const struct marker first = {.producer_id = 8, .coordinator_epoch = -1};
+    CHECK_INT(offer(8, 0, 0, -1), PRODUCER_ACCEPTED);
+    CHECK_INT(producers_check_marker(&table, &first).result, PRODUCER_ACCEPTED);
     end();
 }
 
@@ -192,6 +197,57 @@ TEST(producer_txns, report_a_lack_of_memory_when_they_end)
         end();
     }
     CHECK(failures > 0);
+}
+
+/* The same holds for a transaction whose first batch is truncated. */
+TEST(producer_txns, report_a_lack_of_memory_when_they_are_truncated)
+{
+    int failures = 0;
+
+    for (int64_t count = 56; count < 66; count++) {
+        begin();
+        for (int64_t id = 1; id <= count; id++) {
+            CHECK_INT(offer(id, 0, 0, 1), PRODUCER_ACCEPTED);
+        }
+        CHECK_INT(mark(1, 0, 1), PRODUCER_ACCEPTED);
+        CHECK_INT(offer(1, 0, 1, 2), PRODUCER_ACCEPTED);
+
+        io_testing_fail_allocation(table.table.io, 1);
+        bool is_undone = producers_truncate(&table, table.header.offset_end - 1);
+
+        CHECK(!is_undone || !producers_find(&table, 1).txn.is_open);
+        failures += !is_undone;
+        end();
+    }
+    CHECK(failures > 0);
+}
+
+TEST(producer_txns, may_lack_markers_if_the_committed_state_is_unknown)
+{
+    begin();
+    table.gap_end = table.header.offset_end;
+    CHECK_INT(offer(7, 0, 0, 1), PRODUCER_ACCEPTED);
+    CHECK(!producers_may_lack_markers(&table));
+
+    for (int32_t sequence = 1; sequence < UNDOS; sequence++) {
+        CHECK_INT(offer(7, 0, sequence, 1), PRODUCER_ACCEPTED);
+    }
+
+    CHECK(producers_may_lack_markers(&table));
+    end();
+}
+
+TEST(producer_txns, are_never_left_out_of_an_encoding)
+{
+    begin();
+    CHECK_INT(offer(7, 0, 0, 1), PRODUCER_ACCEPTED);
+    struct producers_plan plan = {.offset = 2, .bytes_max = PRODUCERS_HEADER_BYTES};
+    CHECK(!producers_plan_encoding(&table, &plan));
+
+    CHECK_INT(mark(7, 0, 1), PRODUCER_ACCEPTED);
+    plan.offset++;
+    CHECK(producers_plan_encoding(&table, &plan));
+    end();
 }
 
 /* Expiry stops at the first producer of the queue that has written recently. */

@@ -616,6 +616,7 @@ TEST(producers, take_fifty_bytes_for_one_batch_and_give_them_back)
     struct budget_account accounts[2];
     budget_configure(io, (struct budget_options){BUDGET_UNLIMITED, true});
     uint64_t before = budget_read(io).bytes;
+    CHECK_INT(producer_table_next_account(&producers->table, 0), 0);
     append_many(producers);
 
     uint64_t used = budget_read(io).bytes - before;
@@ -685,6 +686,113 @@ TEST(producers, remember_an_unusual_first_batch)
         CHECK_INT(found.record_offset.value, entry->record_offset.value);
         CHECK_INT(found.sequence_count, entry->sequence_count);
         CHECK_INT(found.refusal, entry->refusal);
+    }
+    const struct producer_entry usual = {0, 1, {0}, .sequence_count = 1};
+    const struct producer_row later = {.id = 9, .offset_end = 5, .count = 1, .next_slot = 1};
+    CHECK(producer_table_put(&producers->table, &later, &usual, 0, PRODUCER_AFTER_ALL));
+    CHECK_INT(producers_find(producers, later.id).offset_end, later.offset_end);
+    end();
+}
+
+TEST(producers, report_a_lack_of_memory_for_a_new_page)
+{
+    struct producers *producers = begin();
+    struct batch_sequence batch = {.sequence_count = 1, .offset_end = 1};
+    CHECK(producers_append(producers, &batch));
+
+    io_testing_fail_allocation(io, 1);
+    do {
+        batch.id++;
+        batch.record_offset.value = batch.offset_first = batch.offset_end++;
+    } while (producers_append(producers, &batch) && batch.id < MANY);
+
+    CHECK(batch.id < MANY);
+    CHECK_INT(producers->table.producer_count, batch.id);
+    end();
+}
+
+TEST(producers, keep_a_time_that_does_not_fit_in_the_future)
+{
+    struct producers *producers = begin();
+    set_clock(producers, INT64_MAX);
+    append(producers, batch_of(1, 0, 0, 1));
+
+    CHECK_INT(producers_find(producers, 1).stamp_s, UINT32_MAX);
+    end();
+}
+
+/* -- Comparing -- */
+
+/* The whole state of a log with two producers, which differ only in their ids. */
+struct compared {
+    struct producers_header header;
+    struct producer_row row;
+    struct producer_entry entry;
+    bool is_reversed;
+    bool lacks_second;
+};
+
+static struct producers *build_compared(size_t index, struct compared state)
+{
+    struct producers *producers = fixture_init(index, UNDOS);
+    const int64_t older_id = state.is_reversed ? PRODUCER_NO_ID : PRODUCER_AFTER_ALL;
+
+    producers->header = state.header;
+    for (int count = state.lacks_second ? 1 : 2; count > 0; count--) {
+        CHECK(producer_table_put(&producers->table, &state.row, &state.entry, 0, older_id));
+        state.row.id += 2;
+    }
+    return producers;
+}
+
+/* The randomized tests and the simulator rely on producers_equal() to notice any difference. */
+TEST(producers, differ_if_any_field_differs)
+{
+#define AT(field) offsetof(struct compared, field)
+    static const size_t positions[] = {
+        AT(header.offset_end),
+        AT(header.account),
+        AT(header.clock.stamp_ms),
+        AT(header.clock.offset_end),
+        AT(header.evicted.id),
+        AT(header.evicted.offset_end),
+        AT(header.txns.is_used),
+        AT(header.txns.forgotten_id),
+        AT(header.txns.open_count),
+        AT(header.txns.oldest.raw),
+        AT(row.id),
+        AT(row.epoch),
+        AT(row.stamp_s),
+        AT(row.account),
+        AT(row.count),
+        AT(row.offset_end),
+        AT(row.txn.first.raw),
+        AT(row.txn.first.record),
+        AT(row.txn.start_ms),
+        AT(row.txn.number),
+        AT(row.txn.coordinator_epoch),
+        AT(row.txn.is_used),
+        AT(row.txn.is_open),
+        AT(entry.record_offset),
+        AT(entry.offset_first),
+        AT(entry.offset_end),
+        AT(entry.sequence_first),
+        AT(entry.sequence_count),
+        AT(entry.refusal),
+        AT(is_reversed),
+        AT(lacks_second),
+    };
+#undef AT
+    static const struct compared original = {
+        .row = {.account = ANN, .count = 1, .next_slot = 1, .epoch = 2}};
+    (void)begin();
+    const struct producers *producers = build_compared(0, original);
+    CHECK(producers_equal(producers, build_compared(1, original)));
+
+    for (size_t index = 0; index < COUNT_OF(positions); index++) {
+        struct compared changed = original;
+        ((uint8_t *)&changed)[positions[index]] ^= 1;
+        CHECK(!producers_equal(producers, build_compared(1, changed)));
     }
     end();
 }

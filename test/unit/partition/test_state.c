@@ -328,17 +328,20 @@ TEST(state, becomes_unknown_when_out_of_memory)
     }
 }
 
+static const struct config_history_row one_voter = {
+    .offset_end = 1,
+    .config = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
+               .voters[0] = {.node = {1}, .storage = {{1}}}}};
+
 /* The rebuild must start over, or it would end with an outdated configuration. */
 TEST(state, becomes_unknown_if_a_rebuild_cannot_keep_a_configuration)
 {
-    const struct config_history_row row = {
-        .config = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
-                   .voters[0] = {.node = {1}, .storage = {{1}}}}};
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
     const struct control control = {
         .type = CONTROL_CONFIG,
-        .as.config = {text, config_history_write(&row, (struct bytes_mut){text, sizeof text})}};
+        .as.config = {text,
+                      config_history_write(&one_voter, (struct bytes_mut){text, sizeof text})}};
     const struct bytes_mut built =
         control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
     const struct bytes batch = {built.data, built.count};
@@ -383,6 +386,117 @@ TEST(state, becomes_unknown_after_a_deep_truncation)
     CHECK(!other.is_known);
     partition_state_clear(&state);
     io_free(io, data);
+    model_end();
+}
+
+TEST(state, becomes_unknown_after_a_truncation_of_committed_batches)
+{
+    struct partition_state state;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 1, 1025);
+    model_commit(&state, 1);
+
+    partition_state_truncate(&state, 0);
+
+    CHECK(!state.is_known);
+    model_end();
+}
+
+TEST(state, can_undo_only_a_limited_number_of_batches)
+{
+    for (int64_t id = PRODUCER_NO_ID; id <= 0; id++) {
+        struct partition_state state;
+        size_t count = 0;
+        model_begin();
+        partition_state_init(&state, io);
+        partition_state_start(&state, 0, 0);
+        put_records(&state, id, 1, 1025);
+        struct batch_header header = header_at(0);
+        for (header.base_offset = 1; header.base_offset <= STATE_UNDOS_MAX; header.base_offset++) {
+            partition_state_append(&state, (struct bytes){model.batches[0], model.bytes[0]},
+                                   &header);
+        }
+
+        CHECK(!encode(&state, &count)); /* FOL-3 */
+        partition_state_truncate(&state, 1);
+        CHECK(state.is_known);
+        partition_state_truncate(&state, 0);
+        CHECK(!state.is_known);
+        model_end();
+    }
+}
+
+/* Replication does not validate what the leader has written. */
+TEST(state, ignores_the_producer_of_a_batch_without_a_producer_epoch)
+{
+    struct partition_state state;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(NULL, 1, 1, 1025);
+    model_put(NULL, marker_build(next_space(), &(struct marker){.producer_id = 1}, 5), 1025);
+
+    for (int index = 0; index < model.count; index++) {
+        struct batch_header header = header_at(index);
+        header.producer_epoch = -1;
+        partition_state_append(&state, (struct bytes){model.batches[index], model.bytes[index]},
+                               &header);
+    }
+
+    CHECK_INT(state.conditions.offset_end, 2);
+    CHECK_INT(state.producers.table.producer_count, 0);
+    partition_state_clear(&state);
+    model_end();
+}
+
+TEST(state, notes_a_gap_only_if_it_skips_records)
+{
+    struct partition_state state;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 10);
+
+    partition_state_skip(&state, 3, 3);
+    CHECK_INT(state.producers.gap_end, 0);
+    partition_state_skip(&state, 5, 4);
+    CHECK_INT(state.producers.gap_end, 5);
+    model_end();
+}
+
+/* The randomized tests and the simulator rely on partition_state_equal() to notice a difference. */
+TEST(state, differs_if_a_compared_field_differs)
+{
+    const struct partition_state original = {.is_known = true};
+    struct partition_state changed = original;
+    int64_t *const fields[] = {
+        &changed.producers.header.offset_end, &changed.tier.committed.end,
+        &changed.conditions.offset_end,       &changed.conditions.last_data_offset,
+        &changed.conditions.internal_count,   &changed.conditions.token};
+
+    for (size_t index = 0; index < COUNT_OF(fields); index++) {
+        *fields[index] = 1;
+        CHECK(!partition_state_equal(&original, &changed));
+        *fields[index] = 0;
+        CHECK(partition_state_equal(&original, &changed));
+    }
+}
+
+TEST(state, has_no_snapshot_without_memory_or_the_history_of_its_producers)
+{
+    struct partition_state state;
+    size_t count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 1, 1025);
+
+    io_testing_fail_allocation(io, 1);
+    CHECK(!encode(&state, &count));
+    state.producers.undo_start = 1;
+    CHECK(!encode(&state, &count));
+    partition_state_clear(&state);
     model_end();
 }
 
@@ -526,6 +640,7 @@ TEST(state, rejects_a_snapshot_with_an_impossible_field)
         {64, -1},   {64, 5}, /* Its record offset. */
         {72, -1},   {72, 5}, /* The number of internal entries. */
         {32, 1025},          /* The epoch, and no producer state. */
+        {4, 2},              /* An older version. */
     };
     struct partition_state state;
     size_t count = 0;
@@ -650,5 +765,80 @@ TEST(state, takes_a_second_tier_mark_as_proof_that_the_first_is_committed)
     CHECK(!encode(&state, &count)); /* FOL-3 */
     partition_state_truncate(&state, 0);
     CHECK(!state.is_known);
+    model_end();
+}
+
+/* Where the last sections of the snapshot below start, counted from its end. */
+enum { CONFIG_BYTES = 8 + 24, CONFIG_BACK = 4 + CONFIG_BYTES, TIER_BACK = CONFIG_BACK + 48 };
+
+/* Return a snapshot at offset 1, with a tier mark and a configuration. */
+static struct bytes_mut encode_all_sections(void)
+{
+    struct config_history membership;
+    struct partition_state state;
+    struct bytes_mut snapshot = {0};
+    config_history_init(&membership, io);
+    CHECK_INT(config_history_start(&membership, &one_voter, 1, 1), PYR_OK);
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 1);
+    put_mark(&state, 10);
+    state.membership = &membership;
+
+    snapshot.data = encode(&state, &snapshot.count);
+    partition_state_clear(&state);
+    config_history_deinit(&membership);
+    return snapshot;
+}
+
+/* Give @snapshot a valid checksum and decode it, with @membership if that is not NULL. */
+static enum pyr_err seal_and_decode(struct bytes_mut snapshot, struct config_history *membership)
+{
+    const size_t checked = snapshot.count - 4;
+    struct partition_state state = {.io = io, .membership = membership};
+    put_le32(snapshot.data + checked, checksum_crc32c(0, (struct bytes){snapshot.data, checked}));
+
+    enum pyr_err err = partition_state_decode(&state, (struct bytes){snapshot.data, snapshot.count},
+                                              &log_id, &model.epochs, 1);
+    CHECK_INT(state.is_known, err == PYR_OK);
+    partition_state_clear(&state);
+    return err;
+}
+
+TEST(state, rejects_a_snapshot_with_an_impossible_configuration_or_tier_mark)
+{
+    static const struct {
+        size_t back;
+        uint8_t value;
+        enum pyr_err inspected;
+    } rows[] = {
+        {CONFIG_BACK, 0, PYR_ERR_CORRUPT},     /* The configuration's offset. */
+        {CONFIG_BACK, 2, PYR_ERR_CORRUPT},     /* The same, past the snapshot. */
+        {CONFIG_BACK - 8, 0, PYR_ERR_CORRUPT}, /* The number of configurations. */
+        {TIER_BACK - 3, 0, PYR_OK},            /* The phase of the tier mark. */
+    };
+    struct config_history membership;
+    struct snapshot_info info;
+    model_begin();
+    config_history_init(&membership, io);
+    struct bytes_mut snapshot = encode_all_sections();
+    CHECK_INT(seal_and_decode(snapshot, NULL), PYR_OK);
+    io_testing_fail_allocation(io, 1);
+    CHECK_INT(seal_and_decode(snapshot, &membership), PYR_ERR_NO_MEMORY);
+    CHECK_INT(seal_and_decode(snapshot, &membership), PYR_OK);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        uint8_t *byte = snapshot.data + snapshot.count - rows[row].back;
+        *byte = rows[row].value;
+        CHECK_INT(seal_and_decode(snapshot, &membership), PYR_ERR_CORRUPT);
+        CHECK_INT(
+            partition_state_inspect((struct bytes){snapshot.data, snapshot.count}, &log_id, &info),
+            rows[row].inspected);
+        *byte = 1;
+    }
+    put_le16(snapshot.data + 6, 4); /* The configuration ends within its offset. */
+    snapshot.count -= CONFIG_BYTES - 4;
+    CHECK_INT(seal_and_decode(snapshot, &membership), PYR_ERR_CORRUPT);
+    config_history_deinit(&membership);
+    io_free(io, snapshot.data);
     model_end();
 }
