@@ -161,8 +161,7 @@ void candidate_campaign_now(struct consensus *consensus, int32_t epoch, uint64_t
  * quite expired yet. */
 static void schedule_fast_retry(struct consensus *consensus, uint64_t now_ns)
 {
-    if (!consensus->campaign.is_fast_retry && consensus->campaign.fast_retries < FAST_RETRIES_MAX &&
-        now_ns > consensus->timeout_ns) {
+    if (!consensus->campaign.is_fast_retry && consensus->campaign.fast_retries < FAST_RETRIES_MAX) {
         uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
         consensus_restart_timer(consensus, now_ns - consensus->timeout_ns +
                                                consensus->campaign.fast_retries * slot_ns);
@@ -218,10 +217,10 @@ void candidate_on_response(struct consensus *consensus,
 
 void candidate_on_durable(struct consensus *consensus, uint64_t now_ns)
 {
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
 
-    bool is_ready = consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_prevote &&
-                    !consensus->campaign.has_sent_request &&
+    bool is_ready = !consensus->campaign.is_prevote && !consensus->campaign.has_sent_request &&
                     consensus->promised_epoch_durable == consensus->promised_epoch;
     if (!is_ready) {
         return;

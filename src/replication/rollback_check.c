@@ -337,8 +337,7 @@ void rollback_check_tick(struct consensus *consensus, const struct consensus_eve
     finish_if_possible(consensus, now_ns, false);
     for (int32_t voter = 0; consensus->rollback.is_checking && voter < consensus->set.member_count;
          voter++) {
-        if (consensus->rollback.responses[voter] == QUORUM_RESPONSE_NONE &&
-            voter != consensus->peer) {
+        if (consensus->rollback.responses[voter] == QUORUM_RESPONSE_NONE) {
             rollback_check_query(consensus, voter);
         }
     }
