@@ -13,6 +13,7 @@ test('replication', executable('test_replication', files(
   'test_epoch_cache.c',
   'test_install_snapshot.c',
   'test_invalid_messages.c',
+  'test_leader.c',
   'test_reconfigure.c',
   'test_peers.c',
   'test_quorum_read.c',

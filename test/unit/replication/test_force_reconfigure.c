@@ -5,7 +5,7 @@
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
-#include "replication/consensus.h"
+#include "replication/internal.h"
 #include "voter_case.h"
 
 enum { END = 10, PREVIOUS_END = 15 };
@@ -53,6 +53,8 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
     CHECK_INT(survivor.consensus.role, CONSENSUS_LEADER);
     /* Clients may have seen epochs that the lost voters used without the survivor. */
     CHECK(epoch_round(survivor.consensus.promised_epoch) > 1000);
+    /* It skips those rounds only once. */
+    CHECK_INT(force_reconfigure_fenced_epoch(&survivor.consensus), EPOCH_NONE);
 
     CHECK_INT(
         consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
@@ -86,6 +88,118 @@ TEST(force_reconfigure, elects_a_candidate_that_awaits_the_lost_voters)
     advance_time(&survivor);
 
     CHECK_INT(survivor.consensus.role, CONSENSUS_LEADER);
+}
+
+static enum pyr_err force(struct voter_case *survivor, struct consensus_force_request request)
+{
+    int64_t missing = 0;
+
+    return consensus_force_reconfigure(&survivor->consensus, &request, survivor->now_ns, &missing,
+                                       NULL);
+}
+
+/* Replica A of A, B, C, which has lost nothing. A write needs all three. */
+static void strict_survivor_init(struct voter_case *survivor)
+{
+    const struct consensus_start start =
+        voter_case_prepare(survivor, 0, epoch_of(2, (struct node_id){1}), END);
+
+    survivor->config.rules.write_quorum = 3;
+    consensus_init(&survivor->consensus, &start);
+}
+
+/* The lost voters may have granted the epoch that the campaign began with. */
+TEST(force_reconfigure, abandons_a_campaign_from_before_the_exclusion)
+{
+    static struct voter_case survivor;
+    strict_survivor_init(&survivor);
+    advance_time(&survivor);
+    const struct consensus_envelope from = {.from = survivor.config.voters[2]};
+    const struct consensus_message grant = {.kind = CONSENSUS_PREVOTE_RESPONSE,
+                                            .epoch = survivor.consensus.campaign.epoch,
+                                            .as.vote_response.is_granted = true};
+
+    consensus_exclude_replaced(&survivor.consensus, 1 << 1);
+    voter_case_deliver(&survivor.consensus, survivor.now_ns, &from, &grant);
+
+    CHECK_INT(epoch_round(survivor.consensus.promised_epoch), 2);
+    advance_time(&survivor);
+    CHECK(epoch_round(survivor.consensus.campaign.epoch) > 1000);
+}
+
+TEST(force_reconfigure, excludes_a_replaced_disk_only_without_a_leader)
+{
+    static const struct {
+        enum consensus_role role;
+        int32_t leader;
+        bool is_declared; /* An operator has excluded B. */
+        uint32_t uncounted;
+    } rows[] = {
+        {CONSENSUS_FOLLOWER, QUORUM_NO_MEMBER, false, 1 << 2},
+        {CONSENSUS_FOLLOWER, QUORUM_NO_MEMBER, true, 1 << 1 | 1 << 2},
+        {CONSENSUS_FOLLOWER, 1, false, 0},
+        {CONSENSUS_LEADER, QUORUM_NO_MEMBER, false, 0},
+    };
+    static struct voter_case survivor;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        strict_survivor_init(&survivor);
+        if (rows[row].is_declared) {
+            CHECK_INT(force(&survivor, (struct consensus_force_request){others, 1, 0, true}),
+                      PYR_OK);
+        }
+        survivor.consensus.role = rows[row].role;
+        survivor.consensus.leader = rows[row].leader;
+
+        consensus_exclude_replaced(&survivor.consensus, 1 << 2);
+
+        CHECK_INT(consensus_uncounted_voters(&survivor.consensus), rows[row].uncounted);
+    }
+}
+
+TEST(force_reconfigure, without_accepted_loss_is_rejected_while_the_survivor_lacks_records)
+{
+    static const struct consensus_rollback rows[] = {
+        {.has_unknown_loss = true},
+        {.has_unknown_loss = true, .is_checking = true},
+        {.previous_log_end = {INT32_MAX, END}},
+    };
+    static struct voter_case survivor;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        strict_survivor_init(&survivor);
+        survivor.consensus.rollback = rows[row];
+        CHECK_INT(force(&survivor, (struct consensus_force_request){others, 1, 0, true}),
+                  row == 0 ? PYR_OK : PYR_ERR_CONDITION);
+    }
+    survivor.consensus.rollback = rows[0];
+    recovering_start(&survivor.consensus);
+    CHECK_INT(force(&survivor, (struct consensus_force_request){others, 1, 0, true}),
+              PYR_ERR_CONDITION);
+}
+
+TEST(force_reconfigure, is_rejected_until_the_leader_has_been_silent_for_two_timeouts)
+{
+    static struct voter_case survivor;
+    survivor_init(&survivor);
+    survivor.consensus.leader = 1;
+
+    survivor.now_ns += (2 * TIMEOUT_NS) - 1;
+    CHECK_INT(force(&survivor, both), PYR_ERR_CONDITION);
+    survivor.now_ns++;
+    CHECK_INT(force(&survivor, both), PYR_OK);
+}
+
+TEST(force_reconfigure, is_rejected_by_a_stopped_replica_or_if_it_names_no_voter)
+{
+    static struct voter_case survivor;
+    survivor_init(&survivor);
+
+    CHECK_INT(force(&survivor, (struct consensus_force_request){others + 2, 1, 0, false}),
+              PYR_ERR_CONDITION);
+    consensus_stop(&survivor.consensus, 0);
+    CHECK_INT(force(&survivor, both), PYR_ERR_CONDITION);
+    CHECK_INT(consensus_uncounted_voters(&survivor.consensus), 0);
 }
 
 /* An unnecessary exclusion would only reduce durability. */
@@ -259,6 +373,19 @@ TEST(force_reconfigure, is_rejected_if_a_non_member_is_ahead)
     CHECK_INT(
         consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing, NULL),
         PYR_OK);
+}
+
+TEST(force_reconfigure, remembers_a_limited_number_of_non_members)
+{
+    static struct voter_case survivor;
+    survivor_init(&survivor);
+
+    for (int32_t node = 4; node <= 4 + QUORUM_VOTERS_MAX; node++) {
+        prevote_from_non_member(&survivor, node, PREVIOUS_END);
+    }
+
+    CHECK_INT(survivor.consensus.forced.rival_count, QUORUM_VOTERS_MAX);
+    CHECK_INT(force(&survivor, both), PYR_ERR_CONDITION);
 }
 
 /* Return whether A, which needs no vote but its own, gets past its pre-vote when B and C refuse it

@@ -25,19 +25,26 @@ static void forgetful_init(void)
     consensus_init(&voter.consensus, &start);
 }
 
-/* Return whether the follower stops at an APPEND with batches of @round from @offset to @end. */
-static bool stops_at(int32_t round, int64_t offset, int64_t end)
+/* Return whether the follower stops at an APPEND with batches of @round from @offset to @end, which
+ * follow a batch of @round_before. */
+static bool stops_after(int32_t round_before, int32_t round, int64_t offset, int64_t end)
 {
     forgetful_init();
     const struct consensus_envelope envelope = {.from = voter.config.voters[0]};
-    const struct consensus_message message = {.kind = CONSENSUS_APPEND,
-                                              .epoch = epoch_at(9),
-                                              .as.batches = {.before = {epoch_at(1), offset},
-                                                             .epoch = epoch_at(round),
-                                                             .offset_end = end}};
+    const struct consensus_message message = {
+        .kind = CONSENSUS_APPEND,
+        .epoch = epoch_at(9),
+        .as.batches = {.before = {epoch_at(round_before), offset},
+                       .epoch = epoch_at(round),
+                       .offset_end = end}};
     voter_case_deliver(&voter.consensus, 2 * TIMEOUT_NS, &envelope, &message);
     CHECK_INT(voter.consensus.epochs.offset_end, LOG_END);
     return voter.consensus.role == CONSENSUS_STOPPED;
+}
+
+static bool stops_at(int32_t round, int64_t offset, int64_t end)
+{
+    return stops_after(1, round, offset, end);
 }
 
 TEST(forgotten_epochs, follower_skips_batches_that_it_has_committed)
@@ -51,6 +58,7 @@ TEST(forgotten_epochs, follower_skips_batches_that_it_has_committed)
 TEST(forgotten_epochs, follower_stops_at_a_conflict)
 {
     CHECK(stops_at(6, 10, 20));
+    CHECK(stops_after(6, 1, 10, 10)); /* A probe. */
     CHECK(stops_at(4, 10, FIRST_ROW + 1));
     CHECK(stops_at(4, 10, LOG_END + 1));
 }

@@ -6,6 +6,7 @@
 #include "lib/case.h"
 #include "quorum/commit.h"
 #include "quorum/epoch.h"
+#include "replication/repair_subject.h"
 #include "voter_case.h"
 
 /* The epochs of node A in the rounds 1 to 3. */
@@ -65,6 +66,76 @@ TEST(follower, ignores_a_snapshot_at_an_impossible_position)
         const struct consensus_message message = {.kind = CONSENSUS_INSTALL_SNAPSHOT,
                                                   .as.install_snapshot.position = rows[row]};
         CHECK_INT(is_followed(message), row == 0);
+    }
+}
+
+TEST(repair, has_no_subject_with_an_impossible_range)
+{
+    static const struct consensus_repair rows[] = {
+        {.offset = REPAIR_OFFSET_OF_HASH},
+        {.offset = REPAIR_OFFSET_OF_HASH, .offset_end = -1},
+        {.offset = INT64_MIN},
+        {.offset = 2, .offset_end = 1},
+        {.offset = 1, .offset_end = 1, .is_copy = true},
+    };
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        CHECK_INT(repair_subject(&rows[row]) == REPAIR_SUBJECT_INVALID, row > 0);
+    }
+}
+
+/* Make B follow A in FIRST, with a matching log. Return an APPEND that continues that log. */
+static struct consensus_message follow(void)
+{
+    const struct consensus_start start = voter_case_prepare(&voter, 1, FIRST, END);
+    struct consensus_message append = {
+        .kind = CONSENSUS_APPEND,
+        .epoch = FIRST,
+        .promised_epoch = FIRST,
+        .as.batches = {.before = {FIRST, END}, .epoch = FIRST, .offset_end = END}};
+
+    consensus_init(&voter.consensus, &start);
+    deliver(0, &append);
+    append.as.batches.offset_end++;
+    return append;
+}
+
+TEST(follower, compares_the_preceding_epoch_on_the_fast_path)
+{
+    struct consensus_message append = follow();
+    append.as.batches.before.epoch = EPOCH_NONE;
+
+    deliver(0, &append);
+
+    CHECK_INT(voter.consensus.epochs.offset_end, END);
+    CHECK_INT(voter.effects[0].message.as.response.outcome, CONSENSUS_OUTCOME_DIVERGED);
+}
+
+TEST(follower, ignores_a_new_epoch_while_its_epoch_table_is_full)
+{
+    for (uint32_t count_max = 1; count_max <= 2; count_max++) {
+        struct consensus_message append = follow();
+        append.epoch = append.as.batches.epoch = SECOND;
+        voter.consensus.epochs.count_max = count_max;
+
+        deliver(0, &append);
+
+        CHECK_INT(voter.consensus.epochs.offset_end, count_max == 1 ? END : END + 1);
+    }
+}
+
+/* A message to a lost disk reaches its replacement. */
+TEST(follower, ignores_a_divergence_of_another_disk)
+{
+    for (uint32_t difference = 0; difference <= 1; difference++) {
+        struct consensus_message probe = follow();
+        probe.as.batches.offset_end = END;
+        probe.as.batches.divergence.is_found = true;
+        probe.recipient = consensus_tag_of(&voter.config.voters[1]) ^ difference;
+
+        deliver(0, &probe);
+
+        CHECK_INT(voter.consensus.role, difference == 0 ? CONSENSUS_STOPPED : CONSENSUS_FOLLOWER);
     }
 }
 

@@ -6,7 +6,7 @@
 #include "lib/case.h"
 #include "quorum/commit.h"
 #include "quorum/epoch.h"
-#include "replication/consensus.h"
+#include "replication/internal.h"
 
 #define TIMEOUT_NS UINT64_C(1000)
 
@@ -240,6 +240,25 @@ TEST(peers, skip_joint_consensus_only_for_learners)
 
     CHECK_TEXT(peers_text(), "ABCEF");
     EXPECT_ABORT(apply_final_config, &voters); /* RPL-9 */
+}
+
+TEST(peers, are_the_same_voters_only_with_the_same_quorums)
+{
+    static const struct quorum_rules rows[] = {
+        {.voter_count = 3, .write_quorum = 3, .read_quorum = 1},
+        {.voter_count = 2, .write_quorum = 3, .read_quorum = 1},
+        {.voter_count = 3, .write_quorum = 2, .read_quorum = 1},
+        {.voter_count = 3, .write_quorum = 3, .read_quorum = 2},
+    };
+    struct quorum_config config = config_of("ABC", "");
+    init_leader(&config, NULL);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        config.rules = rows[row];
+        CHECK_INT(peers_has_same_voters(&fixture.consensus, &config), row == 0);
+    }
+    config = config_of("ADC", "");
+    CHECK(!peers_has_same_voters(&fixture.consensus, &config));
 }
 
 /* -- Non-members -- */

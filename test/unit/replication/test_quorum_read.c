@@ -127,6 +127,17 @@ TEST(reads, count_voters_only_and_each_once)
     CHECK_INT(state_after(reader.config.voters[2], response), QUORUM_READ_DONE);
 }
 
+/* A replica that has stopped may have lost what it acknowledged. */
+TEST(reads, do_not_count_a_stopped_reader)
+{
+    reader_init(15);
+    reader.consensus.role = CONSENSUS_STOPPED;
+    struct consensus_message response =
+        response_of(NONCE, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
+
+    CHECK_INT(state_after(reader.config.voters[0], response), QUORUM_READ_ASKING);
+}
+
 /* Every role responds; this replica is a follower. */
 TEST(reads, get_the_log_end_as_response)
 {

@@ -120,6 +120,39 @@ TEST(recovering, trusts_only_the_former_leaders_bound)
     CHECK_INT(query_log_end(1).log.end, END + 5);
 }
 
+TEST(recovering, ignores_a_negative_position)
+{
+    init(B, true);
+
+    respond(A, -1, END);
+    respond(A, END, -1);
+
+    CHECK_INT(consensus_unresponsive_voters(&fixture.consensus), 1 << A);
+    CHECK(!would_vote_for(EPOCH, END));
+}
+
+TEST(recovering, ends_with_unclean_elections_or_without_the_former_leader)
+{
+    for (int is_unclean = 0; is_unclean <= 1; is_unclean++) {
+        init(B, true);
+        struct quorum_config config = fixture.config;
+        if (is_unclean) {
+            config.rules = (struct quorum_rules){.voter_count = 3,
+                                                 .write_quorum = 1,
+                                                 .read_quorum = 1,
+                                                 .unclean_election = true};
+        } else {
+            config.voters[A].node.value = 4;
+        }
+
+        step((struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
+                                      .offset_end = END,
+                                      .config = &config});
+
+        CHECK(!consensus_is_recovering(&fixture.consensus));
+    }
+}
+
 /* The voter with the longest log may crash too, which lowers the bound. */
 TEST(recovering, former_leader_queries_all_until_caught_up)
 {
@@ -173,6 +206,27 @@ TEST(recovering, skips_voters_declared_lost)
     respond(C, END + 5, END + 5);
     CHECK(!would_vote_for(EPOCH, END + 4));
     CHECK(would_vote_for(EPOCH, END + 5));
+}
+
+/* The crash may have lost the membership change that made C a voter. */
+TEST(recovering, lets_a_non_voter_skip_voters_declared_lost)
+{
+    const struct node_id led = {A + 1};
+    int64_t missing = -1;
+
+    for (int is_recovering = 0; is_recovering <= 1; is_recovering++) {
+        init(C, is_recovering);
+        fixture.config.rules.voter_count--;
+        step((struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG, .config = &fixture.config});
+
+        CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
+                                              &(struct consensus_force_request){&led, 1, 0, false},
+                                              fixture.now_ns, &missing, NULL),
+                  is_recovering ? PYR_OK : PYR_ERR_CONDITION);
+
+        CHECK_INT(consensus_awaited_voters(&fixture.consensus), is_recovering ? 1 << B : 0);
+        CHECK_INT(fixture.consensus.set.halves[0].voter_count, 2);
+    }
 }
 
 TEST(recovering, continues_after_a_failed_transfer)

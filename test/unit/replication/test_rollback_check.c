@@ -79,6 +79,7 @@ TEST(rollback_check, ends_when_all_voters_have_responded)
     CHECK_INT(fixture.consensus.promised_epoch, epoch_at(2));
 
     respond(&fixture, 0, epoch_at(2), END);
+    respond(&fixture, 2, epoch_at(2), -1); /* An invalid response does not count. */
     CHECK(fixture.consensus.rollback.is_checking);
     /* Longer, but from an older epoch and since truncated. */
     respond(&fixture, 2, epoch_at(1), LONGER);
@@ -491,9 +492,161 @@ TEST(rollback_check, removed_replica_reports_only_its_commit_offset)
         fixture.consensus.committed = END - 1;
         deliver(&fixture, 2, &request); /* It may be the only replica with the new configuration. */
         CHECK_INT(fixture.effects[0].message.as.log_end.log.end, LONGER);
+        fixture.consensus.has_node_id_mismatch = true;
+        deliver(&fixture, 2, &request);
+        CHECK_INT(fixture.effects[0].message.as.log_end.log.end, END - 1);
+        fixture.consensus.has_node_id_mismatch = false;
+        fixture.consensus.is_removed = true;
+        deliver(&fixture, 2, &request);
+        CHECK_INT(fixture.effects[0].message.as.log_end.log.end, END - 1);
+        fixture.consensus.is_removed = false;
         fixture.consensus.committed = END;
         deliver(&fixture, 2, &request);
         CHECK_INT(fixture.effects[0].message.as.log_end.log.end, END);
         CHECK_INT(fixture.effects[0].message.as.log_end.log.epoch, epoch_at(2));
     }
+}
+
+TEST(rollback_check, restores_no_report_of_a_non_member)
+{
+    static struct voter_case fixture;
+    const struct replica_id stranger = {.node = {4}, .storage = {{4}}};
+    fixture_init(&fixture);
+
+    consensus_restore_peer_report(&fixture.consensus, &stranger,
+                                  (struct quorum_position){epoch_at(3), END});
+
+    for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {
+        CHECK_INT(consensus_peer_reported(&fixture.consensus, peer).epoch, EPOCH_NONE);
+    }
+}
+
+/* -- An unknown loss -- */
+
+/* C never responds. The check may end without it only if it may have been removed, and A shows that
+ * it leads without B. */
+TEST(rollback_check, with_an_unknown_loss_waits_for_all_voters_unless_some_may_be_removed)
+{
+    enum change { NONE, IN_LOG_OF_A, IN_OWN_LOG };
+    static struct voter_case fixture;
+
+    for (enum change change = NONE; change <= IN_OWN_LOG; change++) {
+        const struct consensus_message append = {.kind = CONSENSUS_APPEND,
+                                                 .epoch = epoch_at(2),
+                                                 .config_end = change == IN_LOG_OF_A ? LONGER : 0};
+        fixture_init(&fixture);
+        fixture.consensus.rollback.has_unknown_loss = true;
+        struct quorum_config next = fixture.config;
+        next.rules.voter_count--;
+        if (change == IN_OWN_LOG) {
+            apply_config(&fixture, &next, true);
+        }
+        advance_time(&fixture, 0);
+        respond(&fixture, 0, epoch_at(2), END);
+
+        advance_time(&fixture, 11 * TIMEOUT_NS);
+        deliver(&fixture, 0, &append);
+        advance_time(&fixture, TIMEOUT_NS);
+        CHECK(fixture.consensus.rollback.is_checking);
+        deliver(&fixture, 0, &append);
+        CHECK_INT(fixture.consensus.rollback.is_checking, change == NONE);
+    }
+}
+
+TEST(rollback_check, with_an_unknown_loss_ends_for_a_sole_voter)
+{
+    static struct voter_case fixture;
+    fixture_init_sole_voter(&fixture);
+    fixture.consensus.rollback.has_unknown_loss = true;
+
+    advance_time(&fixture, 4 * TIMEOUT_NS);
+
+    CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
+}
+
+TEST(rollback_check, with_an_unknown_loss_ends_once_the_other_voters_are_declared_lost)
+{
+    static const struct node_id others[] = {{1}, {3}};
+    const struct consensus_force_request request = {.nodes = others, .node_count = 2};
+    static struct voter_case fixture;
+    int64_t missing = 0;
+    fixture_init(&fixture);
+    fixture.consensus.rollback.has_unknown_loss = true;
+    advance_time(&fixture, 0);
+    advance_time(&fixture, 20 * TIMEOUT_NS);
+    CHECK(fixture.consensus.rollback.is_checking);
+
+    CHECK_INT(
+        consensus_force_reconfigure(&fixture.consensus, &request, fixture.now_ns, &missing, NULL),
+        PYR_OK);
+    advance_time(&fixture, TIMEOUT_NS);
+    advance_time(&fixture, TIMEOUT_NS);
+
+    CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
+}
+
+/* -- A running replica -- */
+
+/* Start B without a check. All of its log counts as committed since it started. */
+static void running_init(struct voter_case *fixture)
+{
+    struct consensus_start start = voter_case_prepare(fixture, 1, epoch_at(2), END);
+
+    start.committed = END;
+    consensus_init(&fixture->consensus, &start);
+}
+
+/* Return whether B stops at a probe from the leader of @epoch, to which it had reported more than
+ * it has. */
+static bool stops_at_probe(struct voter_case *fixture, int32_t epoch)
+{
+    const struct node_id node = epoch_node(epoch);
+    const struct consensus_envelope from = {
+        .from = {.node = node, .storage = {{(uint8_t)node.value}}}};
+    const struct consensus_message probe = {
+        .kind = CONSENSUS_APPEND,
+        .epoch = epoch,
+        .reported = {epoch_at(2), LONGER},
+        .recipient = consensus_tag_of(&fixture->config.voters[1]),
+        .as.batches = {.before = {epoch_at(2), END}, .offset_end = END}};
+
+    voter_case_deliver(&fixture->consensus, fixture->now_ns, &from, &probe);
+    return fixture->consensus.role == CONSENSUS_STOPPED;
+}
+
+TEST(rollback_check, a_replica_that_has_gone_on_stops_only_for_a_current_leader)
+{
+    static struct voter_case fixture;
+    running_init(&fixture);
+
+    CHECK(!stops_at_probe(&fixture, epoch_at(1)));
+    CHECK(!stops_at_probe(&fixture, epoch_of(1, (struct node_id){4})));
+    CHECK(stops_at_probe(&fixture, epoch_at(2)));
+}
+
+TEST(rollback_check, a_replica_does_not_stop_while_it_makes_up_a_known_loss)
+{
+    static struct voter_case fixture;
+
+    for (int64_t end = END; end <= END + 1; end++) {
+        running_init(&fixture);
+        fixture.consensus.rollback.previous_log_end = (struct quorum_position){epoch_at(2), end};
+        CHECK_INT(stops_at_probe(&fixture, epoch_at(2)), end == END);
+    }
+}
+
+TEST(rollback_check, a_loss_is_made_up_only_when_the_promise_and_the_records_are_durable)
+{
+    static struct voter_case fixture;
+    struct consensus *consensus = &fixture.consensus;
+    running_init(&fixture);
+    CHECK(consensus_has_made_up_loss(consensus));
+
+    consensus->rollback.highest_reported = (struct quorum_position){epoch_at(2), END + 1};
+    CHECK(!consensus_has_made_up_loss(consensus));
+    consensus->rollback.highest_reported.end = END;
+    consensus_promise_epoch(consensus, epoch_at(3), fixture.now_ns);
+    CHECK(!consensus_has_made_up_loss(consensus));
+    consensus_record_durable(consensus, END, epoch_at(3));
+    CHECK(consensus_has_made_up_loss(consensus));
 }

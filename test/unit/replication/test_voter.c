@@ -134,6 +134,9 @@ TEST(voter, grants_at_once_for_its_leaders_transfer)
     request_vote(&voter, (struct request){CONSENSUS_VOTE, 2, epoch_at(2, 3), caught_up,
                                           epoch_at(1, 2), bound_ns});
     CHECK(!is_granted(&voter)); /* The transfer names a different leader's epoch. */
+    request_vote(&voter, (struct request){CONSENSUS_PREVOTE, 2, epoch_at(2, 3), caught_up,
+                                          epoch_at(1, 1), bound_ns});
+    CHECK(!is_granted(&voter)); /* A transfer has no pre-vote. */
     request_vote(&voter, (struct request){CONSENSUS_VOTE, 2, epoch_at(2, 3), caught_up,
                                           epoch_at(1, 1), bound_ns});
 
@@ -204,6 +207,15 @@ TEST(voter, accepts_heartbeats_only_from_the_leader)
     live.member = 0;
     consensus_step(&voter.consensus, &live);
     CHECK_INT(voter.consensus.promised_epoch, epoch_at(2, 1));
+
+    /* A deposed leader, the replica itself, and an implausible epoch. */
+    const int32_t epochs[] = {epoch_at(1, 1), epoch_at(3, 2), epoch_at(EPOCH_ROUNDS_MAX, 3)};
+    live.now_ns++;
+    for (live.member = 0; live.member < 3; live.member++) {
+        live.epoch = epochs[live.member];
+        consensus_step(&voter.consensus, &live);
+        CHECK_INT(voter.consensus.leader_contact_ns, live.now_ns - 1);
+    }
 }
 
 /* Failed elections increase the random timeout. If it stayed high under a new leader, that leader's
@@ -364,6 +376,123 @@ TEST(candidate, does_not_campaign_while_its_epoch_table_is_full)
     voter.consensus.epochs.count_max = 2;
     (void)time_out(&voter);
     CHECK_INT(voter.consensus.role, CONSENSUS_CANDIDATE);
+}
+
+/* QUO-2 */
+TEST(candidate, ignores_an_implausible_epoch_floor)
+{
+    struct voter_case voter;
+    struct consensus_start start = voter_case_prepare(&voter, 1, epoch_at(1, 1), 10);
+    start.promised_epoch = EPOCH_NONE;
+    epochs_truncate(&start.epochs, 0);
+    consensus_init(&voter.consensus, &start);
+    consensus_set_epoch_floor(&voter.consensus, epoch_at(EPOCH_ROUNDS_MAX - 1, 1));
+
+    (void)time_out(&voter);
+
+    CHECK_INT(voter.consensus.campaign.epoch, epoch_at(1, 2));
+}
+
+/* Deliver @message from A, at the time of the last timeout. */
+static void deliver_from_a(struct voter_case *voter, struct consensus_message message)
+{
+    const struct consensus_envelope from = {.from = voter->config.voters[0]};
+
+    voter_case_deliver(&voter->consensus, voter->now_ns, &from, &message);
+}
+
+TEST(candidate, does_not_campaign_as_a_learner_or_after_the_last_epoch)
+{
+    static const struct {
+        int32_t round;
+        bool is_learner;
+    } rows[] = {{1, false}, {1, true}, {EPOCH_ROUNDS_MAX, false}};
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        struct voter_case voter;
+        const int32_t epoch = epoch_at(rows[row].round, 1);
+        const struct consensus_start start = voter_case_prepare(&voter, 2, epoch, 10);
+        if (rows[row].is_learner) {
+            voter.config.rules.voter_count--;
+            voter.config.learners[voter.config.learner_count++] = start.self.from;
+        }
+        consensus_init(&voter.consensus, &start);
+        deliver_from_a(&voter,
+                       (struct consensus_message){.kind = CONSENSUS_APPEND, .epoch = epoch});
+
+        deliver_from_a(&voter,
+                       (struct consensus_message){.kind = CONSENSUS_TIMEOUT_NOW, .epoch = epoch});
+        if (!rows[row].is_learner) {
+            (void)time_out(&voter);
+        }
+
+        CHECK_INT(voter.consensus.role, row == 0 ? CONSENSUS_CANDIDATE : CONSENSUS_FOLLOWER);
+    }
+}
+
+/* Deliver @vote from A as a response of @kind to the current campaign. */
+static void respond(struct voter_case *voter,
+                    enum consensus_message_kind kind,
+                    struct consensus_vote_response vote)
+{
+    deliver_from_a(voter, (struct consensus_message){.kind = kind,
+                                                     .epoch = voter->consensus.campaign.epoch,
+                                                     .as.vote_response = vote});
+}
+
+/* RPL-14: the voter's commit offset can advance between the pre-vote and the vote. */
+TEST(candidate, does_not_count_a_vote_whose_committed_batch_it_lacks)
+{
+    for (int64_t end = 10; end <= 11; end++) {
+        struct voter_case voter;
+        struct consensus_vote_response grant = {.is_granted = true};
+        voter_init(&voter);
+        voter.now_ns = time_out(&voter);
+        durable(&voter, epoch_at(1, 1));
+        CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_SEND), 0);
+        respond(&voter, CONSENSUS_PREVOTE_RESPONSE, grant);
+        for (int count = 0; count < 2; count++) { /* Only the first fsync sends the requests. */
+            durable(&voter, epoch_at(2, 2));
+            CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_SEND), count == 0 ? 2 : 0);
+        }
+
+        grant.committed = (struct quorum_position){epoch_at(1, 1), end};
+        respond(&voter, CONSENSUS_VOTE_RESPONSE, grant);
+
+        CHECK_INT(voter.consensus.role, end == 10 ? CONSENSUS_LEADER : CONSENSUS_CANDIDATE);
+    }
+}
+
+/* A newer configuration may have added the candidate again. */
+TEST(candidate, is_not_removed_by_an_older_configuration)
+{
+    for (int64_t config_end = 0; config_end <= 1; config_end++) {
+        struct voter_case voter;
+        voter_init(&voter);
+        voter.consensus.config_end = config_end;
+        voter.now_ns = time_out(&voter);
+
+        respond(&voter, CONSENSUS_PREVOTE_RESPONSE,
+                (struct consensus_vote_response){.is_removed = true});
+
+        CHECK_INT(voter.consensus.is_removed, config_end == 0);
+    }
+}
+
+/* The commit offset advances between two steps, so the timer is still set. */
+TEST(candidate, does_not_campaign_once_its_removal_is_committed)
+{
+    struct voter_case voter;
+    struct consensus_start start = voter_case_prepare(&voter, 2, epoch_at(1, 1), 10);
+    voter.config.rules.voter_count--;
+    start.config_end = 10;
+    consensus_init(&voter.consensus, &start);
+    consensus_note_committed(&voter.consensus, 10);
+
+    CHECK(time_out(&voter) < UINT64_MAX);
+
+    CHECK_INT(voter.consensus.effect_count, 0);
+    CHECK_INT(consensus_deadline_ns(&voter.consensus), UINT64_MAX);
 }
 
 /* The responses so far are indexed by the old configuration. */
