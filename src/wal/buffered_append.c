@@ -57,11 +57,10 @@ void wal_buffered_advance(struct wal *wal)
         return;
     }
     uint64_t end = flush->header.position + flush->used;
-    if (end > wal->written_position && flush->written == flush->used) {
-        wal->written_position = end;
-        flush->file->is_unsynced = true;
-        wal->unsynced_end = end;
-    }
+    ASSERT(end > wal->written_position && flush->written == flush->used);
+    wal->written_position = end;
+    flush->file->is_unsynced = true;
+    wal->unsynced_end = end;
     ASSERT(wal->written_position >= wal->durable_position);
 }
 

@@ -175,7 +175,6 @@ enum pyr_err wal_run_read(struct io *io,
 
 void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
 {
-    ASSERT(wal->resume_point_count <= wal->resume_points_max);
     ASSERT(link->position % BLOCK_BYTES == 0);
 
     uint64_t step = wal->identity.file_bytes / RESUME_POINTS_PER_FILE;
@@ -188,12 +187,10 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
             return;
         }
     }
-    /* This array of positions from which WAL replay can start is full only if the limit on WAL
-     * files (files_max) was lowered. Omitting a position is safe: replay starts at an earlier
-     * one. */
-    if (wal->resume_point_count < wal->resume_points_max) {
-        wal->resume_points[wal->resume_point_count++] = *link;
-    }
+    /* The array has space for the points of all files, and a checkpoint drops those of the files
+     * that it frees. */
+    ASSERT(wal->resume_point_count < wal->resume_points_max);
+    wal->resume_points[wal->resume_point_count++] = *link;
 }
 
 /* Return the last point at or below @position from which WAL replay can start (CHK-1, CHK-2). */

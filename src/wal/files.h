@@ -44,7 +44,7 @@ enum wal_file_state {
     WAL_FILE_PREPARING, /* Being recycled by a job. */
     WAL_FILE_READY,     /* Preallocated and ready for use. */
     WAL_FILE_USED,      /* Being written, or holds data that replay needs. */
-    WAL_FILE_DAMAGED,   /* Its generation is unknown, so none of it can be read. */
+    WAL_FILE_DAMAGED,   /* Its generation is unknown, so its usable length is 0. */
 };
 
 struct wal_file {

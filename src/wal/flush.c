@@ -152,7 +152,7 @@ static void file_roll(struct wal *wal, struct wal_file *next)
 
     next->state = WAL_FILE_USED;
     wal->active = next;
-    wal->is_reserve_taken = wal->is_reserve_taken || ready <= WAL_FILES_RESERVED;
+    wal->is_reserve_taken = ready <= WAL_FILES_RESERVED;
     wal->is_prepare_due = true;
     wal->link.position =
         next->generation * wal->identity.file_bytes + (uint64_t)WAL_FILE_DATA_POSITION;
@@ -741,10 +741,10 @@ static bool gathering_is_due(struct wal *wal)
     if (waits_for_more_blocks(wal, flush)) {
         return false;
     }
-    if (flush->is_due || wal->state == WAL_STATE_STOPPING ||
-        flush->deadline_ns <= io_now_mono_ns(wal->io)) {
+    if (flush->is_due || flush->deadline_ns <= io_now_mono_ns(wal->io)) {
         return true;
     }
+    ASSERT(wal->state == WAL_STATE_OPEN); /* Every flush of a stopping WAL is due. */
     if (flush->deadline_ns < wal->gather_timer_ns) {
         wal->gather_timer_ns = flush->deadline_ns;
         io_timer_start(wal->loop, &wal->gather_timer, flush->deadline_ns);

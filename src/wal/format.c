@@ -202,11 +202,6 @@ uint64_t wal_entry_bytes(const struct wal_entry *entry)
 {
     ASSERT(entry->kind <= WAL_ENTRY_PADDING);
 
-    bool is_absurd = entry->parts[0].count > (size_t)WAL_FILE_BYTES_MAX ||
-                     entry->parts[1].count > (size_t)WAL_FILE_BYTES_MAX;
-    if (is_absurd) {
-        return UINT64_MAX;
-    }
     return align_up(WAL_ENTRY_HEADER_BYTES + payload_bytes_of(entry), WAL_ENTRY_ALIGNMENT);
 }
 

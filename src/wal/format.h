@@ -216,7 +216,7 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
 
-/** Return the encoded size of @entry in the WAL, or UINT64_MAX if it is too large to store. */
+/** Return the encoded size of @entry in the WAL. */
 uint64_t wal_entry_bytes(const struct wal_entry *entry);
 
 /** Encode @entry at offset @at of @flush, the buffer of one WAL write, which must have space there

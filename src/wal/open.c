@@ -280,15 +280,12 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
         TRY(create_first_file(wal, reterr));
     }
     struct wal_file *first = wal_files_after(&wal->files, 0);
-    if (first) {
-        struct wal_checkpoint checkpoint = {
-            .file_bytes = wal->identity.file_bytes,
-            .resume.position =
-                first->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
-        };
-        TRY(wal_checkpoint_write(wal->io, wal->checkpoint_dir, &wal->identity, &checkpoint,
-                                 reterr));
-    }
+    ASSERT(first); /* create_check() has refused damaged files. */
+    struct wal_checkpoint checkpoint = {
+        .file_bytes = wal->identity.file_bytes,
+        .resume.position = first->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
+    };
+    TRY(wal_checkpoint_write(wal->io, wal->checkpoint_dir, &wal->identity, &checkpoint, reterr));
     return wal_run_write(wal->io, wal->checkpoint_dir, &wal->identity, &(struct wal_run){0},
                          reterr);
 }

@@ -129,7 +129,7 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
     *ret_status = FLUSH_ABSENT;
     uint64_t left = wal_files_left(replay->options.files, file, place);
-    if (left < BLOCK_BYTES || file->state == WAL_FILE_DAMAGED) {
+    if (left < BLOCK_BYTES) {
         return PYR_OK;
     }
     const uint8_t *data = NULL;
@@ -160,8 +160,7 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
                                              struct pyr_error *reterr)
 {
     TRY(validate_flush(replay, file, position, ret_status, reterr));
-    bool is_cached = replay->window.is_cached && replay->window.file == file;
-    if (!is_cached || MUTANT(page_cache_trusted)) {
+    if (!replay->window.is_cached || MUTANT(page_cache_trusted)) {
         return PYR_OK;
     }
     bool is_open = *ret_status == FLUSH_GOOD && (replay->header.flags & WAL_FLUSH_OPEN) != 0;
@@ -313,7 +312,7 @@ enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
     while (replay->scan_file) {
         int64_t end = (int64_t)replay->scan_file->bytes - BLOCK_BYTES;
         bool is_flush = false;
-        if (replay->scan_position < end && replay->scan_file->state != WAL_FILE_DAMAGED) {
+        if (replay->scan_position < end) {
             TRY(scan_block(replay, &is_flush, reterr));
         }
         if (is_flush) {
@@ -384,7 +383,7 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
         }
         scan_record(scan, &replay->link, header);
         is_settled = scan_choose_next(scan, replay, header);
-    } while (!is_settled || !replay->options.skips_holes || scan->proof_upto <= replay->good_end);
+    } while (!is_settled || scan->proof_upto <= replay->good_end);
     return PYR_OK;
 }
 
@@ -618,7 +617,7 @@ static bool summary_next(struct wal_replay *replay)
     const struct wal_flush_header *header = &replay->header;
     struct wal_entry_view view;
 
-    if (replay->is_summary_due && header->bytes_used % WAL_ENTRY_ALIGNMENT == 0 &&
+    if (replay->is_summary_due &&
         wal_entry_decode((struct bytes){replay->flush, header->bytes}, header->bytes_used,
                          replay->seed, &view) &&
         view.entry.kind == WAL_ENTRY_SUMMARY) {

@@ -148,7 +148,7 @@ static enum pyr_err buffer_grow(struct wal_window *window,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading %llu bytes of the WAL",
                        (unsigned long long)wanted);
     }
-    if (window->buffers[turn] && turn == window->turn && window->count > 0) {
+    if (turn == window->turn && window->count > 0) {
         ASSERT(window->count <= wanted);
         memcpy(buffer, window->data, window->count);
         window->data = buffer;

@@ -100,11 +100,9 @@ static void idle_fire(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
 
+    ASSERT(wal->state == WAL_STATE_OPEN);
     wal->is_idle_timed = false;
-    if (wal->state != WAL_STATE_OPEN) {
-        return;
-    }
-    if (!tail_needs_proof(wal) || wal->idle_position != wal->durable_position) {
+    if (!tail_needs_proof(wal)) {
         wal_poll(wal);
         return;
     }
@@ -145,20 +143,19 @@ static void stop_advance(struct wal *wal)
     ASSERT(!wal->is_idle_timed);
 
     wal->durable_wanted = wal->open ? wal->entries_end : wal->tail_end;
-    bool is_settled =
-        tail_is_durable(wal) && wal->in_flight == 0 && wal->checkpoint.state == WAL_CHECKPOINT_NONE;
-    if (!is_settled) {
+    if (!tail_is_durable(wal) || wal->checkpoint.state != WAL_CHECKPOINT_NONE) {
         return;
     }
+    ASSERT(wal->in_flight == 0 && !wal->open && !wal->sync.is_running);
     if (!wal->is_clean_written) {
         wal->is_clean_written = true;
-        bool is_unchanged = wal->is_last_empty && !wal->open && !wal->has_written;
+        bool is_unchanged = wal->is_last_empty && !wal->has_written;
         if (!is_unchanged && wal_flush_empty(wal, WAL_FLUSH_CLEAN)) {
             wal_flush_submit(wal);
             return;
         }
     }
-    if (!wal->is_preparing && !wal->sync.is_running) {
+    if (!wal->is_preparing) {
         wal_state_set(wal, WAL_STATE_CLOSED);
         timers_stop(wal);
     }
