@@ -20,5 +20,6 @@ foreach implementation : ['posix', 'uring', 'sim']
 endforeach
 
 # Tests that need the simulated disk's fault injection.
-test('wal_fault', executable('test_wal_fault', 'test_crash.c', 'test_replay_reader.c',
+test('wal_fault', executable('test_wal_fault', 'test_crash.c', 'test_io_errors.c', 'test_replay_reader.c', 'wal_case.c',
+  link_whole: backend_libs['sim'],
   dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

@@ -79,6 +79,37 @@ TEST(twin, refuses_when_both_copies_are_lost)
     }
 }
 
+TEST(twin, does_not_take_one_kind_of_file_for_the_other)
+{
+    static uint8_t block[BLOCK_BYTES];
+    struct wal_case c;
+    killed_with_checkpoint(&c);
+    wal_case_read(&c, "run", 0, (struct bytes_mut){block, sizeof block});
+    wal_case_damage(&c, "checkpoint", 0, (struct bytes){block, sizeof block});
+
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
+
+    CHECK_TEXT(c.body, "body");
+    wal_case_deinit(&c);
+}
+
+/* Without `run`, a file with no intact header may still hold records. */
+TEST(wal_open, does_not_create_a_wal_over_a_damaged_file)
+{
+    struct wal_case c;
+    wal_case_init(&c);
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
+    for (size_t copy = 0; copy < 2; copy++) {
+        CHECK_INT(io_remove(c.io, backend_path(c.options.dir, copies[1][copy])), 0);
+        wal_case_flip(&c, "00000000.wal", (int64_t)copy * BLOCK_BYTES, 0);
+    }
+
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
+
+    CHECK(strstr(c.error.message, "the WAL contains data"));
+    wal_case_deinit(&c);
+}
+
 TEST(twin, tolerates_any_flipped_bit)
 {
     struct wal_case c;

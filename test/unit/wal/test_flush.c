@@ -370,3 +370,57 @@ TEST(flush, carries_a_reference_to_segment_bytes)
     wal_destroy(wal);
     wal_case_deinit(&c);
 }
+
+TEST(flush, doubles_only_an_append_that_fits_twice)
+{
+    static const uint8_t payload[CASE_FILE_BYTES / 2];
+
+    static const struct {
+        enum wal_entry_kind kind;
+        size_t bytes;
+    } rows[] = {{WAL_ENTRY_APPEND, 8},
+                {WAL_ENTRY_APPEND, sizeof payload},
+                {WAL_ENTRY_APPEND_INDIRECT, 8}};
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        const struct wal_entry entry = {.kind = rows[row].kind,
+                                        .is_doubled = true,
+                                        .parts[0] = {payload, rows[row].bytes}};
+        uint64_t position = 0;
+        struct wal_case c;
+        wal_case_init(&c);
+        wal_case_start(&c);
+
+        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL), PYR_OK);
+
+        CHECK_INT(c.wal->gathering->entry_count > 1, row == 0);
+        wal_case_deinit(&c);
+    }
+}
+
+/* Most of the flush's bytes go to the WAL's own device, so its time says nothing about the other. */
+TEST(flush, with_few_blocks_for_a_segment_measures_the_device_of_the_wal)
+{
+    static const uint8_t data[WAL_MEASURED_BYTES_MIN];
+    struct disk_scheduler disks[2] = {0};
+    struct wal_entry entry = {.kind = WAL_ENTRY_APPEND_INDIRECT,
+                              .parts[0] = {data, sizeof data},
+                              .blocks.parts[1] = {data, BLOCK_BYTES}};
+    uint64_t position = 0;
+    struct wal_case c;
+    wal_case_init(&c);
+    c.options.file_bytes = MIB;
+    c.options.scheduler = &disks[0];
+    c.options.segment_scheduler = &disks[1];
+    wal_case_start(&c);
+    CHECK_INT(io_open(c.io, backend_path(c.options.dir, "segment"), IO_OPEN_WRITE | IO_OPEN_CREATE,
+                      &entry.blocks.file),
+              0);
+
+    CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL), PYR_OK);
+    wal_case_wait(&c, position);
+
+    CHECK(disks[0].bytes_per_s > 0);
+    CHECK_INT(disks[1].bytes_per_s, 0);
+    wal_case_deinit(&c);
+}

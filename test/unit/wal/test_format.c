@@ -126,6 +126,74 @@ TEST(format, binds_a_flush_header_to_its_place)
     CHECK(!wal_flush_header_decode(&other, header.position, data, &got));
 }
 
+/* WALF-1. A valid checksum is not enough, because replay reads as much as these lengths say. */
+TEST(format, rejects_a_flush_header_with_an_impossible_length)
+{
+    enum { CHECKED_BYTES = WAL_FLUSH_HEADER_BYTES - 8, LEFT = (64 << 10) - (3 * BLOCK_BYTES) };
+
+    static const struct {
+        uint32_t bytes;
+        uint32_t bytes_used;
+    } rows[] = {{LEFT, LEFT}, {LEFT + BLOCK_BYTES, 72}, {100, 72}, {4096, 71}, {4096, 4097}};
+    struct wal_flush_header header = {.position = 3 * (64 << 10) + 8192};
+    uint8_t data[WAL_FLUSH_HEADER_BYTES];
+    wal_flush_header_encode(&identity, &header, data);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        put_le32(data + 48, rows[row].bytes);
+        put_le32(data + 52, rows[row].bytes_used);
+        put_le64(data + CHECKED_BYTES, checksum_hash64(wal_flush_seed(&identity, 3),
+                                                       (struct bytes){data, CHECKED_BYTES}));
+        CHECK_INT(wal_flush_header_decode(&identity, header.position, data, &header), row == 0);
+    }
+}
+
+TEST(format, rejects_a_payload_that_does_not_suit_its_kind)
+{
+    static const struct {
+        enum wal_entry_kind kind;
+        uint32_t payload_bytes;
+        uint32_t checked_bytes;
+        bool is_valid;
+    } rows[] = {
+        {WAL_ENTRY_APPEND_INDIRECT, WAL_SEGMENT_REF_BYTES, WAL_SEGMENT_REF_BYTES, true},
+        {WAL_ENTRY_APPEND_INDIRECT, WAL_SEGMENT_REF_BYTES, 8, false},
+        {WAL_ENTRY_APPEND_INDIRECT, 8, 8, false},
+        {WAL_ENTRY_CHECKPOINT, WAL_MARK_BYTES, WAL_MARK_BYTES, true},
+        {WAL_ENTRY_CHECKPOINT, WAL_MARK_BYTES, 8, false},
+        {WAL_ENTRY_CHECKPOINT, 8, 8, false},
+    };
+
+    static const uint8_t payload[WAL_SEGMENT_REF_BYTES];
+    uint8_t data[WAL_ENTRY_HEADER_BYTES + sizeof payload];
+    const struct bytes flush = {data, sizeof data};
+    struct wal_entry_view view;
+    struct wal_mark mark;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        const struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
+                                        .parts[0] = {payload, rows[row].payload_bytes},
+                                        .checked_bytes = rows[row].checked_bytes};
+        const struct bytes checked = {data + 8, WAL_ENTRY_HEADER_BYTES - 8 + entry.checked_bytes};
+        wal_entry_encode(&entry, 0, 0, data, 0);
+        data[12] = (uint8_t)rows[row].kind;
+        put_le64(data, checksum_hash64(0, checked));
+        CHECK_INT(wal_entry_decode(flush, 0, 0, &view), rows[row].is_valid);
+    }
+    CHECK(!wal_entry_decode(flush, sizeof data + WAL_ENTRY_ALIGNMENT, 0, &view));
+    CHECK(!wal_mark_decode((struct bytes){payload, WAL_MARK_BYTES - 1}, &mark));
+}
+
+TEST(format, records_no_commit_offset_that_lags_too_far)
+{
+    struct wal_entry entry = {.offset = UINT32_MAX};
+
+    for (int64_t committed = 0; committed <= 2; committed++) {
+        entry.commit_lag = wal_commit_lag(entry.offset, committed);
+        CHECK_INT(wal_entry_commit(&entry), committed == 2 ? 2 : -1);
+    }
+}
+
 /* An entry round-trips, and is valid only at its own position (WALF-3). */
 TEST(format, binds_an_entry_to_its_place)
 {

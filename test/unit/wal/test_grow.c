@@ -322,3 +322,30 @@ TEST(growth, leaves_a_new_spare_short)
     CHECK_INT(c.wal->files.rows[4].bytes, INITIAL_BYTES);
     wal_case_deinit(&c);
 }
+
+TEST(growth, does_not_extend_a_file_that_cannot_hold_the_entry_anyway)
+{
+    struct wal_case c;
+    start_small(&c);
+    wal_case_wait(&c, wal_case_append(&c, "small", 32 * KIB));
+
+    wal_case_wait(&c, wal_case_append(&c, "large", wal_entry_bytes_max(c.wal)));
+
+    CHECK_INT(c.wal->active->generation, 2);
+    CHECK(wal_files_find(&c.wal->files, 1)->bytes < FILE_BYTES);
+    wal_case_deinit(&c);
+}
+
+/* A stopping WAL shrinks no files, so leaving one would gain nothing. */
+TEST(growth, does_not_leave_an_oversized_file_during_a_stop)
+{
+    struct wal_case c;
+    start_small(&c);
+    wal_case_wait(&c, wal_case_append(&c, "large", 2 * INITIAL_BYTES));
+    wal_limit_files(c.wal, INITIAL_BYTES, INITIAL_BYTES);
+
+    wal_case_wait_for_stop(&c);
+
+    CHECK_INT(c.wal->active->generation, 1);
+    wal_case_deinit(&c);
+}

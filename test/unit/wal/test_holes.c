@@ -117,6 +117,50 @@ TEST(holes, are_described_by_a_later_summary)
     }
 }
 
+/* The summary is damaged, or a header says that the flush ends before its entry. */
+TEST(holes, stay_unknown_without_a_summary)
+{
+    for (int is_misplaced = 0; is_misplaced <= 1; is_misplaced++) {
+        struct wal_case c;
+        wal_case_killed_with(&c, 3);
+        struct wal_flush_header last = wal_case_read_header(&c, 2);
+        zero_block(&c, place(1));
+        if (is_misplaced) {
+            last.entry_count = 0;
+            last.bytes_used = WAL_FLUSH_HEADER_BYTES;
+            wal_case_write_header(&c, last);
+        } else {
+            wal_case_flip(&c, first_file, place(2) + last.bytes_used, 0);
+        }
+
+        wal_case_renew(&c);
+
+        CHECK_TEXT(wal_case_texts(&c), is_misplaced ? "0" : "0 2");
+        CHECK_INT(c.report.unknown_end, last.position);
+        wal_case_deinit(&c);
+    }
+}
+
+/* If a flush has lost its header, only the next one gives its length. */
+TEST(holes, are_not_searched_beyond_their_file)
+{
+    static const uint32_t lengths[] = {CASE_FILE_BYTES, UINT32_MAX};
+
+    for (size_t row = 0; row < COUNT_OF(lengths); row++) {
+        struct wal_case c;
+        wal_case_killed_with(&c, 3);
+        struct wal_flush_header last = wal_case_read_header(&c, 2);
+        last.previous_used = lengths[row];
+        wal_case_write_header(&c, last);
+        wal_case_flip(&c, first_file, place(1), 0);
+
+        wal_case_renew(&c);
+
+        CHECK_TEXT(wal_case_texts(&c), "0 2 (2)");
+        wal_case_deinit(&c);
+    }
+}
+
 /* Make one flush with an entry for each of @count logs, whose ids start at @first. */
 static void flush_logs(struct wal_case *c, uint32_t first, uint32_t count)
 {

@@ -131,6 +131,83 @@ TEST(inspect, reports_a_damaged_spare)
     wal_case_deinit(&c);
 }
 
+TEST(inspect, reports_a_missing_spare_or_run_file)
+{
+    static const struct {
+        const char *names[2];
+        const char *reason;
+    } table[] = {{{"00000002.wal", "00000003.wal"}, "WAL files are missing"},
+                 {{"run", "run.copy"}, "/run' is missing"}};
+
+    for (size_t row = 0; row < COUNT_OF(table); row++) {
+        struct wal_case c;
+        wal_case_killed_with(&c, 2);
+        CHECK_INT(io_remove(c.io, backend_path(c.options.dir, table[row].names[0])), 0);
+        CHECK_INT(io_remove(c.io, backend_path(c.options.dir, table[row].names[1])), 0);
+
+        struct findings found = look(&c);
+
+        CHECK_INT(found.entries, 2);
+        CHECK(found.end.is_corrupt && strstr(found.end.reason, table[row].reason));
+        wal_case_deinit(&c);
+    }
+}
+
+/* The second header of a file belongs to a WAL with larger files. */
+TEST(inspect, reads_nothing_from_a_file_whose_headers_disagree)
+{
+    static uint8_t block[BLOCK_BYTES];
+    const struct wal_file_header header = {{{1, 2, 3}, 7, 128 << 10}, 0, 1, 128 << 10};
+    wal_file_header_encode(&header, block);
+
+    for (uint32_t slot = 0; slot < 2; slot++) {
+        struct wal_case c;
+        struct wal_inspect *inspect = NULL;
+        struct wal_inspect_file file;
+        wal_case_killed_with(&c, 2);
+        wal_case_damage(&c, slot == 0 ? first_file : "00000001.wal", BLOCK_BYTES,
+                        (struct bytes){block, sizeof block});
+
+        struct findings found = look(&c);
+
+        CHECK(found.end.is_corrupt);
+        CHECK_INT(found.entries + found.lost_entries, slot == 0 ? 0 : 2);
+        CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, NULL),
+                  PYR_OK);
+        for (uint32_t index = 0; wal_inspect_file(inspect, index, &file); index++) {
+            CHECK_INT(file.generation == 0, file.slot == slot);
+        }
+        wal_inspect_close(inspect);
+        wal_case_deinit(&c);
+    }
+}
+
+/* The last flush is left over from an earlier run, or is longer than its file, which has shrunk. */
+TEST(inspect, lists_no_entries_of_an_outdated_flush)
+{
+    for (int is_leftover = 0; is_leftover <= 1; is_leftover++) {
+        struct wal_case c;
+        wal_case_init(&c);
+        c.options.file_bytes = MIB;
+        c.options.file_bytes_initial = MIB / 4;
+        wal_case_start(&c);
+        wal_case_durable(&c, "0");
+        wal_case_durable(&c, "1");
+        wal_case_kill(&c);
+        struct wal_flush_header last = wal_case_read_header(&c, 1);
+        last.run = is_leftover ? 0 : 1;
+        last.bytes = is_leftover ? BLOCK_BYTES : MIB / 2;
+        wal_case_write_header(&c, last);
+
+        struct findings found = look(&c);
+
+        CHECK_INT(found.entries, 1);
+        CHECK_INT(found.lost_flushes, is_leftover ? 0 : 1);
+        CHECK_INT(found.lost_entries, 0);
+        wal_case_deinit(&c);
+    }
+}
+
 /* Each row changes the headers of a spare, as if an operator had copied another file over it. */
 TEST(inspect, reads_past_a_misplaced_file_unless_it_is_foreign)
 {
@@ -171,8 +248,26 @@ TEST(inspect, reads_past_a_misplaced_file_unless_it_is_foreign)
     }
 }
 
-/* Encode the only entry of the second flush again, with @kind and @flags and a valid checksum. */
-static void rewrite_entry(struct wal_case *c, enum wal_entry_kind kind, uint8_t flags)
+TEST(inspect, reports_a_file_that_is_a_copy_of_the_first)
+{
+    static uint8_t headers[WAL_FILE_DATA_POSITION];
+    struct wal_case c;
+    wal_case_killed_with(&c, 2);
+    wal_case_read(&c, first_file, 0, (struct bytes_mut){headers, sizeof headers});
+
+    wal_case_damage(&c, "00000003.wal", 0, (struct bytes){headers, sizeof headers});
+
+    CHECK(strstr(look(&c).end.reason, "same generation"));
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
+    wal_case_deinit(&c);
+}
+
+/* Encode the only entry of the second flush again, with a valid checksum. @payload must have 1 to 8
+ * bytes, so that the entry keeps its size. */
+static void rewrite_entry(struct wal_case *c,
+                          enum wal_entry_kind kind,
+                          uint8_t flags,
+                          struct bytes payload)
 {
     const struct wal_identity identity = {{1, 2, 3}, 7, CASE_FILE_BYTES};
     uint8_t before[BLOCK_BYTES];
@@ -189,6 +284,8 @@ static void rewrite_entry(struct wal_case *c, enum wal_entry_kind kind, uint8_t 
                            &view));
     memcpy(after, before, sizeof after);
     view.entry.kind = kind;
+    view.entry.parts[0] = payload;
+    view.entry.checked_bytes = (uint32_t)payload.count;
     wal_entry_encode(&view.entry, flags, seed, after, WAL_FLUSH_HEADER_BYTES);
     wal_case_damage(c, first_file, place(1), (struct bytes){after, sizeof after});
 }
@@ -197,7 +294,7 @@ TEST(inspect, ends_at_an_entry_of_an_unknown_kind)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 3);
-    rewrite_entry(&c, (enum wal_entry_kind)0, 0);
+    rewrite_entry(&c, (enum wal_entry_kind)0, 0, bytes_of_text("1"));
 
     struct findings found = look(&c);
 
@@ -209,15 +306,21 @@ TEST(inspect, ends_at_an_entry_of_an_unknown_kind)
 
 TEST(inspect, lists_an_entry_that_replay_cannot_decompress)
 {
-    struct wal_case c;
-    wal_case_killed_with(&c, 3);
-    rewrite_entry(&c, WAL_ENTRY_APPEND, WAL_ENTRY_COMPRESSED);
+    /* The size of the batch is too small, too large, or right but followed by garbage. */
+    static const uint8_t payloads[][6] = {{6}, {0, 0, 0, 0x7f}, {100, 0, 0, 0, 0xff, 0xff}};
 
-    CHECK_INT(look(&c).entries, 3);
+    for (size_t row = 0; row < COUNT_OF(payloads); row++) {
+        struct wal_case c;
+        wal_case_killed_with(&c, 3);
+        rewrite_entry(&c, WAL_ENTRY_APPEND, WAL_ENTRY_COMPRESSED,
+                      (struct bytes){payloads[row], sizeof payloads[row]});
 
-    CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, "cannot be decompressed"));
-    wal_case_deinit(&c);
+        CHECK_INT(look(&c).entries, 3);
+
+        CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
+        CHECK(strstr(c.error.message, "cannot be decompressed"));
+        wal_case_deinit(&c);
+    }
 }
 
 TEST(inspect, refuses_without_a_checkpoint)

@@ -177,23 +177,23 @@ TEST(replay, reports_damage_that_the_checkpoint_covers)
     wal_case_deinit(&c);
 }
 
+/* Tear flush @number. The last flush follows it, and seems to have been in flight with it. */
+static void tear_before_last(struct wal_case *c, int number)
+{
+    struct wal_flush_header last = wal_case_read_header(c, number + 1);
+
+    wal_case_flip(c, first_file, place(number) + 90, 1);
+    last.durable_upto -= BLOCK_BYTES;
+    wal_case_write_header(c, last);
+}
+
 /* Run 1 loses flush A but keeps its successor B. Run 2 writes A' in place of A and crashes. B must
  * neither be replayed nor count as proof of lost data, and run 2's entries must be recovered. */
 TEST(replay, ignores_flushes_of_lower_runs)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 4);
-    /* A is torn and B is intact, but B records. */
-    wal_case_flip(&c, first_file, place(2) + 90, 1);
-    uint8_t header[WAL_FLUSH_HEADER_BYTES]; /* that A was durable. Remove that proof. */
-    wal_case_read(&c, first_file, place(3), (struct bytes_mut){header, sizeof header});
-    struct wal_identity identity = {.shard = 7, .file_bytes = CASE_FILE_BYTES};
-    memcpy(identity.storage_id, c.options.storage_id, sizeof identity.storage_id);
-    struct wal_flush_header b;
-    CHECK(wal_flush_header_decode(&identity, CASE_FILE_BYTES + (uint64_t)place(3), header, &b));
-    b.durable_upto = CASE_FILE_BYTES + (uint64_t)place(2);
-    wal_flush_header_encode(&identity, &b, header);
-    wal_case_damage(&c, first_file, place(3), (struct bytes){header, sizeof header});
+    tear_before_last(&c, 2);
 
     wal_case_start(&c);
     CHECK_TEXT(wal_case_texts(&c), "0 1");
@@ -205,6 +205,70 @@ TEST(replay, ignores_flushes_of_lower_runs)
     CHECK_TEXT(wal_case_texts(&c), "0 1 new");
     CHECK_INT(c.report.cut, WAL_CUT_LEFTOVER);
     wal_case_deinit(&c);
+}
+
+/* Run 2 starts a new file, so the flush that run 1 has left over is the first after the hole. */
+TEST(replay, does_not_continue_after_a_hole_with_a_flush_of_a_lower_run)
+{
+    struct wal_case c;
+    wal_case_killed_with(&c, 12);
+    tear_before_last(&c, 10);
+    wal_case_start(&c);
+    wal_case_wait(&c, wal_case_append(&c, "new", 3 * (size_t)BLOCK_BYTES));
+    wal_case_kill(&c);
+    wal_case_flip(&c, first_file, place(9) + 90, 1);
+
+    wal_case_renew(&c);
+
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2 3 4 5 6 7 8 new (12)");
+    wal_case_deinit(&c);
+}
+
+/* What follows an indirect entry whose blocks turn out to be damaged. */
+enum sequel { SEQUEL_NONE, SEQUEL_BUFFERED, SEQUEL_DURABLE, SEQUEL_CHECKPOINT, SEQUEL_AFTER_HOLE };
+
+static void killed_with_indirect_entry(struct wal_case *c, enum sequel sequel)
+{
+    const struct wal_entry indirect = {.kind = WAL_ENTRY_APPEND_INDIRECT, .segment.position = 1};
+    const struct wal_entry append = {.kind = WAL_ENTRY_APPEND};
+    uint64_t position = 0;
+    uint64_t unused = 0;
+    wal_case_init(c);
+    wal_case_start(c);
+    CHECK_INT(wal_append(c->wal, &indirect, (struct wal_need){0}, &position, NULL), PYR_OK);
+    if (sequel == SEQUEL_BUFFERED) {
+        const struct wal_need need = {.kind = WAL_NEED_WRITTEN_NOW};
+        CHECK_INT(wal_append(c->wal, &append, need, &unused, NULL), PYR_OK);
+    }
+    wal_case_wait(c, position);
+    if (sequel == SEQUEL_CHECKPOINT) {
+        wal_case_checkpoint(c, "", 0);
+    } else if (sequel >= SEQUEL_DURABLE) {
+        wal_case_durable(c, "next");
+    }
+    wal_case_kill(c);
+    if (sequel >= SEQUEL_CHECKPOINT) { /* Damage the checkpoint's mark, or the entry's flush. */
+        wal_case_flip(c, first_file, place(sequel == SEQUEL_CHECKPOINT ? 1 : 0), 0);
+    }
+}
+
+/* WAL-10: only a buffered append can be written before the blocks are durable. */
+TEST(replay, takes_damaged_blocks_for_torn_unless_something_has_waited_for_them)
+{
+    for (enum sequel sequel = SEQUEL_NONE; sequel <= SEQUEL_AFTER_HOLE; sequel++) {
+        const struct wal_replay_entry *got = NULL;
+        bool is_torn = false;
+        struct wal_case c;
+        killed_with_indirect_entry(&c, sequel);
+        CHECK_INT(wal_open(c.loop, &c.options, &c.wal, NULL), PYR_OK);
+        CHECK_INT(wal_replay_next(c.wal, &got, NULL), PYR_OK);
+        CHECK(got && got->entry.kind == WAL_ENTRY_APPEND_INDIRECT);
+
+        CHECK_INT(wal_discard_if_torn(c.wal, &is_torn, NULL), PYR_OK);
+
+        CHECK_INT(is_torn, sequel <= SEQUEL_BUFFERED);
+        wal_case_deinit(&c);
+    }
 }
 
 /* A flush copied to another position is invalid there (WALF-2). */
@@ -320,19 +384,25 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
     wal_case_deinit(&c);
 }
 
-TEST(replay, refuses_a_shortened_file)
+static void check_length_is_refused(int64_t bytes)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 3);
     struct io_file *file = NULL;
     CHECK_INT(io_open(c.io, backend_path(c.options.dir, first_file), IO_OPEN_WRITE, &file), 0);
-    CHECK_INT(io_truncate(c.io, file, place(2)), 0);
+    CHECK_INT(io_truncate(c.io, file, bytes), 0);
     io_close(c.io, file);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     CHECK(strstr(c.error.message, first_file) != NULL);
     wal_case_deinit(&c);
+}
+
+TEST(replay, refuses_a_file_of_the_wrong_length)
+{
+    check_length_is_refused(place(2));
+    check_length_is_refused(CASE_FILE_BYTES + BLOCK_BYTES);
 }
 
 /* One bad header copy is repaired; two are corruption. */
@@ -456,6 +526,19 @@ TEST(replay, reports_a_missing_first_file)
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
+    wal_case_deinit(&c);
+}
+
+TEST(replay, reports_a_missing_file_of_a_wal_that_never_started)
+{
+    struct wal_case c;
+    wal_case_init(&c);
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
+
+    wal_case_renew(&c);
+
+    CHECK(strstr(c.report.damage, "is missing"));
     wal_case_deinit(&c);
 }
 

@@ -326,6 +326,15 @@ TEST(wal, refuses_an_entry_above_its_limit)
     CHECK_INT(wal_case_try_append(&c, "x", 1001, &position), PYR_ERR_TOO_LARGE);
     CHECK(strstr(c.error.message, "1001") != NULL);
     CHECK_INT(wal_case_try_append(&c, "x", 1000, &position), PYR_OK);
+
+    static const uint8_t payload[1001];
+    for (size_t first = 0; first <= 1; first++) {
+        const struct wal_entry entry = {
+            .kind = WAL_ENTRY_APPEND,
+            .parts = {{payload, first}, {payload, sizeof payload - first}}};
+        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL),
+                  PYR_ERR_TOO_LARGE);
+    }
     wal_case_deinit(&c);
 }
 
@@ -573,6 +582,7 @@ TEST(wal_open, works_without_direct_io_and_without_the_durable_flag)
 
     wal_case_durable(&c, "a");
     CHECK(strstr(wal_describe(c.wal), "page cache") != NULL);
+    CHECK(!wal_can_bypass(c.wal, BLOCK_BYTES));
     wal_case_stop(&c);
     wal_case_start(&c);
 

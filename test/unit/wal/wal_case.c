@@ -129,13 +129,18 @@ void wal_case_start(struct wal_case *c)
     CHECK_INT(err, PYR_OK);
 }
 
-void wal_case_stop(struct wal_case *c)
+void wal_case_wait_for_stop(struct wal_case *c)
 {
     wal_stop(c->wal);
     while (!wal_is_stopped(c->wal)) {
         io_loop_wait(c->loop, io_now_mono_ns(c->io) + NS_PER_S);
         (void)io_loop_dispatch(c->loop);
     }
+}
+
+void wal_case_stop(struct wal_case *c)
+{
+    wal_case_wait_for_stop(c);
     wal_destroy(c->wal);
     c->wal = NULL;
 }
@@ -290,6 +295,37 @@ void wal_case_flip(struct wal_case *c, const char *name, int64_t position, unsig
     wal_case_read(c, name, position, (struct bytes_mut){&byte, 1});
     byte = (uint8_t)(byte ^ (1u << bit));
     wal_case_damage(c, name, position, (struct bytes){&byte, 1});
+}
+
+static struct wal_identity case_identity(const struct wal_case *c)
+{
+    struct wal_identity identity = {.shard = c->options.shard, .file_bytes = c->options.file_bytes};
+
+    memcpy(identity.storage_id, c->options.storage_id, sizeof identity.storage_id);
+    return identity;
+}
+
+struct wal_flush_header wal_case_read_header(struct wal_case *c, int block)
+{
+    const struct wal_identity identity = case_identity(c);
+    const int64_t position = WAL_FILE_DATA_POSITION + ((int64_t)block * BLOCK_BYTES);
+    uint8_t data[WAL_FLUSH_HEADER_BYTES];
+    struct wal_flush_header header;
+
+    wal_case_read(c, "00000000.wal", position, (struct bytes_mut){data, sizeof data});
+    CHECK(wal_flush_header_decode(&identity, identity.file_bytes + (uint64_t)position, data,
+                                  &header));
+    return header;
+}
+
+void wal_case_write_header(struct wal_case *c, struct wal_flush_header header)
+{
+    const struct wal_identity identity = case_identity(c);
+    uint8_t data[WAL_FLUSH_HEADER_BYTES];
+
+    wal_flush_header_encode(&identity, &header, data);
+    wal_case_damage(c, "00000000.wal", wal_file_position_of(&identity, header.position),
+                    (struct bytes){data, sizeof data});
 }
 
 const char *wal_case_texts(const struct wal_case *c)

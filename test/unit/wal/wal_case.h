@@ -85,6 +85,9 @@ void wal_case_wait(struct wal_case *c, uint64_t position);
 /** Dispatch until the three spare files are ready. */
 void wal_case_wait_for_spares(struct wal_case *c);
 
+/** Start a clean stop, and dispatch until the WAL has stopped. Do not destroy it. */
+void wal_case_wait_for_stop(struct wal_case *c);
+
 /** Checkpoint everything up to @position with @body as body, and wait until files are freed. */
 void wal_case_checkpoint(struct wal_case *c, const char *body, uint64_t position);
 
@@ -99,6 +102,12 @@ void wal_case_flip(struct wal_case *c, const char *name, int64_t position, unsig
 
 /** Read @span at @position of the file @name. */
 void wal_case_read(struct wal_case *c, const char *name, int64_t position, struct bytes_mut span);
+
+/** Return the header of the flush that starts @block blocks into the data of the first file. */
+struct wal_flush_header wal_case_read_header(struct wal_case *c, int block);
+
+/** Write @header to its position in the first file, with a valid checksum. */
+void wal_case_write_header(struct wal_case *c, struct wal_flush_header header);
 
 /** Copy the files of the directory @from into the new directory @to. */
 void wal_case_copy(struct wal_case *c, const char *from, const char *to);
