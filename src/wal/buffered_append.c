@@ -24,7 +24,8 @@
  * also closed before a sync, since a block with durable bytes is never rewritten (WAL-2). Closing
  * wastes the rest of the extent, so the first extent is small and later ones double in size.
  *
- * A write error puts the whole WAL in the failed state.
+ * These writes need a second descriptor of the file. If that cannot be opened, the entry takes a
+ * normal flush. A write error puts the whole WAL in the failed state.
  */
 #include "base/assert.h"
 #include "wal/internal.h"
@@ -38,7 +39,7 @@ enum {
 static int handle_get(struct wal *wal, struct wal_file *file)
 {
     ASSERT(file->file);
-    ASSERT(file->state == WAL_FILE_USED);
+    ASSERT(file->state == WAL_FILE_USED || file->state == WAL_FILE_READY);
 
     if (file->buffered) {
         return 0;
@@ -46,6 +47,14 @@ static int handle_get(struct wal *wal, struct wal_file *file)
     char path[PATH_BYTES_MAX];
     wal_files_path(&wal->files, file->slot, path);
     return io_open(wal->io, path, IO_OPEN_WRITE, &file->buffered);
+}
+
+/* Open both files in which the next flush may start, and return whether that has worked. */
+static bool open_handles(struct wal *wal)
+{
+    struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
+
+    return handle_get(wal, wal->active) == 0 && (!next || handle_get(wal, next) == 0);
 }
 
 void wal_buffered_advance(struct wal *wal)
@@ -77,10 +86,7 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
 
     struct bytes span = {flush->data + from, to - from};
     int64_t position = wal_file_position_of(&wal->identity, flush->header.position) + from;
-    int error = handle_get(wal, flush->file);
-    if (error == 0) {
-        error = io_write_whole(wal->io, flush->file->buffered, span, position, false);
-    }
+    int error = io_write_whole(wal->io, flush->file->buffered, span, position, false);
     if (error != 0) {
         wal_flush_fail(wal, flush->file, "write to", error);
         return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
@@ -143,6 +149,11 @@ enum pyr_err wal_buffered_append(struct wal *wal,
     ASSERT(entry->kind == WAL_ENTRY_APPEND || entry->kind == WAL_ENTRY_APPEND_INDIRECT);
 
     bool fits = wal->open && wal->open->used + bytes <= wal->open->header.bytes;
+    if (!fits && !open_handles(wal)) {
+        TRY(wal_flush_append(wal, entry, WAL_CLASS_DATA, ret_position, reterr));
+        wal->gathering->is_due = true;
+        return PYR_OK;
+    }
     if (!fits) {
         TRY(extent_begin(wal, bytes, reterr));
     }

@@ -196,7 +196,8 @@ enum wal_need_kind {
     WAL_NEED_WRITTEN_BY,  /* Sync policy `os`: a non-durable write starts by the deadline. */
     /* Sync policy `os` with no delay: the entry is in the page cache when wal_append() returns. The
      * entry survives a process crash only once all earlier WAL writes have completed too;
-     * wal_written_position() tells how far they have completed. */
+     * wal_written_position() tells how far they have completed. If no file descriptor is free, the
+     * caller must wait for the entry's own write in the same way. */
     WAL_NEED_WRITTEN_NOW,
 };
 

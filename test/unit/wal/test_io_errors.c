@@ -262,3 +262,32 @@ TEST(io_errors, on_a_full_disk_postpone_shrinking)
     CHECK_INT(c.wal->counters.growth_steps, 3);
     wal_case_deinit(&c);
 }
+
+/* The entry takes an ordinary flush instead, for which the caller waits. */
+TEST(io_errors, for_lack_of_descriptors_do_not_fail_a_buffered_append)
+{
+    const struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
+                                    .parts[0] = bytes_of_text("x"),
+                                    .checked_bytes = 1};
+    const struct wal_need need = {.kind = WAL_NEED_WRITTEN_NOW};
+    uint64_t position = 0;
+    struct wal_case c;
+    start_short(&c);
+
+    for (uint64_t nth = 1; nth <= 3; nth++) { /* Fail for the active file, the next, and none. */
+        sim_faults_clear(sim_of(c.io));
+        sim_fault_add(sim_of(c.io),
+                      &(struct sim_fault){.kind = SIM_OPEN, .nth = nth, .error = EMFILE});
+        CHECK_INT(wal_append(c.wal, &entry, need, &position, NULL), PYR_OK);
+        CHECK_INT(wal_written_position(c.wal) >= position, nth == 3);
+        wal_kick(c.wal);
+        backend_drain(c.loop);
+        CHECK(wal_written_position(c.wal) >= position);
+    }
+
+    sim_faults_clear(sim_of(c.io));
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "x x x");
+    wal_case_deinit(&c);
+}
