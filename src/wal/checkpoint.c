@@ -310,8 +310,9 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Append the WAL entry that records the checkpoint; on failure, the next wal_poll() retries. If the
- * disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are freed. */
+/* Append the WAL entry that records the checkpoint; on failure, the next wal_poll() retries. A
+ * stopping WAL neither creates nor grows files, so it gives up once no write or job is left. The
+ * checkpoint is then valid, but no WAL files are freed. */
 static void mark_append(struct wal *wal)
 {
     struct wal_checkpoint_work *work = &wal->checkpoint;
@@ -326,7 +327,7 @@ static void mark_append(struct wal *wal)
         wal->gathering->needs_durable = true;
         wal->gathering->is_due = true;
         work->state = WAL_CHECKPOINT_MARKED;
-    } else if (wal->state == WAL_STATE_STOPPING && err == PYR_ERR_DISK_FULL) {
+    } else if (wal->state == WAL_STATE_STOPPING && !wal->order_first && !wal->is_preparing) {
         work->state = WAL_CHECKPOINT_NONE;
     }
 }

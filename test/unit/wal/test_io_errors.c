@@ -291,3 +291,28 @@ TEST(io_errors, for_lack_of_descriptors_do_not_fail_a_buffered_append)
     CHECK_TEXT(wal_case_texts(&c), "x x x");
     wal_case_deinit(&c);
 }
+
+/* The only file is full, so the last checkpoint cannot append its mark. */
+TEST(io_errors, that_leave_no_spare_do_not_block_a_stop)
+{
+    uint64_t position = 0;
+    struct wal_case c;
+    wal_case_init(&c);
+    fail_always(&c, SIM_OPEN, "00000001.new", EMFILE);
+    wal_case_start(&c);
+    while (wal_case_try_append(&c, "x", 0, &position) == PYR_OK) {
+        wal_case_wait(&c, position);
+    }
+    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("body"), position, NULL), PYR_OK);
+
+    wal_stop(c.wal);
+    backend_drain(c.loop);
+
+    CHECK(wal_is_stopped(c.wal));
+    wal_case_stop(&c);
+    sim_faults_clear(sim_of(c.io));
+    wal_case_start(&c);
+    CHECK_TEXT(c.body, "body");
+    wal_case_durable(&c, "next");
+    wal_case_deinit(&c);
+}
