@@ -59,7 +59,7 @@ static void establish(void)
     CHECK(consensus_is_established(leader));
 }
 
-/* Run the periodic checks after @ns, with confirmations that keep A in office. */
+/* Run the periodic checks after @ns, with a confirmation that lets A keep leading. */
 static void tick(uint64_t ns, uint64_t flush_age_ns)
 {
     voter.now_ns += ns;

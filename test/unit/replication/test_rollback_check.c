@@ -510,10 +510,10 @@ TEST(rollback_check, removed_replica_reports_only_its_commit_offset)
 TEST(rollback_check, restores_no_report_of_a_non_member)
 {
     static struct voter_case fixture;
-    const struct replica_id stranger = {.node = {4}, .storage = {{4}}};
+    const struct replica_id non_member = {.node = {4}, .storage = {{4}}};
     fixture_init(&fixture);
 
-    consensus_restore_peer_report(&fixture.consensus, &stranger,
+    consensus_restore_peer_report(&fixture.consensus, &non_member,
                                   (struct quorum_position){epoch_at(3), END});
 
     for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {

@@ -398,7 +398,7 @@ TEST(flush, doubles_only_an_append_that_fits_twice)
     }
 }
 
-/* Most of the flush's bytes go to the WAL's own device, so its time says nothing about the other. */
+/* Most of the flush goes to the WAL's device, so its time says nothing about the other one. */
 TEST(flush, with_few_blocks_for_a_segment_measures_the_device_of_the_wal)
 {
     static const uint8_t data[WAL_MEASURED_BYTES_MIN];

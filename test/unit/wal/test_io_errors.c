@@ -179,6 +179,8 @@ TEST(io_errors, for_lack_of_descriptors_only_delay_spares_and_growth)
     fail_always(&c, SIM_OPEN, first_file, EMFILE);
     wal_limit_files(c.wal, SHORT_BYTES, c.options.file_bytes);
     wal_case_wait(&c, wal_case_append(&c, "small", SHORT_BYTES / 2));
+    backend_drain(c.loop);
+    CHECK(!c.wal->growth.retry_timer.is_started); /* No file may grow yet. */
     wal_limit_files(c.wal, c.options.file_bytes, c.options.file_bytes);
     wal_kick(c.wal);
     backend_drain(c.loop);
