@@ -175,7 +175,6 @@ enum pyr_err wal_run_read(struct io *io,
 
 void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
 {
-    ASSERT(wal->resume_point_count <= wal->resume_points_max);
     ASSERT(link->position % BLOCK_BYTES == 0);
 
     uint64_t step = wal->identity.file_bytes / RESUME_POINTS_PER_FILE;
@@ -188,12 +187,10 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
             return;
         }
     }
-    /* This array of positions from which WAL replay can start is full only if the limit on WAL
-     * files (files_max) was lowered. Omitting a position is safe: replay starts at an earlier
-     * one. */
-    if (wal->resume_point_count < wal->resume_points_max) {
-        wal->resume_points[wal->resume_point_count++] = *link;
-    }
+    /* The array has space for the points of all files, and a checkpoint drops those of the files
+     * that it frees. */
+    ASSERT(wal->resume_point_count < wal->resume_points_max);
+    wal->resume_points[wal->resume_point_count++] = *link;
 }
 
 /* Return the last point at or below @position from which WAL replay can start (CHK-1, CHK-2). */
@@ -313,8 +310,9 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Append the WAL entry that records the checkpoint; on failure, the next wal_poll() retries. If the
- * disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are freed. */
+/* Append the WAL entry that records the checkpoint; on failure, the next wal_poll() retries. A
+ * stopping WAL neither creates nor grows files, so it gives up once no write or job is left. The
+ * checkpoint is then valid, but no WAL files are freed. */
 static void mark_append(struct wal *wal)
 {
     struct wal_checkpoint_work *work = &wal->checkpoint;
@@ -329,7 +327,7 @@ static void mark_append(struct wal *wal)
         wal->gathering->needs_durable = true;
         wal->gathering->is_due = true;
         work->state = WAL_CHECKPOINT_MARKED;
-    } else if (wal->state == WAL_STATE_STOPPING && err == PYR_ERR_DISK_FULL) {
+    } else if (wal->state == WAL_STATE_STOPPING && !wal->order_first && !wal->is_preparing) {
         work->state = WAL_CHECKPOINT_NONE;
     }
 }
