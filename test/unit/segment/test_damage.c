@@ -448,9 +448,7 @@ TEST(segment_recover, does_not_mistake_a_shortage_for_damage)
         enum pyr_err err = log_case_open(&log);
         sim_sweep_disarm(&sweep, sim);
 
-        if (err != PYR_OK && !err_is_shortage(err)) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
-        }
+        CHECK(err == PYR_OK || err_is_shortage(err));
         CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
         CHECK_INT(log.report.quarantine_total, 0);
         CHECK_INT(log.report.offset_damaged, -1);
@@ -480,9 +478,7 @@ static void sweep_last_segment(struct plain_log *plain, bool is_damaged)
         enum pyr_err err = log_case_open(&log);
         sim_sweep_disarm(&sweep, sim);
 
-        if (err != PYR_OK && !err_is_shortage(err)) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
-        }
+        CHECK(err == PYR_OK || err_is_shortage(err));
         CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
         CHECK_INT(log.report.offset_damaged >= 0, is_damaged);
         CHECK_INT(log_case_end(&log), log.recovery_point.offset);
@@ -731,10 +727,7 @@ TEST(segment_verify, has_no_findings_in_a_shortage)
         sim_sweep_arm(&sweep, plain.sim);
         enum pyr_err err = segment_verify_dir(log->io, log->dir, &expected, &result, NULL);
         sim_sweep_disarm(&sweep, plain.sim);
-        CHECK(err == PYR_OK || err_is_shortage(err));
-        if (err == PYR_OK && result.finding_count > 0) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, result.findings[0].text);
-        }
+        CHECK(err == PYR_OK ? result.finding_count == 0 : err_is_shortage(err));
     }
     plain_log_destroy(&plain);
 }

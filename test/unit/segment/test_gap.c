@@ -5,7 +5,6 @@
  * transactions do with gaps.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -748,13 +747,24 @@ TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
     }
 }
 
+/* Run @compaction, and pretend that its output has the maximum size once it reaches @offset. */
+static void run_with_output_full_at(struct segment_compact *compaction, int64_t offset)
+{
+    while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
+        if (compaction->group.info.end.offset == offset) {
+            compaction->group.info.end.position = SEGMENT_BYTES_MAX;
+        }
+        segment_compact_run(compaction, 1);
+    }
+}
+
 /* A copy, or a batch that is compressed again, may be larger than the original. The second batch is
  * the copy, and the third is an original. */
 TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
 {
     static uint8_t memory[BLOCK_BYTES];
 
-    for (int64_t offset = BATCH_RECORDS; offset <= 2 * BATCH_RECORDS; offset += BATCH_RECORDS) {
+    for (int64_t batch = 1; batch <= 2; batch++) {
         struct segment_compact *compaction = NULL;
         struct fixture fixture;
         setup(&fixture);
@@ -767,12 +777,7 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
                                                             fixture.log.recovery_point.segment};
         CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
 
-        while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
-            if (compaction->group.info.end.offset == offset) {
-                compaction->group.info.end.position = SEGMENT_BYTES_MAX;
-            }
-            segment_compact_run(compaction, 1);
-        }
+        run_with_output_full_at(compaction, batch * BATCH_RECORDS);
 
         CHECK(segment_compact_error(compaction, &fixture.log.error) != PYR_OK);
         CHECK(strstr(fixture.log.error.message, "maximum segment size"));
@@ -796,10 +801,8 @@ TEST(segment_gap, filling_can_be_repeated_after_any_shortage)
         enum segment_compact_step step = fill(&fixture, true);
         sim_sweep_disarm(&sweep, fixture.sim);
 
-        if (step != SEGMENT_COMPACT_DONE && !err_is_shortage(fixture.log.error.code)) {
-            fail_msg("%s %" PRIu64 ": %s", sweep.name, sweep.nth, fixture.log.error.message);
-        }
         if (step != SEGMENT_COMPACT_DONE) {
+            CHECK(err_is_shortage(fixture.log.error.code));
             CHECK_INT(fill(&fixture, true), SEGMENT_COMPACT_DONE);
         }
         reopen(&fixture);

@@ -409,7 +409,7 @@ TEST(segment_read, finds_the_entry_after_the_longest_run_of_corrupt_ones)
     expect_at(&fixture, 0, (FIRST + 5) * batch_bytes);
 
     CHECK_INT(fixture.cursor.next_entry.offset, 3 * (FIRST + COUNT - 1));
-    expect_repair_range(&fixture, 3 * (FIRST + 5));
+    expect_repair_range(&fixture, INT64_C(3) * (FIRST + 5));
     teardown(&fixture);
 }
 
