@@ -8,12 +8,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "gap_case.h"
 #include "io/by_path.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "log_case.h"
 #include "record/batch.h"
-#include "record/marker.h"
 #include "segment/aborted.h"
 #include "segment/compaction/compact.h"
 #include "segment/compaction/compact_internal.h"
@@ -22,201 +21,72 @@
 #include "segment/repair/fill_file.h"
 #include "segment/repair/lost_markers.h"
 #include "segment/repair/mirror.h"
-#include "segment/repair/reassemble.h"
 #include "segment/repair/recreate.h"
 #include "segment/repair/verify.h"
 #include "sim/io/io.h"
 #include "sim/io/sweep.h"
 
-enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
-
-/* A log of three segments, each with several index intervals. */
-struct fixture {
-    struct sim_disk *disk;
-    struct sim *sim;
-    struct log_case log;
-};
-
-static void setup_empty(struct fixture *fixture)
-{
-    fixture->disk = sim_disk_create();
-    fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 5});
-    log_case_init(&fixture->log, sim_io(fixture->sim), "/log", SEGMENT_BYTES);
-    fixture->log.is_only_copy = fixture->log.may_repair = true;
-    fixture->log.value_bytes = 100;
-    fixture->log.epoch = 2;
-    CHECK_INT(log_case_open(&fixture->log), PYR_OK);
-}
-
-static void setup(struct fixture *fixture)
-{
-    setup_empty(fixture);
-    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
-    CHECK_INT(segment_log_segments(fixture->log.log), 3);
-}
-
-static void teardown(struct fixture *fixture)
-{
-    log_case_close(&fixture->log);
-    CHECK_INT(io_testing_allocations_live(fixture->log.io), 0);
-    sim_destroy(fixture->sim);
-    sim_disk_destroy(fixture->disk);
-}
-
-static void reopen(struct fixture *fixture)
-{
-    log_case_close(&fixture->log);
-    if (log_case_open(&fixture->log) != PYR_OK) {
-        fail_msg("cannot open the log: %s", fixture->log.error.message);
-    }
-}
-
-static const char *path_of(struct fixture *fixture, int64_t offset_base)
-{
-    return log_case_path(&fixture->log, offset_base, SEGMENT_KIND_LOG);
-}
-
-/* Read from *@offset, verify the records, and add their number to *@count. Or add a gap to
- * @loss. */
-static void read_step(struct log_case *log,
-                      int64_t *offset,
-                      int64_t *count,
-                      struct segment_loss *loss)
-{
-    static uint8_t memory[SEGMENT_BYTES];
-    const struct segment_read want = {.offset = *offset,
-                                      .offset_end = INT64_MAX,
-                                      .bytes_max = 3000,
-                                      .buffer = {memory, sizeof memory}};
-    struct segment_view view;
-    struct segment_run run;
-    struct segment_gap gap;
-
-    CHECK_INT(segment_log_view(log->log, *offset, &view, NULL), PYR_OK);
-    enum pyr_err err = segment_view_read(&view, &want, &run, &log->error);
-    if (err == PYR_OK) {
-        for (size_t used = 0, bytes = 0; used < run.data.count; used += bytes) {
-            const struct bytes rest = {run.data.data + used, run.data.count - used};
-            *count += log_case_check(rest, *offset, INT64_MAX, &bytes);
-        }
-        CHECK(run.offset_next > *offset);
-        *offset = run.offset_next;
-    } else {
-        CHECK_INT(err, PYR_ERR_CORRUPT);
-        CHECK_INT(segment_gap_find(&view, *offset, &gap, NULL), PYR_OK);
-        CHECK_INT(gap.offset, *offset);
-        segment_loss_add(loss, &gap, (struct record_offset){0});
-        *offset = gap.offset_end;
-    }
-    segment_log_view_release(log->log, &view);
-}
-
-/* Read the whole log, check that each record is either intact or in a gap, and return the gaps. */
-static struct segment_loss survey(struct fixture *fixture)
-{
-    struct segment_loss loss = {0};
-    int64_t end = log_case_end(&fixture->log);
-    int64_t count = 0;
-
-    for (int64_t offset = 0; offset < end;) {
-        read_step(&fixture->log, &offset, &count, &loss);
-    }
-    CHECK_INT(count + loss.record_count, end);
-    return loss;
-}
-
-/* Compact the closed segments with @options, and return how that ends. */
-static enum segment_compact_step compact(struct fixture *fixture,
-                                         struct segment_compact_options options)
-{
-    struct segment_compact *compaction = NULL;
-
-    options.offset_limit = fixture->log.recovery_point.segment;
-    if (segment_compact_create(fixture->log.log, &options, &compaction, &fixture->log.error) !=
-        PYR_OK) {
-        return SEGMENT_COMPACT_FAILED;
-    }
-    assert_non_null(compaction);
-    enum segment_compact_step step = segment_compact_next(compaction);
-    while (step == SEGMENT_COMPACT_RUN) {
-        segment_compact_run(compaction, 1000);
-        step = segment_compact_next(compaction);
-    }
-    (void)segment_compact_error(compaction, &fixture->log.error);
-    segment_compact_destroy(compaction);
-    return step;
-}
-
-/* Rewrite the segment of @accepted without its gaps, and return how that ends. */
-static enum segment_compact_step drop(struct fixture *fixture, struct segment_loss accepted)
-{
-    const struct segment_drop permit = {.offset = accepted.first.value, .accepted = accepted};
-
-    return compact(fixture, (struct segment_compact_options){.drop = &permit});
-}
-
 /* -- Reading -- */
 
 TEST(segment_gap, a_flipped_bit_costs_exactly_one_batch)
 {
-    struct fixture fixture;
-    setup(&fixture);
-    const char *path = path_of(&fixture, 0);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    const char *path = gap_case_path(&fixture, 0);
 
     /* Every byte of the first batches, and then a sample. */
     for (uint32_t at = 0; sim_disk_flip(fixture.disk, path, at, at % 8); at += at < 1000 ? 1 : 13) {
-        CHECK_INT(survey(&fixture).record_count, BATCH_RECORDS);
+        CHECK_INT(gap_case_survey(&fixture).record_count, BATCH_RECORDS);
         CHECK(sim_disk_flip(fixture.disk, path, at, at % 8));
     }
 
-    CHECK_INT(survey(&fixture).record_count, 0);
-    teardown(&fixture);
+    CHECK_INT(gap_case_survey(&fixture).record_count, 0);
+    gap_case_deinit(&fixture);
 }
 
 /* A block of 4 KiB overlaps ten batches. */
 TEST(segment_gap, a_bad_sector_or_a_zeroed_block_costs_only_its_batches)
 {
     static const uint8_t zeros[BLOCK_BYTES];
-    struct fixture bad;
-    struct fixture zeroed;
-    setup(&bad);
-    setup(&zeroed);
+    struct gap_case bad;
+    struct gap_case zeroed;
+    gap_case_init(&bad);
+    gap_case_init(&zeroed);
 
-    CHECK(sim_disk_break_sector(bad.disk, path_of(&bad, 0), BLOCK_BYTES));
-    CHECK(sim_disk_poke(zeroed.disk, path_of(&zeroed, 0), BLOCK_BYTES,
+    CHECK(sim_disk_break_sector(bad.disk, gap_case_path(&bad, 0), BLOCK_BYTES));
+    CHECK(sim_disk_poke(zeroed.disk, gap_case_path(&zeroed, 0), BLOCK_BYTES,
                         (struct bytes){zeros, sizeof zeros}));
 
-    const struct segment_loss loss = survey(&bad);
+    const struct segment_loss loss = gap_case_survey(&bad);
     CHECK_INT(loss.record_count, 10 * BATCH_RECORDS);
     CHECK_INT(loss.end.value - loss.first.value, loss.record_count);
-    CHECK_INT(survey(&zeroed).record_count, loss.record_count);
-    teardown(&bad);
-    teardown(&zeroed);
+    CHECK_INT(gap_case_survey(&zeroed).record_count, loss.record_count);
+    gap_case_deinit(&bad);
+    gap_case_deinit(&zeroed);
 }
 
 /* Well-formed batches with valid checksums, but from another place in the log. */
 TEST(segment_gap, a_misdirected_write_is_never_served)
 {
-    struct fixture fixture;
+    struct gap_case fixture;
     size_t count = 0;
-    setup(&fixture);
-    uint8_t *data = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+    gap_case_init(&fixture);
+    uint8_t *data = log_case_load(fixture.log.io, gap_case_path(&fixture, 0), &count);
 
-    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, fixture.log.recovery_point.segment), 0,
-                        (struct bytes){data, BLOCK_BYTES}));
+    CHECK(sim_disk_poke(fixture.disk, gap_case_path(&fixture, fixture.log.recovery_point.segment),
+                        0, (struct bytes){data, BLOCK_BYTES}));
 
-    CHECK_INT(survey(&fixture).first.value, fixture.log.recovery_point.segment);
+    CHECK_INT(gap_case_survey(&fixture).first.value, fixture.log.recovery_point.segment);
     free(data);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(segment_gap, is_not_reported_for_a_shortage)
 {
-    struct fixture fixture;
+    struct gap_case fixture;
     struct segment_view view;
-    setup(&fixture);
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+    gap_case_init(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
     CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
@@ -227,61 +97,29 @@ TEST(segment_gap, is_not_reported_for_a_shortage)
         CHECK(err == PYR_OK ? gap.offset_end == gap.offset + BATCH_RECORDS : err_is_shortage(err));
     }
     segment_log_view_release(fixture.log.log, &view);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* -- Aborted transactions -- */
 
-/* Build a batch of producer 7's transaction at @offset in @memory. */
-static struct bytes_mut transactional_batch(struct fixture *fixture,
-                                            struct bytes_mut memory,
-                                            int64_t offset)
-{
-    const struct bytes plain = log_case_batch(&fixture->log, memory, offset);
-    const struct bytes_mut batch = {memory.data, plain.count};
-    struct batch_header header = batch_header_of(plain);
-
-    header.producer_id = 7;
-    header.producer_epoch = 0;
-    header.base_sequence = 0;
-    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
-    batch_seal(batch, &header);
-    return batch;
-}
-
-/* Append the marker of a transaction that starts at @first, and is the only open one. */
-static void append_marker(struct fixture *fixture, int64_t first, bool is_commit)
-{
-    uint8_t memory[MARKER_BYTES_MAX];
-    const int64_t end = log_case_end(&fixture->log) + 1;
-    const struct marker marker = {.producer_id = 7,
-                                  .is_commit = is_commit,
-                                  .first = {first, {first}},
-                                  .stable = {end, {end}}};
-    const struct bytes_mut batch =
-        marker_build((struct bytes_mut){memory, sizeof memory}, &marker, 1000);
-
-    CHECK_INT(log_case_append_batch(&fixture->log, batch), PYR_OK);
-}
-
 /* Set up a log with a commit marker and, two segments later, an abort marker that is damaged.
  * Return the offset of the second transaction. */
-static int64_t setup_damaged_abort(struct fixture *fixture)
+static int64_t setup_damaged_abort(struct gap_case *fixture)
 {
-    setup_empty(fixture);
+    gap_case_init_empty(fixture);
     CHECK_INT(log_case_append(&fixture->log, 2), PYR_OK);
-    append_marker(fixture, 0, true);
+    gap_case_append_marker(fixture, 0, true);
     const int64_t first = log_case_end(&fixture->log);
     CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
-    append_marker(fixture, first, false);
+    gap_case_append_marker(fixture, first, false);
     const struct segment_end end = segment_log_end(fixture->log.log);
     CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
     CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
-    CHECK(sim_disk_flip(fixture->disk, path_of(fixture, end.segment), end.bytes - 1, 0));
+    CHECK(sim_disk_flip(fixture->disk, gap_case_path(fixture, end.segment), end.bytes - 1, 0));
     return first;
 }
 
-static struct abort_search search_of(struct fixture *fixture, int64_t offset, int64_t range_end)
+static struct abort_search search_of(struct gap_case *fixture, int64_t offset, int64_t range_end)
 {
     return (struct abort_search){.io = fixture->log.io,
                                  .offset = offset,
@@ -293,7 +131,7 @@ static struct abort_search search_of(struct fixture *fixture, int64_t offset, in
 TEST(abort_search, fails_at_a_gap_only_if_an_outcome_may_be_in_it)
 {
     static const int64_t starts[] = {BATCH_RECORDS, 0};
-    struct fixture fixture;
+    struct gap_case fixture;
     const int64_t undecided = setup_damaged_abort(&fixture);
 
     for (size_t turn = 0; turn < 2 * COUNT_OF(starts); turn++) {
@@ -309,13 +147,13 @@ TEST(abort_search, fails_at_a_gap_only_if_an_outcome_may_be_in_it)
         CHECK_INT(search.count, 0);
         abort_search_deinit(&search, fixture.log.log);
     }
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* Damage in a segment that has since left the log is no reason to give up. */
 TEST(abort_search, is_busy_while_its_segments_are_replaced)
 {
-    struct fixture fixture;
+    struct gap_case fixture;
     const int64_t undecided = setup_damaged_abort(&fixture);
     struct segment_log *log = fixture.log.log;
     struct abort_search stale = search_of(&fixture, undecided, undecided + 1);
@@ -330,7 +168,7 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     abort_search_run(&stale);
     CHECK_INT(stale.error.code, PYR_ERR_CORRUPT);
     const struct segment_loss any = {INT64_MAX, 0, {stale.offset}, {INT64_MAX}, 1};
-    CHECK_INT(drop(&fixture, any), SEGMENT_COMPACT_DONE);
+    CHECK_INT(gap_case_drop(&fixture, any), SEGMENT_COMPACT_DONE);
     CHECK(!abort_search_next(&stale, log));
     CHECK(!abort_search_next(&outdated, log));
 
@@ -340,15 +178,15 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     abort_search_deinit(&outdated, log);
     abort_search_deinit(&waiting, log);
     abort_search_deinit(&stale, log);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* A list without the transaction would let consumers read its records. */
 TEST(abort_search, finds_the_transaction_or_reports_a_shortage)
 {
-    struct fixture fixture;
-    setup(&fixture);
-    append_marker(&fixture, 0, false);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    gap_case_append_marker(&fixture, 0, false);
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         struct abort_search search = search_of(&fixture, 0, 1);
@@ -360,23 +198,23 @@ TEST(abort_search, finds_the_transaction_or_reports_a_shortage)
         CHECK(search.error.code == PYR_OK ? search.count == 1 : err_is_shortage(search.error.code));
         abort_search_deinit(&search, fixture.log.log);
     }
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(lost_markers, finds_the_transaction_or_reports_a_shortage)
 {
     static uint8_t memory[BLOCK_BYTES];
-    struct fixture fixture;
-    setup_empty(&fixture);
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
     struct segment_log *log = fixture.log.log;
-    CHECK_INT(log_case_append_batch(
-                  &fixture.log,
-                  transactional_batch(&fixture, (struct bytes_mut){memory, sizeof memory}, 0)),
+    CHECK_INT(log_case_append_batch(&fixture.log,
+                                    gap_case_transactional_batch(
+                                        &fixture, (struct bytes_mut){memory, sizeof memory}, 0)),
               PYR_OK);
-    append_marker(&fixture, 0, false);
+    gap_case_append_marker(&fixture, 0, false);
     const struct segment_end end = segment_log_end(log);
     CHECK_INT(log_case_append(&fixture.log, BATCHES), PYR_OK);
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), end.bytes - 1, 0));
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), end.bytes - 1, 0));
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         struct lost_markers search;
@@ -389,7 +227,7 @@ TEST(lost_markers, finds_the_transaction_or_reports_a_shortage)
         CHECK(search.error.code == PYR_OK ? search.count == 1 : err_is_shortage(search.error.code));
         lost_markers_deinit(&search, log);
     }
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* -- Opening -- */
@@ -397,80 +235,56 @@ TEST(lost_markers, finds_the_transaction_or_reports_a_shortage)
 TEST(segment_gap, a_log_opens_with_any_byte_of_its_last_segment_changed)
 {
     for (uint32_t at = 0, end = 1; at < end; at += 37) {
-        struct fixture fixture;
-        setup(&fixture);
+        struct gap_case fixture;
+        gap_case_init(&fixture);
         end = fixture.log.recovery_point.bytes;
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, fixture.log.recovery_point.segment), at,
-                            at % 8));
+        CHECK(sim_disk_flip(
+            fixture.disk, gap_case_path(&fixture, fixture.log.recovery_point.segment), at, at % 8));
 
-        reopen(&fixture);
+        gap_case_reopen(&fixture);
         CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
 
         CHECK_INT(log_case_end(&fixture.log), RECORDS + (10 * BATCH_RECORDS));
-        int64_t lost = survey(&fixture).record_count;
+        int64_t lost = gap_case_survey(&fixture).record_count;
         bool has_copy = at / BLOCK_BYTES == end / BLOCK_BYTES; /* See segment/tail.h. */
         CHECK(lost == BATCH_RECORDS || (lost == 0 && has_copy));
-        teardown(&fixture);
+        gap_case_deinit(&fixture);
     }
 }
 
 TEST(segment_gap, a_truncated_segment_keeps_its_offsets)
 {
     for (int turn = 0; turn < 4; turn++) {
-        struct fixture fixture;
-        setup(&fixture);
+        struct gap_case fixture;
+        gap_case_init(&fixture);
         int64_t base = turn % 2 == 0 ? 0 : fixture.log.recovery_point.segment;
         int64_t bytes = turn < 2 ? 1000 : 0;
-        CHECK(sim_disk_truncate(fixture.disk, path_of(&fixture, base), bytes));
+        CHECK(sim_disk_truncate(fixture.disk, gap_case_path(&fixture, base), bytes));
 
-        reopen(&fixture);
+        gap_case_reopen(&fixture);
 
         CHECK_INT(log_case_end(&fixture.log), RECORDS);
-        CHECK_INT(survey(&fixture).first.value, base + (bytes > 0 ? 2 * BATCH_RECORDS : 0));
-        teardown(&fixture);
+        CHECK_INT(gap_case_survey(&fixture).first.value,
+                  base + (bytes > 0 ? 2 * BATCH_RECORDS : 0));
+        gap_case_deinit(&fixture);
     }
-}
-
-static enum pyr_err next_of_no_copies(void *ctx,
-                                      struct intact_batch *ret_batch,
-                                      struct pyr_error *reterr)
-{
-    (void)ctx;
-    (void)reterr;
-    *ret_batch = (struct intact_batch){0};
-    return PYR_OK;
-}
-
-static void rewind_no_copies(void *ctx)
-{
-    (void)ctx;
 }
 
 /* Delete the .digest of the first two segments, and open the log as a replica does whose checkpoint
  * has forgotten their epochs. */
-static void reopen_without_digests(struct fixture *fixture)
+static void reopen_without_digests(struct gap_case *fixture)
 {
-    static const struct segment_copies copies = {NULL, next_of_no_copies, rewind_no_copies};
     struct log_case *log = &fixture->log;
-    const struct segment_end end = log->recovery_point;
-    const struct recovery_point point = {
-        .offset_end = end.offset,
-        .has_end_digest = true,
-        .digest = end.digest,
-        .epoch = end.epoch,
-        .may_repair = true,
-        .boundaries[BOUNDARY_FIRST] = log->log->rows[0]->info.start,
-        .boundaries[BOUNDARY_END] = segment_log_end_entry(log->log),
-        .position = end.bytes,
-        .segment_base = end.segment,
-        .copies = &copies};
+    gap_case_checkpoint(fixture);
+    fixture->point.is_only_copy = false;
+    fixture->point.epochs = NULL;
+    fixture->point.epoch_count = 0;
 
     for (size_t index = 0; index < 2; index++) {
         int64_t base = log->log->rows[index]->info.identity.offset_base;
         CHECK_INT(io_remove(log->io, log_case_path(log, base, SEGMENT_KIND_DIGEST)), 0);
     }
-    log_case_close(log);
-    CHECK_INT(segment_log_open(&log->options, &point, &log->report, &log->log, NULL), PYR_OK);
+    CHECK_INT(gap_case_restart(fixture), PYR_OK);
     log->log->is_only_copy = true; /* Lets reads pass gaps. */
 }
 
@@ -479,8 +293,8 @@ static void reopen_without_digests(struct fixture *fixture)
 TEST(segment_gap, reassembly_ends_a_segment_only_where_its_epoch_is_certain)
 {
     for (int32_t epoch = 2; epoch <= 3; epoch++) {
-        struct fixture fixture;
-        setup_empty(&fixture);
+        struct gap_case fixture;
+        gap_case_init_empty(&fixture);
         CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
         const struct segment_end first = segment_log_end(fixture.log.log);
         fixture.log.epoch = epoch;
@@ -489,43 +303,43 @@ TEST(segment_gap, reassembly_ends_a_segment_only_where_its_epoch_is_certain)
             CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
         }
         CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), first.bytes - 1, 0));
+        CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), first.bytes - 1, 0));
 
         reopen_without_digests(&fixture);
 
         CHECK_INT(segment_log_segments(fixture.log.log), epoch == 2 ? 3 : 2);
-        const struct segment_loss loss = survey(&fixture);
+        const struct segment_loss loss = gap_case_survey(&fixture);
         CHECK_INT(loss.record_count, BATCH_RECORDS);
         CHECK_INT(loss.end.value, first.offset);
-        teardown(&fixture);
+        gap_case_deinit(&fixture);
     }
 }
 
 /* A misdirected write has repeated two batches. Without an index, either copy may be wrong. */
 TEST(segment_gap, reassembly_refuses_a_file_that_has_an_offset_twice)
 {
-    struct fixture fixture;
+    struct gap_case fixture;
     size_t count = 0;
-    setup(&fixture);
-    uint8_t *file = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+    gap_case_init(&fixture);
+    uint8_t *file = log_case_load(fixture.log.io, gap_case_path(&fixture, 0), &count);
     const struct bytes batches = {file,
                                   (size_t)2 * batch_header_of((struct bytes){file, count}).bytes};
-    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, 0), (int64_t)batches.count, batches));
+    CHECK(sim_disk_poke(fixture.disk, gap_case_path(&fixture, 0), (int64_t)batches.count, batches));
 
     reopen_without_digests(&fixture);
 
-    const struct segment_loss loss = survey(&fixture);
+    const struct segment_loss loss = gap_case_survey(&fixture);
     CHECK_INT(loss.first.value, 0);
     CHECK_INT(loss.record_count, fixture.log.recovery_point.segment);
     CHECK_INT(fixture.log.report.quarantine_total, 2);
     free(file);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* -- Deleted files -- */
 
 /* Close and delete the files of the segment at @base, and request a pass that creates them. */
-static void delete_segment(struct fixture *fixture, int64_t base)
+static void delete_segment(struct gap_case *fixture, int64_t base)
 {
     struct segment_log *log = fixture->log.log;
 
@@ -536,7 +350,7 @@ static void delete_segment(struct fixture *fixture, int64_t base)
 }
 
 /* Run the next job of the pass. */
-static enum pyr_err recreate_step(struct fixture *fixture)
+static enum pyr_err recreate_step(struct gap_case *fixture)
 {
     struct segment_recreate job = {.metadata.log = fixture->log.options.log,
                                    .checkpoint_end = fixture->log.recovery_point.offset};
@@ -546,7 +360,7 @@ static enum pyr_err recreate_step(struct fixture *fixture)
     return segment_recreate_apply(fixture->log.log, &job, &fixture->log.error);
 }
 
-static void recreate_all(struct fixture *fixture)
+static void recreate_all(struct gap_case *fixture)
 {
     while (segment_recreate_is_due(fixture->log.log)) {
         CHECK_INT(recreate_step(fixture), PYR_OK);
@@ -556,8 +370,8 @@ static void recreate_all(struct fixture *fixture)
 TEST(segment_recreate, seals_a_lost_active_segment_and_appends_after_it)
 {
     static struct segment_verify_result result;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     const int64_t base = fixture.log.recovery_point.segment;
     delete_segment(&fixture, base);
 
@@ -565,17 +379,17 @@ TEST(segment_recreate, seals_a_lost_active_segment_and_appends_after_it)
 
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK_INT(fixture.log.recovery_point.offset, RECORDS);
-    reopen(&fixture);
+    gap_case_reopen(&fixture);
     CHECK_INT(fixture.log.report.offset_damaged, base);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK_INT(fixture.log.recovery_point.segment, RECORDS);
-    CHECK_INT(survey(&fixture).record_count, RECORDS - base);
+    CHECK_INT(gap_case_survey(&fixture).record_count, RECORDS - base);
     const struct recovery_point expected = {.offset_end = RECORDS + BATCH_RECORDS};
     CHECK_INT(segment_verify_dir(fixture.log.io, "/log", &expected, &result, NULL), PYR_OK);
     CHECK_INT(result.finding_count, 1);
     CHECK(strstr(result.findings[0].text, "to 179 are lost"));
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* `rm -r` deletes the directory last, perhaps after the pass has found it in place. */
@@ -583,10 +397,11 @@ TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
 {
     struct io_entries entries = {0};
     char path[PATH_BYTES_MAX];
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct io *io = fixture.log.io;
-    CHECK_INT(survey(&fixture).record_count, 0); /* Opens all files, which keeps their data. */
+    CHECK_INT(gap_case_survey(&fixture).record_count,
+              0); /* Opens all files, which keeps their data. */
     fixture.log.files.recreates_files = true;
     segment_recreate_request(fixture.log.log);
     CHECK_INT(recreate_step(&fixture), PYR_OK);
@@ -603,16 +418,16 @@ TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
     recreate_all(&fixture);
 
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    reopen(&fixture);
+    gap_case_reopen(&fixture);
     CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* SEG-6 */
 TEST(segment_recreate, ends_if_the_log_is_reset_during_the_pass)
 {
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct segment_log *log = fixture.log.log;
     delete_segment(&fixture, 0);
     CHECK_INT(recreate_step(&fixture), PYR_OK);
@@ -622,13 +437,13 @@ TEST(segment_recreate, ends_if_the_log_is_reset_during_the_pass)
     CHECK(!segment_recreate_plan(log, &(struct segment_recreate){0}));
 
     CHECK(!segment_recreate_is_due(log));
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(segment_recreate, fails_the_log_if_lost_batches_are_past_the_checkpoint)
 {
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     delete_segment(&fixture, fixture.log.recovery_point.segment);
 
@@ -637,23 +452,23 @@ TEST(segment_recreate, fails_the_log_if_lost_batches_are_past_the_checkpoint)
 
     CHECK(strstr(fixture.log.error.message, "start the node again"));
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* -- Dropping -- */
 
 TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
 {
-    struct fixture fixture;
+    struct gap_case fixture;
     size_t count = 0;
-    setup(&fixture);
-    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, 0), 600, bytes_of_text("mold")));
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 9000, 1));
-    const struct segment_loss loss = survey(&fixture);
+    gap_case_init(&fixture);
+    CHECK(sim_disk_poke(fixture.disk, gap_case_path(&fixture, 0), 600, bytes_of_text("mold")));
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 9000, 1));
+    const struct segment_loss loss = gap_case_survey(&fixture);
     CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
 
-    CHECK_INT(drop(&fixture, loss), SEGMENT_COMPACT_DONE);
-    reopen(&fixture);
+    CHECK_INT(gap_case_drop(&fixture, loss), SEGMENT_COMPACT_DONE);
+    gap_case_reopen(&fixture);
 
     CHECK_INT(log_case_end(&fixture.log), RECORDS);
     CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS - loss.record_count);
@@ -662,19 +477,15 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     assert_non_null(saved);
     CHECK(memmem(saved, count, "mold", 4));
     free(saved);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* Check that one batch was dropped, and that two are in gaps, the last of which ends at @end. */
-static void expect_two_lost_batches(struct fixture *fixture, int64_t end)
+static void expect_two_lost_batches(struct gap_case *fixture, int64_t end)
 {
     struct segment_loss loss = {0};
-    int64_t intact_count = 0;
 
-    for (int64_t offset = 0; offset < RECORDS;) {
-        read_step(&fixture->log, &offset, &intact_count, &loss);
-    }
-    CHECK_INT(intact_count, RECORDS - (3 * BATCH_RECORDS));
+    CHECK_INT(gap_case_read(fixture, &loss), RECORDS - (3 * BATCH_RECORDS));
     CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
     CHECK_INT(loss.end.value, end);
 }
@@ -685,12 +496,12 @@ TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
 {
     static const uint8_t zeros[BATCH_HEADER_BYTES - BATCH_LAST_OFFSET_DELTA_POSITION];
     static const size_t zero_counts[] = {sizeof(int32_t), sizeof zeros};
-    struct fixture fixture;
+    struct gap_case fixture;
     size_t count = 0;
-    setup(&fixture);
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
-    CHECK_INT(drop(&fixture, survey(&fixture)), SEGMENT_COMPACT_DONE);
-    const char *path = path_of(&fixture, 0);
+    gap_case_init(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
+    CHECK_INT(gap_case_drop(&fixture, gap_case_survey(&fixture)), SEGMENT_COMPACT_DONE);
+    const char *path = gap_case_path(&fixture, 0);
     uint8_t *file = log_case_load(fixture.log.io, path, &count);
     struct batch_iter iter = {.rest = {file, count}};
     CHECK(batch_iter_next(&iter) && batch_iter_next(&iter));
@@ -709,41 +520,41 @@ TEST(segment_gap, covers_all_records_of_a_batch_with_a_wrong_end_offset)
     }
 
     free(file);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* Fill the gap of the second batch with a transactional copy, and return how that ends. */
-static enum segment_compact_step fill(struct fixture *fixture, bool settles_transactions)
+static enum segment_compact_step fill(struct gap_case *fixture, bool settles_transactions)
 {
     static uint8_t memory[BLOCK_BYTES];
-    const struct bytes_mut copy =
-        transactional_batch(fixture, (struct bytes_mut){memory, sizeof memory}, BATCH_RECORDS);
+    const struct bytes_mut copy = gap_case_transactional_batch(
+        fixture, (struct bytes_mut){memory, sizeof memory}, BATCH_RECORDS);
     const struct segment_drop permit = {.copies = {copy.data, copy.count},
                                         .settles_transactions = settles_transactions};
 
-    return compact(fixture, (struct segment_compact_options){.drop = &permit});
+    return gap_case_compact(fixture, (struct segment_compact_options){.drop = &permit});
 }
 
 /* A backup has only committed batches. If markers may be lost, a copy must not need one. */
 TEST(segment_gap, a_copy_leaves_its_transaction_if_transactions_are_settled)
 {
     for (int settles = 0; settles < 2; settles++) {
-        struct fixture fixture;
+        struct gap_case fixture;
         size_t count = 0;
-        setup(&fixture);
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+        gap_case_init(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
 
         CHECK_INT(fill(&fixture, settles), SEGMENT_COMPACT_DONE);
 
-        reopen(&fixture);
+        gap_case_reopen(&fixture);
         CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS);
-        uint8_t *file = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+        uint8_t *file = log_case_load(fixture.log.io, gap_case_path(&fixture, 0), &count);
         struct batch_iter iter = {.rest = {file, count}};
         CHECK(batch_iter_next(&iter) && batch_iter_next(&iter));
         CHECK_INT(iter.header.producer_id, 7);
         CHECK_INT((iter.header.attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) == 0, settles);
         free(file);
-        teardown(&fixture);
+        gap_case_deinit(&fixture);
     }
 }
 
@@ -766,9 +577,9 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
 
     for (int64_t batch = 1; batch <= 2; batch++) {
         struct segment_compact *compaction = NULL;
-        struct fixture fixture;
-        setup(&fixture);
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+        struct gap_case fixture;
+        gap_case_init(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
         const struct segment_drop permit = {
             .copies = log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory},
                                      BATCH_RECORDS)};
@@ -782,8 +593,8 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
         CHECK(segment_compact_error(compaction, &fixture.log.error) != PYR_OK);
         CHECK(strstr(fixture.log.error.message, "maximum segment size"));
         segment_compact_destroy(compaction);
-        CHECK_INT(survey(&fixture).record_count, BATCH_RECORDS);
-        teardown(&fixture);
+        CHECK_INT(gap_case_survey(&fixture).record_count, BATCH_RECORDS);
+        gap_case_deinit(&fixture);
     }
 }
 
@@ -791,9 +602,9 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
 TEST(segment_gap, filling_can_be_repeated_after_any_shortage)
 {
     for (struct sim_sweep sweep = {.file_step = case_step()}; sim_sweep_next(&sweep);) {
-        struct fixture fixture;
-        setup(&fixture);
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+        struct gap_case fixture;
+        gap_case_init(&fixture);
+        CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
         CHECK(sim_disk_flip(fixture.disk, log_case_path(&fixture.log, 0, SEGMENT_KIND_DIGEST),
                             digest_entry_position(2), 0));
 
@@ -805,9 +616,9 @@ TEST(segment_gap, filling_can_be_repeated_after_any_shortage)
             CHECK(err_is_shortage(fixture.log.error.code));
             CHECK_INT(fill(&fixture, true), SEGMENT_COMPACT_DONE);
         }
-        reopen(&fixture);
+        gap_case_reopen(&fixture);
         CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
-        teardown(&fixture);
+        gap_case_deinit(&fixture);
     }
 }
 
@@ -815,8 +626,8 @@ TEST(segment_gap, filling_can_be_repeated_after_any_shortage)
 TEST(fill_file, is_read_back_or_reports_a_shortage_and_is_removed_after_a_failed_write)
 {
     static uint8_t memory[BLOCK_BYTES];
-    struct fixture fixture;
-    setup_empty(&fixture);
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
     struct io *io = fixture.log.io;
     const struct bytes batch =
         log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory}, 0);
@@ -835,18 +646,18 @@ TEST(fill_file, is_read_back_or_reports_a_shortage_and_is_removed_after_a_failed
 
     CHECK_INT(fill_file_write(io, "/log", end, batch, NULL), PYR_ERR_DISK_FULL);
     CHECK_INT(io_stat(io, "/log/" SEGMENT_FILL_FILE_NAME, &(struct io_stat){0}), ENOENT);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
 {
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     fixture.log.key = "overwritten";
     CHECK_INT(log_case_append(&fixture.log, 2 * BATCHES), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     const struct segment_compact_options options = {.map_bytes = 1 << 16};
-    CHECK_INT(compact(&fixture, options), SEGMENT_COMPACT_DONE);
+    CHECK_INT(gap_case_compact(&fixture, options), SEGMENT_COMPACT_DONE);
     struct segment_view view;
     struct segment_gap gap;
 
@@ -854,25 +665,25 @@ TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
     CHECK_INT(segment_gap_find(&view, RECORDS - 1, &gap, NULL), PYR_ERR_BUSY);
 
     segment_log_view_release(fixture.log.log, &view);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* LOS-1 */
 TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
 {
-    struct fixture fixture;
-    setup(&fixture);
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
-    const struct segment_loss accepted = survey(&fixture);
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 9000, 1));
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
+    const struct segment_loss accepted = gap_case_survey(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 9000, 1));
 
-    CHECK_INT(drop(&fixture, accepted), SEGMENT_COMPACT_FAILED);
+    CHECK_INT(gap_case_drop(&fixture, accepted), SEGMENT_COMPACT_FAILED);
 
-    CHECK_INT(survey(&fixture).record_count, 2 * BATCH_RECORDS);
-    teardown(&fixture);
+    CHECK_INT(gap_case_survey(&fixture).record_count, 2 * BATCH_RECORDS);
+    gap_case_deinit(&fixture);
 }
 
-static enum pyr_err read_limited(struct fixture *fixture,
+static enum pyr_err read_limited(struct gap_case *fixture,
                                  struct segment_read want,
                                  struct segment_run *ret_run)
 {
@@ -891,11 +702,11 @@ TEST(segment_gap, a_read_next_to_a_gap_keeps_to_its_limits)
     const int64_t after_gap = INT64_C(2) * BATCH_RECORDS;
     struct segment_read want = {.offset_end = INT64_MAX, .buffer = {memory, sizeof memory}};
     struct segment_run run;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
     size_t batch_bytes = run.data.count;
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), (int64_t)batch_bytes + 9, 7));
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), (int64_t)batch_bytes + 9, 7));
 
     want.offset = want.offset_end = BATCH_RECORDS;
     CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
@@ -914,7 +725,7 @@ TEST(segment_gap, a_read_next_to_a_gap_keeps_to_its_limits)
     want.buffer.count = run.bytes_needed;
     CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
     CHECK_INT(run.offset_next, after_gap + BATCH_RECORDS);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* The checkpoint has the last block, and only the second copy has the one before it. */
@@ -922,8 +733,8 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
 {
     char copy[PATH_BYTES_MAX];
     size_t count = 0;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct io *io = fixture.log.io;
     const struct segment_end end = fixture.log.recovery_point;
     struct mirror_startup startup = {.io = io, .dir = "/log", .end = end};
@@ -931,35 +742,35 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
     CHECK_INT(segment_log_identify(io, "/log", &metadata, NULL), PYR_OK);
     startup.log = metadata.log;
     log_case_close(&fixture.log);
-    uint8_t *original = log_case_load(io, path_of(&fixture, end.segment), &count);
+    uint8_t *original = log_case_load(io, gap_case_path(&fixture, end.segment), &count);
     size_t tail_start = (size_t)end.bytes - ((size_t)end.bytes % BLOCK_BYTES);
     CHECK(tail_start > 0);
     startup.tail = (struct bytes){original + tail_start, (size_t)end.bytes - tail_start};
-    (void)snprintf(copy, sizeof copy, "%s.copy", path_of(&fixture, end.segment));
+    (void)snprintf(copy, sizeof copy, "%s.copy", gap_case_path(&fixture, end.segment));
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         log_case_poke(io, copy, 0, (struct bytes){original, (size_t)end.bytes});
         CHECK(sim_disk_flip(fixture.disk, copy, end.bytes - 1, 0));
-        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, end.segment), 100, 0));
+        CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, end.segment), 100, 0));
 
         sim_sweep_arm(&sweep, fixture.sim);
         enum pyr_err err = segment_mirror_restore(&startup, NULL);
         sim_sweep_disarm(&sweep, fixture.sim);
 
         CHECK_INT(err_is_shortage(err) ? segment_mirror_restore(&startup, NULL) : err, PYR_OK);
-        uint8_t *restored = log_case_load(io, path_of(&fixture, end.segment), &count);
+        uint8_t *restored = log_case_load(io, gap_case_path(&fixture, end.segment), &count);
         CHECK_BYTES(restored, original, (size_t)end.bytes);
         free(restored);
     }
     free(original);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* The copy must not be given up, or the sync reported as done, for lack of a descriptor. */
 TEST(segment_mirror, keeps_a_copy_that_a_sync_cannot_open)
 {
-    struct fixture fixture;
-    setup_empty(&fixture);
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
     segment_mirror_resume(fixture.log.log);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     sim_fault_add(fixture.sim,
@@ -969,14 +780,14 @@ TEST(segment_mirror, keeps_a_copy_that_a_sync_cannot_open)
 
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK(!sim_disk_is_dirty(fixture.disk, "/log/00000000000000000000.log.copy"));
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(offset_map, keeps_its_keys_when_it_grows_or_cannot)
 {
     struct offset_map map;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     CHECK_INT(offset_map_init(&map, fixture.log.io, 0, 1), PYR_OK);
     int64_t count = 3 * (int64_t)offset_map_space(&map);
 
@@ -994,5 +805,5 @@ TEST(offset_map, keeps_its_keys_when_it_grows_or_cannot)
         CHECK_INT(offset_map_get(&map, OFFSET_MAP_RECORD, bytes), key);
     }
     offset_map_deinit(&map);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }

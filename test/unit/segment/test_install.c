@@ -9,9 +9,9 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/strbuf.h"
+#include "gap_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "log_case.h"
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
@@ -19,43 +19,13 @@
 #include "segment/state_file.h"
 #include "sim/io/io.h"
 
-enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS };
-
-/* A log of three segments. */
-struct fixture {
-    struct sim_disk *disk;
-    struct sim *sim;
-    struct log_case log;
-};
-
-static void setup(struct fixture *fixture)
-{
-    fixture->disk = sim_disk_create();
-    fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 5});
-    log_case_init(&fixture->log, sim_io(fixture->sim), "/log", 10000);
-    fixture->log.is_only_copy = fixture->log.may_repair = true;
-    fixture->log.value_bytes = 100;
-    fixture->log.epoch = 2;
-    CHECK_INT(log_case_open(&fixture->log), PYR_OK);
-    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
-}
-
-static void teardown(struct fixture *fixture)
-{
-    log_case_close(&fixture->log);
-    CHECK_INT(io_testing_allocations_live(fixture->log.io), 0);
-    sim_destroy(fixture->sim);
-    sim_disk_destroy(fixture->disk);
-}
-
 /* A copy from a peer could never fit the boundaries that recovery has to invent for such a gap. */
 TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
 {
     const struct digest_entry end = {.offset = 5000000000, .internal_count = 7, .epoch = 2};
     const struct segment_epoch epoch = {.epoch = 2};
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     const struct segment_end synced = fixture.log.recovery_point;
     const struct recovery_point point = {.offset_end = end.offset,
                                          .has_end_digest = true,
@@ -81,7 +51,7 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     CHECK_INT(manifest.segment_count, 3 + 1);
     CHECK_INT(manifest.end.internal_count, end.internal_count);
     io_free(fixture.log.io, data.data);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* Copy the first segment, which is said to have 6 internal entries, from peers that have nothing
@@ -94,8 +64,8 @@ static void check_copied_gap(int64_t offset,
 {
     struct segment_manifest manifest;
     struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct segment_log *log = fixture.log.log;
     struct digest_entry *end = &log->rows[0]->info.end;
     end->internal_count = 6;
@@ -129,7 +99,7 @@ static void check_copied_gap(int64_t offset,
     segment_install_discard(&install);
     segment_install_deinit(&install);
     io_free(fixture.log.io, data.data);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
@@ -196,8 +166,8 @@ TEST(segment_manifest, is_refused_unless_its_parts_agree)
         {EPOCH + EPOCH_INTERNAL, 1},
     };
     struct segment_manifest manifest;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     const struct bytes_mut data = segment_manifest_encode(
         fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
     const struct bytes encoded = {data.data, data.count};
@@ -218,14 +188,14 @@ TEST(segment_manifest, is_refused_unless_its_parts_agree)
         put_le32(data.data + checked.count, checksum_crc32c(0, checked));
     }
     io_free(fixture.log.io, data.data);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
 {
     struct segment_manifest manifest;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct io *io = fixture.log.io;
     uint8_t data[8] = "mold";
     const struct bytes mold = {data, sizeof data};
@@ -239,11 +209,11 @@ TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
 
     CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
     CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* Start a copy of the whole log, as a repair does. The caller must free the returned manifest. */
-static uint8_t *install_begin(struct fixture *fixture, struct segment_install *install)
+static uint8_t *install_begin(struct gap_case *fixture, struct segment_install *install)
 {
     struct segment_log *log = fixture->log.log;
     struct segment_manifest manifest;
@@ -259,8 +229,8 @@ TEST(segment_install, is_unchanged_if_it_lacks_the_memory_for_a_split)
 {
     const struct digest_entry boundary = {.offset = BATCH_RECORDS, .epoch = 2};
     struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct io *io = fixture.log.io;
     uint8_t *manifest = install_begin(&fixture, &install);
 
@@ -277,7 +247,7 @@ TEST(segment_install, is_unchanged_if_it_lacks_the_memory_for_a_split)
     CHECK_INT(install.manifest.segment_count, 3 + 1);
     segment_install_deinit(&install);
     io_free(io, manifest);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* A read opens its files by name, so it could get the new ones. SEG-6 covers the failed rename. */
@@ -285,8 +255,8 @@ TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
 {
     struct segment_install install;
     struct segment_view view;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     log_case_close(&fixture.log); /* No file stays open. */
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
     struct segment_log *log = fixture.log.log;
@@ -301,15 +271,15 @@ TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
     segment_install_deinit(&install);
     io_free(fixture.log.io, manifest);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* LOS-2: the copy may lack a marker whose transaction was read from the old segments. */
 TEST(segment_install, counts_as_a_rewrite)
 {
     struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct segment_log *log = fixture.log.log;
     uint64_t rewrite_id = segment_log_rewrite_id(log);
     uint8_t *manifest = install_begin(&fixture, &install);
@@ -321,14 +291,14 @@ TEST(segment_install, counts_as_a_rewrite)
     CHECK(segment_log_rewrite_id(log) != rewrite_id);
     segment_install_deinit(&install);
     io_free(fixture.log.io, manifest);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 TEST(segment_install, does_not_start_without_memory_for_the_new_segments)
 {
     struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     struct segment_log *log = fixture.log.log;
     uint8_t *manifest = install_begin(&fixture, &install);
     log->capacity = log->count;
@@ -339,7 +309,7 @@ TEST(segment_install, does_not_start_without_memory_for_the_new_segments)
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     segment_install_deinit(&install);
     io_free(fixture.log.io, manifest);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
 
 /* The source had to guess the epoch of an empty batch that stands for a gap. */
@@ -348,8 +318,8 @@ TEST(segment_install, refuses_a_batch_of_another_epoch_unless_it_is_empty)
     uint8_t memory[BLOCK_BYTES];
     struct builder builder;
     struct segment_install install;
-    struct fixture fixture;
-    setup(&fixture);
+    struct gap_case fixture;
+    gap_case_init(&fixture);
     uint8_t *manifest = install_begin(&fixture, &install);
     const struct bytes_mut space = {memory, sizeof memory};
     fixture.log.epoch++;
@@ -368,5 +338,5 @@ TEST(segment_install, refuses_a_batch_of_another_epoch_unless_it_is_empty)
     segment_install_discard(&install);
     segment_install_deinit(&install);
     io_free(fixture.log.io, manifest);
-    teardown(&fixture);
+    gap_case_deinit(&fixture);
 }
