@@ -423,6 +423,35 @@ SLOW_TEST(replica_repair, starts_with_a_bad_sector_in_any_file)
     }
 }
 
+/* The next start may succeed, so the error must not blame only the disk. */
+TEST(replica_repair, reports_a_shortage_that_keeps_a_bad_sector_from_being_replaced)
+{
+    const struct sim_fault fault = {.kind = SIM_OPEN,
+                                    .name = SEGMENT_PREPARED_FILE_NAME,
+                                    .error = EMFILE};
+    int one = begin_synced(SEGMENT_BYTES);
+    struct shard_fixture *fixture = &trio.nodes[one].fixture;
+    trio_stop(one, false);
+    break_file(one, FIRST_SEGMENT ".digest", 0);
+    shard_case_init(fixture, trio.nodes[one].disk, 1);
+    sim_fault_add(fixture->sim, &fault);
+
+    CHECK_INT(shard_case_open(fixture), PYR_ERR_NO_FILES);
+
+    shard_case_end(fixture);
+    trio_start(one);
+    trio_await_sync();
+    check_healed(one);
+}
+
+static void expect_no_salvage(struct io *io)
+{
+    bool is_replaced = true;
+
+    CHECK_INT(segment_salvage(io, "/data/replica-0", 0, &is_replaced, NULL), PYR_OK);
+    CHECK(!is_replaced);
+}
+
 /* The data may be intact, so replacing the files with zeros would only do harm. */
 TEST(replica_repair, replaces_no_file_on_a_failed_device)
 {
@@ -435,13 +464,13 @@ TEST(replica_repair, replaces_no_file_on_a_failed_device)
                                         .name = names[index],
                                         .times = UINT64_MAX};
         sim_fault_add(fixture->sim, &fault);
-        CHECK(!segment_salvage(fixture->io, "/data/replica-0", 0));
+        expect_no_salvage(fixture->io);
         sim_faults_clear(fixture->sim);
     }
 
     break_file(one, SEGMENT_METADATA_FILE_NAME, 0);
     break_file(one, SEGMENT_EPOCH_FILE_NAME, 0);
-    CHECK(!segment_salvage(fixture->io, "/data/replica-0", 0));
+    expect_no_salvage(fixture->io);
     trio_deinit();
 }
 

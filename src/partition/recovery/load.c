@@ -660,10 +660,13 @@ void log_load_run(struct log_load *load)
     /* Try twice: after an unreadable index has been replaced, recovery may also find a bad sector
      * in the segment's .log file. */
     for (int turn = 0; turn < 2 && load->err == PYR_ERR_IO; turn++) {
-        if (!segment_salvage(load->shard->io, dir, load->state.segment_base)) {
+        bool is_replaced = false;
+        enum pyr_err err = segment_salvage(load->shard->io, dir, load->state.segment_base,
+                                           &is_replaced, &load->error);
+        if (err == PYR_OK && !is_replaced) {
             return;
         }
-        load->err = load_partition(load);
+        load->err = err == PYR_OK ? load_partition(load) : err;
     }
 }
 

@@ -15,10 +15,20 @@ struct salvage {
     struct io *io;
     const char *dir;
     uint8_t *chunk;
+    int shortage; /* The errno value of a call that lacked memory or descriptors, or 0. */
     /* The results of the last salvage_read_file(). */
     int64_t file_bytes;
     int64_t bad_bytes;
 };
+
+/* Return whether a call that has returned @errnum succeeded, and record a shortage. */
+static bool salvage_check(struct salvage *salvage, int errnum)
+{
+    if (err_is_shortage(err_from_errno(errnum))) {
+        salvage->shortage = errnum;
+    }
+    return errnum == 0;
+}
 
 /* Read the first @count bytes of the chunk at @position, with zeros for its unreadable blocks. */
 static int salvage_read_chunk(struct salvage *salvage,
@@ -106,6 +116,14 @@ static bool is_always_read_by_recovery(const struct io_entry *entry, int64_t act
     return suffix == SEGMENT_SUFFIX_NONE && !is_sealed_log(entry, active_base);
 }
 
+/* Write the readable blocks of the file @name to @copy, and sync it. */
+static int salvage_write_copy(struct salvage *salvage, const char *name, struct io_file *copy)
+{
+    TRY_ERRNO(io_truncate(salvage->io, copy, 0));
+    TRY_ERRNO(salvage_read_file(salvage, name, copy));
+    return salvage_read_nothing(salvage) ? EIO : io_sync(salvage->io, copy);
+}
+
 /* The copy is written under the name of a preallocated segment, which recovery deletes. A crash
  * between the two renames leaves the file missing, which recovery also treats as corruption. */
 static bool salvage_replace(struct salvage *salvage, const char *name)
@@ -117,16 +135,18 @@ static bool salvage_replace(struct salvage *salvage, const char *name)
 
     segment_path_join(path, salvage->dir, name);
     segment_path_join(path_new, salvage->dir, SEGMENT_PREPARED_FILE_NAME);
-    bool is_copied = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &copy) == 0 &&
-                     io_truncate(io, copy, 0) == 0 && salvage_read_file(salvage, name, copy) == 0 &&
-                     !salvage_read_nothing(salvage) && io_sync(io, copy) == 0;
+    int errnum = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &copy);
+    if (errnum == 0) {
+        errnum = salvage_write_copy(salvage, name, copy);
+    }
     io_close(io, copy);
-    if (!is_copied) {
+    if (!salvage_check(salvage, errnum)) {
         (void)!io_remove(io, path_new);
         return false;
     }
     return segment_quarantine(io, salvage->dir, name, NULL) == PYR_OK &&
-           io_rename(io, path_new, path) == 0 && io_sync_dir(io, salvage->dir) == 0;
+           salvage_check(salvage, io_rename(io, path_new, path)) &&
+           salvage_check(salvage, io_sync_dir(io, salvage->dir));
 }
 
 /* Replace each sealed .log among @entries that has bad sectors. Return whether there was one. */
@@ -139,7 +159,8 @@ static bool salvage_sealed_logs(struct salvage *salvage,
     for (size_t index = 0; index < entries->count; index++) {
         const struct io_entry *entry = &entries->rows[index];
         if (is_sealed_log(entry, active_base) &&
-            salvage_read_file(salvage, entry->name, NULL) == 0 && salvage->bad_bytes > 0) {
+            salvage_check(salvage, salvage_read_file(salvage, entry->name, NULL)) &&
+            salvage->bad_bytes > 0) {
             is_replaced |= salvage_replace(salvage, entry->name);
         }
     }
@@ -158,8 +179,8 @@ static bool salvage_entries(struct salvage *salvage,
         if (!is_always_read_by_recovery(entry, active_base)) {
             continue;
         }
-        if (salvage_read_file(salvage, entry->name, NULL) != 0 || salvage_read_nothing(salvage) ||
-            (found && salvage->bad_bytes > 0)) {
+        if (!salvage_check(salvage, salvage_read_file(salvage, entry->name, NULL)) ||
+            salvage_read_nothing(salvage) || (found && salvage->bad_bytes > 0)) {
             return false;
         }
         if (salvage->bad_bytes > 0) {
@@ -172,20 +193,25 @@ static bool salvage_entries(struct salvage *salvage,
     return salvage_sealed_logs(salvage, entries, active_base);
 }
 
-bool segment_salvage(struct io *io, const char *dir, int64_t active_base)
+enum pyr_err segment_salvage(struct io *io,
+                             const char *dir,
+                             int64_t active_base,
+                             bool *ret_is_replaced,
+                             struct pyr_error *reterr)
 {
     struct salvage salvage = {.io = io,
                               .dir = dir,
                               .chunk = io_alloc(io, SALVAGE_CHUNK_BYTES, BLOCK_BYTES)};
     struct io_entries entries = {0};
-    bool is_replaced = false;
 
-    if (salvage.chunk && io_dir_list(io, dir, &entries, NULL) == PYR_OK) {
-        is_replaced = salvage_entries(&salvage, &entries, active_base);
+    *ret_is_replaced = false;
+    if (salvage_check(&salvage, salvage.chunk ? io_list(io, dir, &entries) : ENOMEM)) {
+        *ret_is_replaced = salvage_entries(&salvage, &entries, active_base);
         io_entries_free(io, &entries);
     }
     io_free(io, salvage.chunk);
-    return is_replaced;
+    return err_check_errno(reterr, salvage.shortage, "cannot replace the unreadable files in '%s'",
+                           dir);
 }
 
 int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max, const char *path)

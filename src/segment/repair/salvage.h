@@ -16,11 +16,17 @@
  */
 #pragma once
 
+#include "base/err.h"
 #include "io/io.h"
 
 /** Look for bad sectors in the closed log @dir, whose last segment starts at @active_base, and
- * return whether a file was replaced. Blocks. */
-bool segment_salvage(struct io *io, const char *dir, int64_t active_base);
+ * report whether a file was replaced. Fails only if memory or descriptors are short, and otherwise
+ * leaves @reterr unchanged. Blocks. */
+MUST_CHECK enum pyr_err segment_salvage(struct io *io,
+                                        const char *dir,
+                                        int64_t active_base,
+                                        bool *ret_is_replaced,
+                                        struct pyr_error *reterr);
 
 /** Write up to @bytes_max of @file to the new file @path and sync that, with zeros in place of
  * unreadable blocks. Returns 0, or an errno value after removing @path. Blocks. */
