@@ -521,8 +521,10 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
         return err;
     }
     ASSERT(assembly.result.info.end.offset <= remains->outline.end.offset); /* SEG-21 */
-    if (swap_assembly(remains, outline.end.offset, reterr) != PYR_OK) {
-        return err_recode(reterr, PYR_ERR_IO); /* The caller must not go on with these files. */
+    err = swap_assembly(remains, outline.end.offset, reterr);
+    if (err != PYR_OK) {
+        /* The caller must not go on with these files, as it would after some other errors. */
+        return err_is_shortage(err) ? err : err_recode(reterr, PYR_ERR_IO);
     }
     *ret_segment = assembly.result;
     return PYR_OK;

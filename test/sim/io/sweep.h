@@ -17,6 +17,8 @@
 
 struct sim_sweep {
     uint64_t file_step; /* Fail only every so many opens and reads. 0 means all of them. */
+    bool fails_changes; /* Also fail each write, sync, rename and other change to the disk. */
+    bool is_shortage;   /* The fault of this run is a lack of memory or descriptors. */
     const char *name;   /* Of the kind of operation that fails in this run. */
     uint64_t nth;
     size_t kind;
