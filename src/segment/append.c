@@ -223,7 +223,7 @@ static enum pyr_err add_part(struct segment_append *job,
         job->clock_ms = clock_ms;
         enum pyr_err err =
             segment_writer_add(writer, part, job->clock_ms, &batch, &why, &job->error);
-        if (err == PYR_ERR_CORRUPT && why) {
+        if (why) {
             return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
         TRY(err);

@@ -59,7 +59,8 @@ static bool block_entry(const struct digest_index *points,
                         uint32_t slot,
                         struct digest_entry *ret_point)
 {
-    if (slot < block->first || slot - block->first >= block->count) {
+    ASSERT(slot >= block->first);
+    if (slot - block->first >= block->count) {
         return false;
     }
     const uint8_t *data = block->data + (size_t)(slot - block->first) * DIGEST_ENTRY_BYTES;
@@ -179,7 +180,7 @@ static enum pyr_err bisect(const struct digest_index *points,
     ASSERT(search->slot <= search->low);
 
     struct digest_entry point;
-    while (search->high - search->low > BLOCK_ENTRIES && search->bad_count <= BAD_ENTRIES_MAX) {
+    while (search->high - search->low > BLOCK_ENTRIES) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
         TRY(read_block(points, middle, PROBE_ENTRIES, block, reterr));
         uint32_t slot = middle;
@@ -264,7 +265,7 @@ static enum pyr_err search_from(const struct digest_index *points,
     TRY(bisect(points, search, &block, reterr));
     block.count = 0;
     uint32_t first = search->low + 1;
-    if (first < search->high && search->bad_count <= BAD_ENTRIES_MAX) {
+    if (first < search->high) {
         TRY(read_block(points, first, MIN(BLOCK_ENTRIES, search->high - first), &block, reterr));
     }
     for (uint32_t slot = first; slot < first + block.count; slot++) {

@@ -514,9 +514,7 @@ size_t segment_epochs_put(char *text,
 {
     ASSERT(rows || count == 0);
 
-    if (text_bytes < (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX) {
-        return 0;
-    }
+    ASSERT(text_bytes >= (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX);
     size_t used = (size_t)snprintf(text, text_bytes, "0\n%zu\n", count);
     for (size_t index = 0; index < count; index++) {
         ASSERT(rows[index].epoch >= 0 && rows[index].offset_start >= 0);

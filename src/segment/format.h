@@ -287,8 +287,8 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 MUST_CHECK enum pyr_err segment_metadata_get(struct bytes text,
                                              struct segment_metadata *ret_metadata);
 
-/** Format leader-epoch-checkpoint into @text. Returns its length, or 0 if @text_bytes is too
- * small. */
+/** Format leader-epoch-checkpoint into @text. Returns its length. @text_bytes must allow
+ * SEGMENT_EPOCH_ROW_BYTES_MAX for each row and for the header. */
 size_t segment_epochs_put(char *text,
                           size_t text_bytes,
                           const struct segment_epoch *rows,

@@ -119,8 +119,8 @@ static bool window_holds(const struct window *window, uint32_t position, size_t 
 {
     ASSERT(window->count <= window->buffer.count);
 
-    return position >= window->position &&
-           (size_t)(position - window->position) + count <= window->count;
+    ASSERT(position >= window->position); /* A reader only moves forward. */
+    return (size_t)(position - window->position) + count <= window->count;
 }
 
 /* Return how many bytes to read ahead when seeking: up to the next entry of the sparse index
@@ -397,7 +397,7 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
         TRY(verify_batch(reader, rest));
         used += batch.bytes;
     }
-    if (run->batches == 0 && data.count < BATCH_HEADER_BYTES) {
+    if (run->batches == 0) {
         return report_corruption(reader, "the file is truncated: batch data is missing");
     }
     run->data = (struct bytes){.data = data.data, .count = used};
@@ -551,9 +551,10 @@ enum pyr_err segment_view_read_into(struct segment_view *view,
          bytes = ret_run->bytes_needed) {
         want.buffer = *buffer;
         enum pyr_err err = segment_view_read(view, &want, ret_run, reterr);
-        if (err != PYR_ERR_TOO_LARGE || ret_run->bytes_needed <= buffer->count) {
+        if (err != PYR_ERR_TOO_LARGE) {
             return err;
         }
+        ASSERT(ret_run->bytes_needed > buffer->count);
     }
     return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading a segment of '%s'", view->dir);
 }

@@ -246,10 +246,9 @@ static enum pyr_err check_recovery_point(struct recovery *recovery,
 
     const struct recovery_point *recovery_point = recovery->recovery_point;
     const struct segment_info *info = &rebuild->info;
-    bool is_exact =
-        info->end.offset == recovery_point->offset_end && recovery_point->has_end_digest;
-    if (is_exact && (info->history_digest != recovery_point->digest ||
-                     info->end.epoch != recovery_point->epoch)) {
+    ASSERT(info->end.offset == recovery_point->offset_end);
+    if (recovery_point->has_end_digest && (info->history_digest != recovery_point->digest ||
+                                           info->end.epoch != recovery_point->epoch)) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log': the batches up to byte %" PRIu32
                        " (offset %" PRId64 ") do not match the checksum or epoch in the checkpoint",
@@ -286,9 +285,8 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     report->bytes_truncated += rebuild->bytes_trailing;
     if (rebuild->bytes_trailing > 0 && report->truncate_reason[0] == '\0') {
         (void)snprintf(report->truncate_reason, sizeof report->truncate_reason,
-                       "offset %" PRId64 ", position %" PRIu32 ": %s", rebuild->info.end.offset,
-                       rebuild->info.end.position,
-                       rebuild->why[0] ? rebuild->why : "past the checkpointed end");
+                       "offset %" PRId64 ", position %" PRIu32 ": past the checkpointed end",
+                       rebuild->info.end.offset, rebuild->info.end.position);
     }
     return PYR_OK;
 }
@@ -666,13 +664,13 @@ static enum pyr_err check_ends(struct recovery *recovery)
         };
         return PYR_OK;
     }
-    if (log->count == 0 || recovery->end.offset < recovery_point->offset_end) {
-        return err_set(
-            recovery->reterr, PYR_ERR_CORRUPT,
-            "'%s' ends at offset %" PRId64 ", but is known to have reached offset %" PRId64,
-            log->dir, log->count > 0 ? recovery->end.offset : recovery_point->offset_start,
-            recovery_point->offset_end);
+    if (log->count == 0) {
+        return err_set(recovery->reterr, PYR_ERR_CORRUPT,
+                       "'%s' ends at offset %" PRId64
+                       ", but is known to have reached offset %" PRId64,
+                       log->dir, recovery_point->offset_start, recovery_point->offset_end);
     }
+    ASSERT(recovery->end.offset >= recovery_point->offset_end); /* SEG-10 */
     if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,

@@ -202,12 +202,11 @@ static void mark_sealed(struct segment_log *log, struct segment_sync *job)
 {
     for (uint32_t index = 0; index < job->count; index++) {
         size_t row = segment_log_index_of(log, job->infos[index].identity.offset_base);
-        bool is_there = row < log->count && log->rows[row]->info.identity.offset_base ==
-                                                job->infos[index].identity.offset_base;
-        if (!is_there) {
+        if (row == log->count) {
             continue; /* The segment is still empty. */
         }
         struct segment *segment = log->rows[row];
+        ASSERT(segment->info.identity.offset_base == job->infos[index].identity.offset_base);
         if (index < job->full_count) {
             ASSERT(segment->state == SEGMENT_STATE_FULL);
             segment->info = job->infos[index];

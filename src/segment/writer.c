@@ -131,9 +131,10 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
         needed = MIN(needed, writer->bytes_max);
         needed = MAX(needed, bytes);
     }
-    if (!writer->allocates || needed <= info->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
+    if (!writer->allocates || needed <= info->bytes_allocated) {
         return;
     }
+    ASSERT(writer->files[SEGMENT_KIND_LOG]);
     int64_t before = MAX(bytes, info->bytes_allocated);
     if (writer->allocate_bytes_max == 0 ||
         (is_nearly_empty(writer, bytes) && !writer->allocates_early)) {
@@ -331,7 +332,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
 
     ASSERT(info->entry_count == info->history_count + 1);
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        if (kind == SEGMENT_KIND_LOG && (!writer->writes_log || writer->files[kind])) {
+        if (kind == SEGMENT_KIND_LOG && !writer->writes_log) {
             continue;
         }
         TRY(truncate_file(writer, kind, 0, reterr));
@@ -546,7 +547,6 @@ enum pyr_err segment_epochs_write(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing the leader epoch file");
     }
     size_t used = segment_epochs_put(text, bytes, rows, count);
-    ASSERT(used > 0);
     enum pyr_err err =
         replace(io, dir, SEGMENT_EPOCH_FILE_NAME,
                 (struct bytes){.data = (const uint8_t *)text, .count = used}, false, reterr);

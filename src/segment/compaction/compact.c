@@ -174,10 +174,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     for (uint32_t index = 0; index < group->count; index++) {
         struct segment *segment = group->inputs[index];
         const struct segment_view *view = &group->views[index];
-        if (!view->handle) {
-            /* The input segment's files are not open yet; the next job opens them. */
-            return SEGMENT_COMPACT_RUN;
-        }
+        ASSERT(view->handle); /* The previous job has opened the files. */
         if (!segment->pinned) {
             segment_handle_acquire(view->handle);
             segment->pinned = view->handle;

@@ -297,9 +297,7 @@ static uint32_t count_aborts(const struct interval *interval,
 
     while (point.position < position_end) {
         const struct bytes batch = step_batch(interval, &point);
-        if (batch.count == 0) {
-            break;
-        }
+        ASSERT(batch.count > 0); /* split_interval() has stepped over the same headers. */
         if (segment_batch_verify(batch, NULL) == PYR_OK && aborted_offset_first(batch) >= 0) {
             count++;
         }
@@ -331,9 +329,10 @@ static int64_t first_batch_offset(const struct interval *interval)
 {
     struct digest_entry point = interval->gap_start;
 
-    if (!interval->has_intact_headers || point.position == interval->gap_end.position) {
+    if (!interval->has_intact_headers) {
         return point.offset;
     }
+    ASSERT(point.position < interval->gap_end.position);
     return stepped_header(step_batch(interval, &point)).offset_base;
 }
 
@@ -632,9 +631,7 @@ static int create_gap_file(const struct segment_view *view,
 
     segment_path_join(dir, view->dir, SEGMENT_QUARANTINE_NAME);
     (void)snprintf(name, sizeof name, "%020" PRId64 ".damaged", gap->record_offset.value);
-    if (!segment_path_try_join(path, dir, name)) {
-        return ENAMETOOLONG;
-    }
+    segment_path_join(path, dir, name);
     int errnum = io_create_dir(view->io, dir);
     TRY_ERRNO(errnum == EEXIST ? 0 : errnum);
     return io_open(view->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, ret_file);

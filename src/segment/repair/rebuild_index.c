@@ -278,9 +278,9 @@ static enum pyr_err scan_fill(struct walk *walk,
 
     struct segment_rebuild *rebuild = walk->rebuild;
     uint32_t position = rebuild->info.end.position;
+    ASSERT(position >= walk->buffer_position);
     size_t skip = position - walk->buffer_position;
-    bool is_there = position >= walk->buffer_position && skip + count <= walk->buffer_count;
-    if (!is_there) {
+    if (skip + count > walk->buffer_count) {
         TRY(scan_grow(walk, count, reterr));
         /* The reads grow with the scan, because most scans check only the last few batches. */
         size_t read_bytes = MAX(count, SCAN_FIRST_BYTES + rebuild->bytes_scanned);
