@@ -17,6 +17,7 @@ foreach implementation : ['posix', 'sim']
 endforeach
 test('segment_crash', executable('test_segment_crash',
   'test_crash.c', 'test_damage.c', 'test_gap.c', 'test_install.c', 'test_jobs.c', 'test_read.c',
-  'test_reconstruct.c', 'test_faults.c', 'gap_case.c',
+  'test_reconstruct.c', 'test_faults.c', 'test_filter.c', 'test_forged.c', 'test_leftovers.c',
+  'test_refusals.c', 'gap_case.c',
   link_with: log_case_lib,
   dependencies: [segment_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

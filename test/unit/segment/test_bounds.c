@@ -3,14 +3,21 @@
  * Tests the maximum segment size, the digest entries at stride boundaries and the end of the
  * bypassed blocks (segment/append.c, segment/chain.c, segment/bypass.c).
  */
+#include <stdio.h>
+
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/limits.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "record/control.h"
 #include "segment/bypass.h"
 #include "segment/chain.h"
+#include "segment/drop_behind.h"
 #include "segment/internal.h"
+#include "segment/repair/gap.h"
+#include "segment/resident_index.h"
 #include "segment/writer.h"
 #include "unit/io/backend.h"
 
@@ -225,4 +232,149 @@ TEST(segment_bypass, pins_only_the_whole_blocks_before_a_truncation)
     segment_bypass_settle(log);
     CHECK_INT(segment_log_close_at(log, 0), log_case_end(&subject));
     teardown(&subject);
+}
+
+/* The checksum is valid in each row. */
+TEST(segment_digest_header, is_refused_in_another_format)
+{
+    enum { CRC_AT = SEGMENT_DIGEST_HEADER_BYTES - 4 };
+
+    static const struct {
+        size_t position;
+        enum pyr_err err;
+    } rows[] = {{0, PYR_ERR_CORRUPT}, {8, PYR_ERR_VERSION}, {12, PYR_ERR_VERSION}};
+    struct segment_digest_header header = {0};
+    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES];
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        segment_digest_header_put(data, &header);
+        data[rows[row].position]++;
+        put_le32(data + CRC_AT, checksum_crc32c(0, (struct bytes){data, CRC_AT}));
+        CHECK_INT(segment_digest_header_get(data, &header.identity, &header), rows[row].err);
+    }
+}
+
+TEST(segment_format, refuses_numbers_that_are_too_large)
+{
+    char text[SEGMENT_METADATA_BYTES_MAX];
+    struct segment_metadata metadata = {.assignment_epoch = 1};
+    char valid[SEGMENT_METADATA_BYTES_MAX];
+    (void)segment_metadata_put(valid, &metadata);
+    const char *epoch = strstr(valid, "1 crc: ");
+
+    /* The checksum covers only the low 32 bits. */
+    (void)snprintf(text, sizeof text, "%.*s4294967297%s", (int)(epoch - valid), valid, epoch + 1);
+    CHECK_INT(segment_metadata_get(bytes_of_text(text), &metadata), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_name_base("09223372036854775808.log", SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE),
+              -1);
+    CHECK_INT(digest_entry_slots(INT64_MAX), UINT32_MAX);
+}
+
+TEST(segment_clock, is_not_moved_by_an_incomplete_record_or_a_placeholder)
+{
+    uint8_t memory[CONTROL_BATCH_BYTES_MAX];
+    const struct control clock = {.type = CONTROL_CLOCK, .as.clock_ms = 9};
+    const struct bytes_mut batch =
+        control_build((struct bytes_mut){memory, sizeof memory}, &clock, 0);
+
+    CHECK_INT(segment_clock_after((struct bytes){memory, batch.count}, 5), 9);
+    CHECK_INT(segment_clock_after((struct bytes){memory, batch.count - 1}, 5), 5);
+    batch_build_lost(&(struct batch_lost){.offset_count = 1, .is_internal = true}, memory);
+    CHECK_INT(segment_clock_after((struct bytes){memory, BATCH_HEADER_BYTES}, 5), 5);
+}
+
+/* An append always takes its first batch, or it would never make progress. */
+TEST(segment_append, takes_a_first_clock_record_that_makes_the_segment_too_old)
+{
+    uint8_t memory[CONTROL_BATCH_BYTES_MAX];
+    const struct control clock = {.type = CONTROL_CLOCK, .as.clock_ms = 5000};
+    struct log_case subject;
+    setup(&subject, GIB);
+    segment_log_configure(subject.log, GIB, 1000, false);
+
+    CHECK_INT(log_case_append_batch(
+                  &subject, control_build((struct bytes_mut){memory, sizeof memory}, &clock, 0)),
+              PYR_OK);
+
+    CHECK_INT(segment_log_clock(subject.log), 5000);
+    teardown(&subject);
+}
+
+TEST(segment_append, refuses_bytes_that_are_no_batch)
+{
+    static struct segment_append job;
+    const struct bytes part = bytes_of_text("mold");
+    struct log_case subject;
+    setup(&subject, GIB);
+
+    CHECK_INT(segment_append_plan(subject.log, &job, &part, 1, 0, NULL), PYR_OK);
+    segment_append_run(&job);
+
+    CHECK_INT(segment_append_apply(subject.log, &job, NULL), PYR_ERR_INVALID);
+    CHECK_INT(log_case_append(&subject, 1), PYR_OK);
+    teardown(&subject);
+}
+
+TEST(segment_log, answers_for_offsets_past_its_end)
+{
+    struct log_case subject;
+    setup(&subject, GIB);
+    CHECK_INT(log_case_append(&subject, 2), PYR_OK);
+
+    CHECK_INT(segment_log_close_at(subject.log, 6), 0);
+    CHECK_INT(segment_log_segment_end(subject.log, 6).value, 6);
+    CHECK_INT(segment_log_raw_floor(subject.log, (struct record_offset){7}), 6);
+    CHECK(!segment_log_is_claimed(subject.log, 6));
+    CHECK(!segment_damage_at(subject.log, 6));
+    teardown(&subject);
+}
+
+TEST(segment_loss, is_not_covered_with_more_aborts)
+{
+    CHECK(
+        !segment_loss_covers(&(struct segment_loss){0}, &(struct segment_loss){.abort_count = 1}));
+}
+
+TEST(segment_loss, extends_the_last_range_if_there_are_too_many)
+{
+    struct segment_loss_ranges ranges = {0};
+
+    for (int64_t index = 0; index <= SEGMENT_LOSS_RANGES_MAX; index++) {
+        const struct segment_gap gap = {.record_offset = {2 * index},
+                                        .record_end = {2 * index + 1}};
+        segment_loss_add_range(&ranges, &gap, (struct record_offset){0});
+    }
+
+    CHECK_INT(ranges.count, SEGMENT_LOSS_RANGES_MAX);
+    CHECK_INT(ranges.rows[ranges.count - 1].first.value, 2 * (SEGMENT_LOSS_RANGES_MAX - 1));
+    CHECK_INT(ranges.rows[ranges.count - 1].end.value, 2 * SEGMENT_LOSS_RANGES_MAX + 1);
+}
+
+TEST(drop_behind, is_due_only_after_a_chunk_of_a_large_unmapped_segment)
+{
+    struct segment_view view = {.info.end.position = 8 * MIB};
+    const struct segment_run crossing = {.position = MIB, .data.count = 2 * MIB};
+
+    CHECK(drop_behind_is_due(&view, &crossing));
+    CHECK(!drop_behind_is_due(&view, &(struct segment_run){.data.count = MIB}));
+    view.use_mmap = true;
+    CHECK(!drop_behind_is_due(&view, &crossing));
+    drop_behind_probe(&view, 0, MIB); /* It must not use the handle, which is NULL. */
+}
+
+TEST(resident_index, is_not_used_with_gaps_or_outside_of_its_segment)
+{
+    static const struct {
+        int64_t offset;
+        bool has_gaps;
+    } rows[] = {{15, true}, {9, false}, {20, false}};
+    struct segment_handle handle = {0};
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        const struct segment_view view = {.handle = &handle,
+                                          .info = {.start.offset = 10, .end.offset = 20},
+                                          .has_gaps = rows[row].has_gaps};
+        resident_index_seek(&view, rows[row].offset, &(struct segment_cursor){0});
+        CHECK_INT(handle.search_count, 0);
+    }
 }

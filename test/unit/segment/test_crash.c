@@ -512,7 +512,9 @@ TEST(file_write, reports_a_failure_and_can_be_repeated)
     CHECK_INT(write_file(loop, &slot), PYR_ERR_NO_MEMORY);
     sim_fault_add(workload.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
     CHECK_INT(write_file(loop, &slot), PYR_ERR_DISK_FULL);
-    file_write_free(&slot);
+    /* The result that the slot keeps is not that of another file. */
+    const struct file_write_options other = {.loop = loop, .dir = "/log", .name = "other"};
+    CHECK_INT(file_write_poll(&slot, &other, bytes_of_text("text"), NULL), PYR_OK);
     CHECK_INT(write_file(loop, &slot), PYR_OK);
 
     CHECK_INT(io_stat(io, "/new/file", &(struct io_stat){0}), 0);

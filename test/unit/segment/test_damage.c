@@ -349,6 +349,12 @@ TEST(segment_damage, of_a_segment_from_another_history_is_detected)
         CHECK_INT(expect_finding(&plain.log, "does not continue").segment, plain.bases[index]);
         expect_open_error(&plain.log, PYR_ERR_CORRUPT, "does not continue");
 
+        /* The checkpoint is from that history too, and ends with the segment. */
+        CHECK_INT(log_case_open(&other.log), PYR_OK);
+        plain.log.recovery_point = segment_end_of(&other.log.log->rows[index]->info);
+        remove_segment(&plain.log, plain.log.recovery_point.offset);
+        expect_open_error(&plain.log, PYR_ERR_CORRUPT, "does not continue");
+
         plain_log_destroy(&other);
         plain_log_destroy(&plain);
     }
@@ -619,6 +625,7 @@ TEST(segment_quarantine, leaves_a_file_in_place_if_it_has_no_place_for_it)
     memset(long_dir, 'x', sizeof long_dir - 1);
 
     CHECK_INT(segment_quarantine(io, long_dir, "odd", NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
     CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_DISK_FULL);
     /* No name is known to be free. */
@@ -729,6 +736,13 @@ TEST(segment_verify, has_no_findings_in_a_shortage)
         sim_sweep_disarm(&sweep, plain.sim);
         CHECK(err == PYR_OK ? result.finding_count == 0 : err_is_shortage(err));
     }
+
+    /* A read error says nothing about the hash either. The last reads are of the second scan. */
+    uint64_t reads = sim_count(plain.sim, SIM_READ);
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_OK);
+    reads = sim_count(plain.sim, SIM_READ) - reads;
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_READ, .nth = reads - 1, .times = 2});
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_ERR_IO);
     plain_log_destroy(&plain);
 }
 

@@ -286,3 +286,38 @@ TEST(data_writer, writes_large_batches)
         io_destroy(io);
     }
 }
+
+/* A padded write must never go through the page cache, or invent the start of its block. */
+TEST(data_writer, fails_if_it_has_no_safe_way_to_write)
+{
+    static uint8_t tail[700];
+
+    static const struct {
+        struct sim_fault fault;
+        bool is_padded;
+        bool has_rewritten;
+    } rows[] = {
+        {{.kind = SIM_WRITE, .error = EINVAL}, false, false}, /* The first write is buffered. */
+        {{.kind = SIM_WRITE, .error = EINVAL}, true, false},
+        {{.kind = SIM_READ, .error = EIO}, true, true},
+    };
+    const struct bytes data = {tail, sizeof tail};
+    struct fixture fixture;
+
+    for (size_t row = 0; row < COUNT_OF(rows) && !backend_is_real(); row++) {
+        setup(&fixture, sizeof tail);
+        fixture.start.tail = tail;
+        fixture.start.tail_end = sizeof tail;
+        fixture.start.is_padded = rows[row].is_padded;
+        fixture.start.has_rewritten = rows[row].has_rewritten;
+        sim_fault_add(sim_of(fixture.io), &rows[row].fault);
+        CHECK_INT(append(&fixture, &data, 1), rows[row].fault.error);
+        teardown(&fixture);
+    }
+
+    setup(&fixture, 10);
+    fixture.start.position = 20; /* The file was truncated. */
+    fixture.start.is_padded = true;
+    CHECK_INT(append(&fixture, &data, 1), EIO);
+    teardown(&fixture);
+}

@@ -119,6 +119,14 @@ static void leave_old_files(void)
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
 }
 
+/* The segment past the recovery point must not become a part of the reassembled one. */
+static void damage_last_segment(void)
+{
+    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+    flip(THIRD, SEGMENT_KIND_LOG, 600);
+    remove_file(THIRD, SEGMENT_KIND_DIGEST);
+}
+
 /* Merge the first two segments. */
 static enum pyr_err compact(void)
 {
@@ -138,6 +146,13 @@ static void interrupt_swap(void)
 {
     sim_fault_add(fixture.sim, &(struct sim_fault){.kind = SIM_REMOVE, .name = "66.log"});
     CHECK_INT(compact(), PYR_ERR_IO);
+}
+
+/* The .digest in place is that of the first input, and only the copy describes the output. */
+static void interrupt_swap_and_lose_index(void)
+{
+    interrupt_swap();
+    CHECK_INT(io_remove(fixture.log.io, "/log/00000000000000000000.digest.cleaned"), 0);
 }
 
 static void damage_compacted_segment(void)
@@ -388,6 +403,11 @@ TEST(segment_faults, of_a_reassembly)
     sweep_faults((struct scenario){damage_batch_and_index, restart, .lost_count = BATCH_RECORDS});
 }
 
+SLOW_TEST(segment_faults, of_the_reassembly_of_the_last_segment)
+{
+    sweep_faults((struct scenario){damage_last_segment, restart, .lost_count = BATCH_RECORDS});
+}
+
 SLOW_TEST(segment_faults, of_the_reassembly_of_a_compacted_segment)
 {
     sweep_faults(
@@ -424,12 +444,18 @@ SLOW_TEST(segment_faults, of_a_swap)
                                    .is_mirrored = true});
 }
 
+SLOW_TEST(segment_faults, of_a_swap_that_has_lost_its_index)
+{
+    sweep_faults((struct scenario){interrupt_swap_and_lose_index, restart_with_copies,
+                                   .lost_count = 1, .is_mirrored = true});
+}
+
 /* If its second rename fails, a .log is left only in quarantine/. */
 SLOW_TEST(segment_faults, of_a_salvage)
 {
-    sweep_faults((struct scenario){break_index_sector, restart_with_salvage, .lost_count = 0});
+    sweep_faults((struct scenario){break_index_sector, restart_with_salvage, .is_mirrored = true});
     sweep_faults((struct scenario){break_sector_without_index, restart_with_salvage,
-                                   .lost_count = 12, .is_fragile = true});
+                                   .lost_count = 12, .is_mirrored = true, .is_fragile = true});
 }
 
 SLOW_TEST(segment_faults, while_copies_are_restored)

@@ -340,3 +340,154 @@ TEST(segment_install, refuses_a_batch_of_another_epoch_unless_it_is_empty)
     io_free(fixture.log.io, manifest);
     gap_case_deinit(&fixture);
 }
+
+/* Each row is a lost batch from a peer, which cannot be a part of the first segment. */
+TEST(segment_install, refuses_a_batch_that_does_not_fit_the_manifest)
+{
+    static const struct {
+        struct batch_lost batch;
+        int64_t internal_count; /* Before the batch. */
+        size_t missing_bytes;
+        bool is_damaged;
+    } rows[] = {
+        {.batch = {.offset_count = 1, .epoch = 2}, .missing_bytes = 1},
+        {.batch = {.offset_count = 1, .epoch = 2}, .is_damaged = true},
+        {.batch = {.offset_count = RECORDS + 1, .epoch = 2}},
+        {.batch = {.offset_count = RECORDS, .epoch = 2}},
+        {.batch = {.offset_count = 1, .epoch = 1}},
+        {.batch = {.offset_count = 1, .epoch = 2}, .internal_count = 1},
+        {.batch = {.offset_count = 1, .epoch = 2}, .internal_count = -1},
+        {.batch = {.offset_count = 1, .epoch = 2, .is_internal = true}},
+    };
+    struct segment_install install;
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    uint8_t *manifest = install_begin(&fixture, &install);
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        uint8_t data[BATCH_HEADER_BYTES];
+        const struct bytes batch = {data, sizeof data - rows[row].missing_bytes};
+        batch_build_lost(&rows[row].batch, data);
+        data[BATCH_CRC_POSITION] ^= rows[row].is_damaged;
+        CHECK_INT(segment_install_write(&install, batch, rows[row].internal_count, 1),
+                  PYR_ERR_CORRUPT);
+    }
+
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_install, keeps_gaps_apart_and_within_their_segment)
+{
+    struct segment_install install;
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    uint8_t *manifest = install_begin(&fixture, &install);
+
+    CHECK_INT(segment_install_write_gap(&install, 0, &(struct digest_entry){.offset = 3}), PYR_OK);
+    CHECK_INT(segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = RECORDS}),
+              PYR_ERR_CORRUPT);
+
+    CHECK_INT(install.writer.info->end.offset, 3);
+    segment_install_deinit(&install);
+    io_free(fixture.log.io, manifest);
+    gap_case_deinit(&fixture);
+}
+
+/* Start a copy of a log that has forgotten its epochs. It is said to be one
+ * segment of @offset_count offsets, with 5 internal entries. */
+static void begin_without_epochs(struct gap_case *fixture,
+                                 struct segment_install *install,
+                                 int64_t offset_count)
+{
+    struct segment segment = {
+        .info = {.start = {.offset = 10, .epoch = 2, .internal_count = 1},
+                 .end = {.offset = 10 + offset_count, .epoch = 4, .internal_count = 6}}};
+    struct segment *rows[] = {&segment};
+    const struct segment_log log = {.io = fixture->log.io, .rows = rows, .count = 1};
+    struct segment_manifest manifest;
+    const struct bytes_mut data = segment_manifest_encode(&log, 10, (struct record_offset){9},
+                                                          10 + offset_count, (struct bytes){0});
+
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK(segment_install_init(install, fixture->log.log, &manifest));
+    io_free(log.io, data.data);
+}
+
+TEST(segment_install, splits_only_at_a_boundary_that_fits_its_segment)
+{
+    static const struct digest_entry refused[] = {
+        {.offset = 20, .epoch = 3, .internal_count = 1, .clock_ms = -1},
+        {.offset = 20, .epoch = 3, .internal_count = 0},
+        {.offset = 20, .epoch = 3, .internal_count = 7},
+        {.offset = 20, .epoch = 1, .internal_count = 1},
+        {.offset = 20, .epoch = 5, .internal_count = 1},
+    };
+    struct digest_entry boundary = {.offset = 20, .epoch = 3, .internal_count = 1};
+    uint8_t data[BATCH_HEADER_BYTES];
+    const struct bytes batch = {data, sizeof data};
+    struct segment_install install;
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
+    begin_without_epochs(&fixture, &install, 100);
+
+    for (size_t row = 0; row < COUNT_OF(refused); row++) {
+        CHECK(!segment_install_split(&install, refused[row]));
+    }
+    CHECK(segment_install_split(&install, boundary));
+
+    /* The manifest allows the epochs 2 to 4, but the first segment now ends with 3. */
+    static const struct {
+        int32_t epoch;
+        enum pyr_err err;
+    } batches[] = {{4, PYR_ERR_CORRUPT}, {3, PYR_OK}, {2, PYR_ERR_CORRUPT}};
+
+    for (size_t row = 0; row < COUNT_OF(batches); row++) {
+        batch_build_lost(
+            &(struct batch_lost){10 + (int64_t)row, 1, batches[row].epoch, 0, false, false}, data);
+        CHECK_INT(segment_install_write(&install, batch, 1, 0), batches[row].err);
+    }
+
+    boundary.offset = 15;
+    CHECK(segment_install_split(&install, boundary));
+    CHECK_INT(install.manifest.segment_count, 2); /* A segment that was begun stays whole. */
+    segment_install_deinit(&install);
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_install, refuses_a_gap_with_more_offsets_than_a_batch_can_have)
+{
+    const struct digest_entry end = {.offset = 10 + (int64_t)UINT32_MAX, .internal_count = 6};
+    struct segment_install install;
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
+    begin_without_epochs(&fixture, &install, UINT32_MAX);
+
+    CHECK_INT(segment_install_write_gap(&install, 10, &end), PYR_ERR_CORRUPT);
+
+    segment_install_deinit(&install);
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_install, waits_for_other_jobs_and_for_memory_for_the_epochs)
+{
+    struct segment_install install;
+    struct gap_case source;
+    struct gap_case fixture;
+    gap_case_init(&source);
+    gap_case_init_empty(&fixture);
+    struct segment_log *log = fixture.log.log;
+    uint8_t *manifest = install_begin(&source, &install);
+
+    segment_job_begin(log, SEGMENT_JOB_SYNC);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_BUSY);
+    segment_job_end(log, SEGMENT_JOB_SYNC);
+    io_testing_fail_allocation(log->io, 2);
+    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_NO_MEMORY);
+
+    segment_install_deinit(&install);
+    io_free(source.log.io, manifest);
+    gap_case_deinit(&fixture);
+    gap_case_deinit(&source);
+}

@@ -721,3 +721,43 @@ TEST(file_cache, limits_open_handles)
 
     teardown(&fixture);
 }
+
+/* The timestamps of a store of 0.3.0 count only if they are well ahead of its clock, and past. */
+TEST(segment_retention, ignores_timestamps_that_do_not_show_a_late_clock)
+{
+    const int64_t written_ms = 100 * CLOCK_STEP_MS_MAX;
+    const int64_t ahead_ms[] = {-CLOCK_STEP_MS_MAX, 1000, 50 * CLOCK_STEP_MS_MAX};
+
+    for (size_t row = 0; row < COUNT_OF(ahead_ms); row++) {
+        struct fixture fixture;
+        setup(&fixture, 1);
+        fixture.log.files.has_old_clocks = true;
+        fixture.log.clock_ms = written_ms;
+        fixture.log.timestamp_ms = written_ms + ahead_ms[row];
+        CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
+
+        CHECK_INT(segment_retention_due_ms(fixture.log.log, 0, 1, written_ms), written_ms + 2);
+
+        segment_log_configure(fixture.log.log, 1, INT64_MAX, false);
+        CHECK_INT(segment_roll_due_ms(fixture.log.log, &(int64_t){0}), INT64_MAX);
+        teardown(&fixture);
+    }
+}
+
+/* A sync still needs the files of an unsealed segment, and recovery those from before a reset. */
+TEST(segment_removal, waits_for_the_seal_and_for_the_new_log_start)
+{
+    struct segment_removal job;
+    struct fixture fixture;
+    setup(&fixture, 1);
+    struct segment_log *log = fixture.log.log;
+    CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
+
+    segment_log_set_start(log, 3);
+    CHECK(!segment_removal_plan(log, &job));
+    CHECK_INT(segment_log_reset_check(log, NULL), PYR_OK);
+    segment_log_reset(log, &(struct segment_end){.segment = 10, .offset = 10});
+    CHECK(!segment_removal_plan(log, &job));
+
+    teardown(&fixture);
+}

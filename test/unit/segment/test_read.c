@@ -774,3 +774,18 @@ TEST(drop_behind, keeps_one_set_of_notes_if_two_reads_create_them)
     CHECK(fixture.log.log->rows[0]->handle->notes);
     teardown(&fixture);
 }
+
+TEST(segment_repair, finds_no_range_at_the_end_of_a_large_index)
+{
+    struct segment_repair repair;
+    struct segment_view view;
+    struct fixture fixture;
+    setup_filled(&fixture, 100, 1500);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+
+    CHECK_INT(segment_repair_find(&view, 300, SEGMENT_REPAIR_END_PAUSED, &repair, NULL),
+              PYR_ERR_UNSUPPORTED);
+
+    segment_log_view_release(fixture.log.log, &view);
+    teardown(&fixture);
+}

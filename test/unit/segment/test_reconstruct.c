@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests rebuilding a segment from sources that contradict its outline, or that change meanwhile.
- * Covers segment/repair/reassemble.c and reconstruct.c, and segment_probe().
+ * Covers segment/repair/reassemble.c, intact_scan.c and reconstruct.c, and segment_probe().
  */
 #include <errno.h>
+#include <inttypes.h>
 
+#include "base/strbuf.h"
 #include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
+#include "record/batch.h"
 #include "segment/internal.h"
 #include "segment/repair/reassemble.h"
 #include "segment/repair/rebuild_index.h"
@@ -57,18 +60,22 @@ static void setup(void)
     log_case_close(log);
 }
 
+static void teardown(void)
+{
+    log_case_close(&fixture.log);
+    CHECK_INT(io_testing_allocations_live(fixture.log.io), 0);
+    free(fixture.file);
+    sim_destroy(fixture.sim);
+    sim_disk_destroy(fixture.disk);
+}
+
 /* Check that the log opens with all of its records, and free the fixture. */
 static void check_and_teardown(void)
 {
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS + BATCH_RECORDS);
     CHECK_INT(fixture.log.report.quarantine_total, 0);
-
-    log_case_close(&fixture.log);
-    CHECK_INT(io_testing_allocations_live(fixture.log.io), 0);
-    free(fixture.file);
-    sim_destroy(fixture.sim);
-    sim_disk_destroy(fixture.disk);
+    teardown();
 }
 
 /* -- Reassembly -- */
@@ -137,16 +144,182 @@ TEST(segment_reassemble, refuses_a_gap_with_more_offsets_than_a_batch_can_have)
     expect_refusal_in(PASS_PLAN);
 }
 
+/* SEG-21 */
+TEST(segment_reassemble, refuses_an_impossible_number_of_internal_entries)
+{
+    for (int64_t count = -1; count <= 1; count += 2) {
+        setup();
+        fixture.outline.end.internal_count = count;
+        expect_refusal_in(PASS_COUNT);
+    }
+}
+
+/* A copy may be of a batch that was truncated later. */
+TEST(segment_reassemble, uses_no_copy_unless_its_epoch_is_known_to_be_right)
+{
+    static const struct segment_epoch other = {.epoch = 1};
+
+    for (size_t count = 0; count < 2; count++) {
+        setup();
+        fixture.outline.epochs = &other;
+        fixture.outline.epoch_count = count;
+        expect_refusal_in(PASS_COUNT);
+    }
+}
+
+/* -- The scan for intact batches -- */
+
+/* A batch of one offset and no records. */
+struct scanned_batch {
+    int64_t offset;
+    int32_t epoch; /* 0 ends a list. */
+    bool is_placeholder;
+    bool is_damaged;
+};
+
+/* Write the @batches as the .log at @base. */
+static void write_batches(int64_t base, const struct scanned_batch *batches)
+{
+    const char *path = log_case_path(&fixture.log, base, SEGMENT_KIND_LOG);
+
+    log_case_poke(fixture.log.io, path, 0, (struct bytes){0});
+    for (int64_t index = 0; batches[index].epoch != 0; index++) {
+        uint8_t data[BATCH_HEADER_BYTES];
+        const struct batch_header header = {
+            .base_offset = batches[index].offset,
+            .epoch = batches[index].epoch,
+            .attributes = batches[index].is_placeholder ? BATCH_ATTRIBUTE_CONTROL : 0};
+        batch_seal((struct bytes_mut){data, sizeof data}, &header);
+        data[BATCH_CRC_POSITION] ^= batches[index].is_damaged;
+        log_case_poke(fixture.log.io, path, index * BATCH_HEADER_BYTES,
+                      (struct bytes){data, sizeof data});
+    }
+}
+
+/* Return the offsets of the batches that a scan finds in the .log of the offsets 10 to 19. */
+static const char *scan_offsets(bool may_be_compacted)
+{
+    static char found[64];
+    struct strbuf text = strbuf_of(found, sizeof found);
+    struct intact_scan scan = {.outline = &fixture.outline,
+                               .base = 10,
+                               .offset = 10,
+                               .offset_end = 20,
+                               .may_be_compacted = may_be_compacted};
+    struct intact_batch batch;
+
+    found[0] = '\0';
+    CHECK_INT(intact_scan_next(&scan, &batch, NULL), PYR_OK);
+    while (batch.data.count > 0) {
+        strbuf_format(&text, "[%" PRId64 "]", batch.offset_end - 1);
+        CHECK_INT(intact_scan_next(&scan, &batch, NULL), PYR_OK);
+    }
+    intact_scan_close(&scan);
+    return found;
+}
+
+/* No checksum covers a batch's offset or epoch. The log's epoch is 2. */
+TEST(intact_scan, takes_only_batches_whose_offset_and_epoch_are_confirmed)
+{
+    static const struct {
+        const char *expected;
+        bool may_be_compacted;
+        struct scanned_batch batches[4];
+    } rows[] = {
+        {"[19]",
+         false,
+         {{.offset = 9, .epoch = 2}, {.offset = 20, .epoch = 2}, {.offset = 19, .epoch = 2}}},
+        {"[19]", false, {{.offset = 19, .epoch = 2}, {.offset = 20, .epoch = 2}}},
+        {"[10][19]",
+         false,
+         {{.offset = 10, .epoch = 2}, {.offset = 15, .epoch = 2}, {.offset = 19, .epoch = 2}}},
+        {"[12]",
+         false,
+         {{.offset = 10, .epoch = 1}, {.offset = 12, .epoch = 2}, {.offset = 13, .epoch = 3}}},
+        {"", false, {{.offset = 10, .epoch = 2, .is_placeholder = true}}},
+        {"[10]", true, {{.offset = 10, .epoch = 2, .is_placeholder = true}}},
+        {"", true, {{.offset = 10, .epoch = 3, .is_placeholder = true}}},
+        {"",
+         true,
+         {{.offset = 10, .epoch = 2, .is_damaged = true},
+          {.offset = 11, .epoch = 2, .is_placeholder = true}}},
+        {"[12]",
+         true,
+         {{.offset = 15, .epoch = 2, .is_placeholder = true}, {.offset = 12, .epoch = 2}}},
+        {"[10][14]",
+         true,
+         {{.offset = 10, .epoch = 2}, {.offset = 10, .epoch = 2}, {.offset = 14, .epoch = 2}}},
+    };
+
+    setup();
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        write_batches(10, rows[row].batches);
+        CHECK_TEXT(scan_offsets(rows[row].may_be_compacted), rows[row].expected);
+    }
+
+    CHECK_INT(io_remove(fixture.log.io, log_case_path(&fixture.log, 10, SEGMENT_KIND_LOG)), 0);
+    check_and_teardown();
+}
+
+/* Reassemble the offsets 20 to 29 of a log whose known epochs start later, from a .log at 20 with
+ * the @first batches, and one at 22. Return where the new segment ends, or -1 if it is refused. */
+static int64_t reassemble_files(const struct scanned_batch *first)
+{
+    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_epoch epoch = {.epoch = 4, .offset_start = 30};
+    static const int64_t bases[] = {20, 22};
+    struct segment_reassembled segment;
+    setup();
+    struct segment_remains remains = {.outline = fixture.outline,
+                                      .bases = bases,
+                                      .base_count = COUNT_OF(bases),
+                                      .copies = &copies};
+    remains.outline.start = (struct digest_entry){.offset = 20, .epoch = 2};
+    remains.outline.end = (struct digest_entry){.offset = 30, .epoch = 3};
+    remains.outline.epochs = &epoch;
+    write_batches(20, first);
+    write_batches(22, (struct scanned_batch[]){{.offset = 22, .epoch = 3}, {0}});
+
+    enum pyr_err err = segment_reassemble(&remains, &segment, NULL);
+
+    CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
+    teardown();
+    return err == PYR_OK ? segment.info.end.offset : -1;
+}
+
+/* Empty batches are compacted ones, so a removed batch of a later epoch may have followed them. */
+TEST(segment_reassemble, ends_at_a_later_file_only_if_the_epoch_continues_there)
+{
+    CHECK_INT(
+        reassemble_files(
+            (struct scanned_batch[]){{.offset = 20, .epoch = 2}, {.offset = 21, .epoch = 3}, {0}}),
+        22);
+    CHECK_INT(
+        reassemble_files(
+            (struct scanned_batch[]){{.offset = 20, .epoch = 2}, {.offset = 21, .epoch = 2}, {0}}),
+        30);
+    CHECK_INT(
+        reassemble_files(
+            (struct scanned_batch[]){{.offset = 20, .epoch = 3}, {.offset = 21, .epoch = 2}, {0}}),
+        -1);
+}
+
 /* -- The index -- */
 
 /* SEG-21 */
-TEST(segment_reconstruct_index, refuses_a_log_that_lacks_internal_entries)
+TEST(segment_reconstruct_index, refuses_a_log_that_does_not_end_like_its_outline)
 {
+    static const struct digest_entry ends[] = {{.offset = RECORDS, .epoch = 2, .internal_count = 1},
+                                               {.offset = RECORDS - 1, .epoch = 2},
+                                               {.offset = RECORDS, .epoch = 1}};
     struct segment_info info;
     setup();
-    fixture.outline.end.internal_count++;
 
-    CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, NULL), PYR_ERR_CORRUPT);
+    for (size_t row = 0; row < COUNT_OF(ends); row++) {
+        fixture.outline.end = ends[row];
+        CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, NULL), PYR_ERR_CORRUPT);
+    }
 
     check_and_teardown();
 }
