@@ -794,16 +794,16 @@ TEST(segment_compact, keeps_a_batch_that_decompresses_past_the_batch_limit)
     teardown(&fixture);
 }
 
-/* The value repeats at a distance that the producer's large LZ4 blocks exploit, and ours do not. */
-TEST(segment_compact, stores_a_batch_uncompressed_if_it_would_not_fit_otherwise)
+/* Filter a batch of nearly the maximum size, whose value is noise that repeats after @period. */
+static void check_stored_uncompressed(size_t period)
 {
-    enum { PERIOD = 65535, VALUE_BYTES = BATCH_BYTES_MAX - 200 };
+    enum { VALUE_BYTES = BATCH_BYTES_MAX - 200 };
     static struct fixture fixture;
     setup(&fixture, ONE_BATCH);
     uint8_t *noise = malloc(VALUE_BYTES);
     for (size_t index = 0; index < VALUE_BYTES; index++) {
         noise[index] =
-            index < PERIOD ? (uint8_t)prng_below(&fixture.prng, 256) : noise[index - PERIOD];
+            index < period ? (uint8_t)prng_below(&fixture.prng, 256) : noise[index - period];
     }
     struct builder builder = build_large(1, (struct bytes){noise, VALUE_BYTES});
     const struct record small = {.key = bytes_of_text("key-7"), .value = bytes_of_text("old")};
@@ -820,6 +820,37 @@ TEST(segment_compact, stores_a_batch_uncompressed_if_it_would_not_fit_otherwise)
     CHECK_INT(batch_codec(&header), BATCH_CODEC_NONE);
     CHECK_INT(report.tombstones_dropped, 1);
     free(noise);
+    teardown(&fixture);
+}
+
+/* The producer's large LZ4 blocks exploit that distance, and ours do not. */
+TEST(segment_compact, stores_a_batch_uncompressed_if_it_would_not_fit_otherwise)
+{
+    check_stored_uncompressed(65535);
+}
+
+/* Our smaller blocks have more headers. */
+SLOW_TEST(segment_compact, stores_a_batch_uncompressed_if_it_does_not_compress)
+{
+    check_stored_uncompressed(BATCH_BYTES_MAX);
+}
+
+/* It was accepted when the budget was larger. */
+TEST(segment_compact, filters_a_batch_that_a_leader_would_no_longer_accept)
+{
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    budget_configure(fixture.io, (struct budget_options){.bytes_max = BUDGET_BYTES_MIN});
+    size_t bytes = (size_t)budget_fraction(fixture.io, FRACTION_DECOMPRESSED);
+    uint8_t *zeros = calloc(1, bytes);
+    struct builder builder = build_large(1, (struct bytes){zeros, bytes});
+    append_large(&fixture, &builder, BATCH_CODEC_LZ4);
+    append_one(&fixture, 0, false);
+    const struct segment_compact_options options = seal_all(&fixture);
+
+    CHECK_INT(compact(&fixture, &options).records_dropped, 1);
+
+    free(zeros);
     teardown(&fixture);
 }
 

@@ -626,6 +626,10 @@ TEST(segment_quarantine, leaves_a_file_in_place_if_it_has_no_place_for_it)
 
     CHECK_INT(segment_quarantine(io, long_dir, "odd", NULL), PYR_ERR_INVALID);
     CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
+    long_dir[sizeof long_dir - sizeof SEGMENT_QUARANTINE_NAME] =
+        '\0'; /* Only the last path is too long. */
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = EEXIST});
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
     CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_DISK_FULL);
     /* No name is known to be free. */

@@ -246,6 +246,69 @@ TEST(segment_recover, needs_the_checkpoint_for_the_epochs_of_a_damaged_compacted
     gap_case_deinit(&fixture);
 }
 
+/* Another program may delete a file that recovery has already seen, and then put it back. At worst,
+ * the segment becomes a gap. */
+TEST(segment_recover, keeps_its_offsets_if_a_file_is_missing_for_a_moment)
+{
+    bool has_failed = true;
+
+    for (uint64_t nth = 1; has_failed; nth++) {
+        gap_case_init(&fixture);
+        CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.keyless_end = 1}),
+                  SEGMENT_COMPACT_DONE);
+        gap_case_checkpoint(&fixture);
+        log_case_close(subject);
+        CHECK_INT(io_remove(subject->io, log_case_path(subject, 0, SEGMENT_KIND_INDEX)), 0);
+        sim_fault_add(fixture.sim,
+                      &(struct sim_fault){.kind = SIM_OPEN, .nth = nth, .error = ENOENT});
+
+        (void)gap_case_restart(&fixture);
+
+        has_failed = sim_fault_count(fixture.sim) > 0;
+        sim_faults_clear(fixture.sim);
+        CHECK_INT(gap_case_restart(&fixture), PYR_OK);
+        CHECK_INT(log_case_end(subject), RECORDS);
+        CHECK(gap_case_read(&fixture, &(struct segment_loss){0}) >= RECORDS - 1 - SECOND);
+        gap_case_deinit(&fixture);
+    }
+}
+
+TEST(segment_recover, refuses_a_swap_whose_output_has_no_offsets)
+{
+    static const uint16_t kinds[] = {DIGEST_ENTRY_END, DIGEST_ENTRY_START, DIGEST_ENTRY_END};
+    const char *path = "/log/00000000000000000000.digest.cleaned";
+    uint8_t data[DIGEST_ENTRY_BYTES];
+    gap_case_init(&fixture);
+    const struct segment_digest_header header = {{subject->options.log, 0}, true, 1};
+    segment_digest_header_put(data, &header);
+    log_case_poke(subject->io, path, 0, (struct bytes){data, SEGMENT_DIGEST_HEADER_BYTES});
+    for (uint32_t slot = 0; slot < COUNT_OF(kinds); slot++) {
+        digest_entry_put(data, &header.identity, slot, &(struct digest_entry){.kind = kinds[slot]});
+        log_case_poke(subject->io, path, digest_entry_position(slot),
+                      (struct bytes){data, sizeof data});
+    }
+    log_case_poke(subject->io, "/log/00000000000000000000.log.swap", 0, (struct bytes){0});
+
+    expect_open_error("does not describe the compacted segment");
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_dir_cleanup, removes_an_index_without_a_log_at_the_end_of_the_listing)
+{
+    struct segment_bases bases;
+    gap_case_init_empty(&fixture);
+    CHECK_INT(io_remove(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME), 0);
+    log_case_poke(subject->io, digest_path(0), 0, (struct bytes){0});
+
+    CHECK_INT(segment_dir_cleanup(subject->log, &(struct recovery_point){0}, &subject->report,
+                                  &bases, NULL),
+              PYR_OK);
+
+    CHECK(!exists(digest_path(0)));
+    io_free(subject->io, bases.rows);
+    gap_case_deinit(&fixture);
+}
+
 /* -- Indexes and copies -- */
 
 static enum pyr_err rebuild_last(const struct digest_entry *start,

@@ -33,6 +33,8 @@ static struct {
 
     /* The copies are the batches of `file`. */
     struct batch_iter copies;
+    size_t lost_bytes; /* At the start of `file`. */
+    uint16_t internal_bits;
     enum pass pass;
     enum pass short_pass;   /* The pass that lacks the last batch. */
     enum pass changed_pass; /* The pass in which the last batch has another checksum. */
@@ -99,14 +101,17 @@ static enum pyr_err copies_next(void *ctx, struct intact_batch *ret_batch, struc
     }
     *ret_batch = (struct intact_batch){.data = iter->data,
                                        .offset = iter->header.base_offset,
-                                       .offset_end = batch_offset_end(&iter->header)};
+                                       .offset_end = batch_offset_end(&iter->header),
+                                       .has_internal_bits = true,
+                                       .internal_bits = fixture.internal_bits};
     return PYR_OK;
 }
 
 static void copies_rewind(void *ctx)
 {
     (void)ctx;
-    fixture.copies = (struct batch_iter){.rest = {fixture.file, fixture.file_bytes}};
+    fixture.copies = (struct batch_iter){
+        .rest = {fixture.file + fixture.lost_bytes, fixture.file_bytes - fixture.lost_bytes}};
     fixture.pass++;
 }
 
@@ -164,6 +169,30 @@ TEST(segment_reassemble, uses_no_copy_unless_its_epoch_is_known_to_be_right)
         fixture.outline.epochs = &other;
         fixture.outline.epoch_count = count;
         expect_refusal_in(PASS_COUNT);
+    }
+}
+
+/* SEG-21. The first batch is lost, and so are 3 offsets at the end. One of these 6 was an internal
+ * entry, and only the count that comes with the copies says where. */
+TEST(segment_reassemble, keeps_copies_between_gaps_only_with_a_possible_internal_count)
+{
+    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+
+    for (uint16_t bits = 0; bits <= 2; bits++) {
+        struct segment_reassembled segment;
+        setup();
+        fixture.lost_bytes =
+            batch_header_of((struct bytes){fixture.file, fixture.file_bytes}).bytes;
+        fixture.internal_bits = bits;
+        fixture.outline.end.offset += BATCH_RECORDS;
+        fixture.outline.end.internal_count = 1;
+        const struct segment_remains remains = {.outline = fixture.outline, .copies = &copies};
+
+        CHECK_INT(segment_reassemble(&remains, &segment, NULL), PYR_OK);
+
+        CHECK_INT(segment.info.end.position > fixture.file_bytes - fixture.lost_bytes, bits <= 1);
+        CHECK_INT(segment.info.end.internal_count, 1);
+        teardown();
     }
 }
 
