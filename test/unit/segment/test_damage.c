@@ -349,6 +349,12 @@ TEST(segment_damage, of_a_segment_from_another_history_is_detected)
         CHECK_INT(expect_finding(&plain.log, "does not continue").segment, plain.bases[index]);
         expect_open_error(&plain.log, PYR_ERR_CORRUPT, "does not continue");
 
+        /* The checkpoint is from that history too, and ends with the segment. */
+        CHECK_INT(log_case_open(&other.log), PYR_OK);
+        plain.log.recovery_point = segment_end_of(&other.log.log->rows[index]->info);
+        remove_segment(&plain.log, plain.log.recovery_point.offset);
+        expect_open_error(&plain.log, PYR_ERR_CORRUPT, "does not continue");
+
         plain_log_destroy(&other);
         plain_log_destroy(&plain);
     }
@@ -448,9 +454,7 @@ TEST(segment_recover, does_not_mistake_a_shortage_for_damage)
         enum pyr_err err = log_case_open(&log);
         sim_sweep_disarm(&sweep, sim);
 
-        if (err != PYR_OK && !err_is_shortage(err)) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
-        }
+        CHECK(err == PYR_OK || err_is_shortage(err));
         CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
         CHECK_INT(log.report.quarantine_total, 0);
         CHECK_INT(log.report.offset_damaged, -1);
@@ -480,9 +484,7 @@ static void sweep_last_segment(struct plain_log *plain, bool is_damaged)
         enum pyr_err err = log_case_open(&log);
         sim_sweep_disarm(&sweep, sim);
 
-        if (err != PYR_OK && !err_is_shortage(err)) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, log.error.message);
-        }
+        CHECK(err == PYR_OK || err_is_shortage(err));
         CHECK(err == PYR_OK || log_case_open(&log) == PYR_OK);
         CHECK_INT(log.report.offset_damaged >= 0, is_damaged);
         CHECK_INT(log_case_end(&log), log.recovery_point.offset);
@@ -623,6 +625,11 @@ TEST(segment_quarantine, leaves_a_file_in_place_if_it_has_no_place_for_it)
     memset(long_dir, 'x', sizeof long_dir - 1);
 
     CHECK_INT(segment_quarantine(io, long_dir, "odd", NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
+    long_dir[sizeof long_dir - sizeof SEGMENT_QUARANTINE_NAME] =
+        '\0'; /* Only the last path is too long. */
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = EEXIST});
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
     CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_DISK_FULL);
     /* No name is known to be free. */
@@ -731,11 +738,15 @@ TEST(segment_verify, has_no_findings_in_a_shortage)
         sim_sweep_arm(&sweep, plain.sim);
         enum pyr_err err = segment_verify_dir(log->io, log->dir, &expected, &result, NULL);
         sim_sweep_disarm(&sweep, plain.sim);
-        CHECK(err == PYR_OK || err_is_shortage(err));
-        if (err == PYR_OK && result.finding_count > 0) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, result.findings[0].text);
-        }
+        CHECK(err == PYR_OK ? result.finding_count == 0 : err_is_shortage(err));
     }
+
+    /* A read error says nothing about the hash either. The last reads are of the second scan. */
+    uint64_t reads = sim_count(plain.sim, SIM_READ);
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_OK);
+    reads = sim_count(plain.sim, SIM_READ) - reads;
+    sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_READ, .nth = reads - 1, .times = 2});
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_ERR_IO);
     plain_log_destroy(&plain);
 }
 
