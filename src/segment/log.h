@@ -152,11 +152,14 @@ MUST_CHECK enum pyr_err segment_log_create(struct io *io,
                                            const struct segment_metadata *metadata,
                                            struct pyr_error *reterr);
 
-/** Rewrite partition.metadata in @dir as @expected if it is damaged or missing, and return whether
- * that happened. The intact file of another log is left alone. Blocks. */
-bool segment_log_repair_metadata(struct io *io,
-                                 const char *dir,
-                                 const struct segment_metadata *expected);
+/** Rewrite partition.metadata in @dir as @expected if it is damaged or missing, and set
+ * *@ret_is_repaired to whether that happened. The intact file of another log is left alone. Fails
+ * only if memory or file descriptors are short. Blocks. */
+MUST_CHECK enum pyr_err segment_log_repair_metadata(struct io *io,
+                                                    const char *dir,
+                                                    const struct segment_metadata *expected,
+                                                    bool *ret_is_repaired,
+                                                    struct pyr_error *reterr);
 
 /** Read partition.metadata in @dir. Blocks. Returns PYR_ERR_NOT_FOUND if it is missing. */
 MUST_CHECK enum pyr_err segment_log_identify(struct io *io,

@@ -55,9 +55,11 @@ enum pyr_err segment_log_identify(struct io *io,
     return PYR_OK;
 }
 
-bool segment_log_repair_metadata(struct io *io,
-                                 const char *dir,
-                                 const struct segment_metadata *expected)
+enum pyr_err segment_log_repair_metadata(struct io *io,
+                                         const char *dir,
+                                         const struct segment_metadata *expected,
+                                         bool *ret_is_repaired,
+                                         struct pyr_error *reterr)
 {
     char text[SEGMENT_METADATA_BYTES_MAX];
     char path[PATH_BYTES_MAX];
@@ -65,7 +67,7 @@ bool segment_log_repair_metadata(struct io *io,
     struct segment_metadata found = {0};
     const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, expected)};
 
-    enum pyr_err err = segment_log_identify(io, dir, &found, NULL);
+    enum pyr_err err = segment_log_identify(io, dir, &found, reterr);
     bool is_damaged = segment_error_is_damage(err);
     if (err == PYR_ERR_VERSION) { /* A newer format would not have exactly the same size. */
         segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
@@ -77,6 +79,9 @@ bool segment_log_repair_metadata(struct io *io,
     } else if (err == PYR_OK) {
         is_damaged = log_id_equal(&found.log, &expected->log);
     }
-    return is_damaged &&
-           segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME, data, NULL) == PYR_OK;
+    if (is_damaged) {
+        err = segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME, data, reterr);
+    }
+    *ret_is_repaired = is_damaged && err == PYR_OK;
+    return err_is_shortage(err) ? err : PYR_OK;
 }

@@ -770,8 +770,13 @@ TEST(replica_repair, rewrites_partition_metadata)
         CHECK_INT(node->log->assignment_epoch, 5);
         CHECK_INT(node->log->offset_end, proposal.offset_end);
     }
-    CHECK(!segment_log_repair_metadata(node->fixture.io, dir, &metadata));
-    CHECK(!segment_log_repair_metadata(node->fixture.io, dir,
-                                       &(struct segment_metadata){{{9}}, {{9}}, 5}));
+    const struct segment_metadata intact[] = {metadata, {{{9}}, {{9}}, 5}};
+    for (size_t index = 0; index < COUNT_OF(intact); index++) {
+        bool is_repaired = true;
+        CHECK_INT(
+            segment_log_repair_metadata(node->fixture.io, dir, &intact[index], &is_repaired, NULL),
+            PYR_OK);
+        CHECK(!is_repaired);
+    }
     trio_deinit();
 }

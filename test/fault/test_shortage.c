@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/checksum.h"
 #include "base/strbuf.h"
@@ -288,6 +289,29 @@ TEST(shortage, while_deleted_and_restored_logs_are_found)
     life_crash();
 
     sweep_recovery(disk, &settings);
+}
+
+/* Without its partition.metadata, a deleted log would be quarantined, and a live one refused. */
+TEST(shortage, while_the_metadata_of_a_log_is_repaired)
+{
+    const struct settings settings = {0};
+
+    for (int is_deleted = 0; is_deleted < 2; is_deleted++) {
+        char name[DELETED_NAME_BYTES_MAX] = "replica-0";
+        char path[PATH_BYTES_MAX];
+        struct sim_disk *disk = life_begin(&settings, 0);
+        struct partition *replica = shard_case_open_replica(&life);
+        follow_config(replica);
+        if (is_deleted) {
+            deleted_name_format(replica->name, &replica->id, name);
+            CHECK_INT(shard_case_delete(&life, replica->name), PYR_OK);
+        }
+        shard_case_end(&life);
+        (void)snprintf(path, sizeof path, "/data/%s/" SEGMENT_METADATA_FILE_NAME, name);
+        CHECK(sim_disk_truncate(disk, path, 3));
+
+        sweep_recovery(disk, &settings);
+    }
 }
 
 /* The log is its only copy, so recovery replaces the lost batch and renews the WAL. */

@@ -288,21 +288,30 @@ static enum pyr_err remove_entry(struct io *io,
 }
 
 /* Rebuild the damaged file partition.metadata in the deleted log's directory @path from the file
- * deleted.state there, provided that it belongs to the replicated log @id. */
-static void deleted_repair_metadata(struct io *io, const char *path, const struct log_id *id)
+ * deleted.state there, provided that it belongs to the replicated log @id. Fails only in a
+ * shortage. */
+static enum pyr_err deleted_repair_metadata(struct io *io,
+                                            const char *path,
+                                            const struct log_id *id,
+                                            struct pyr_error *reterr)
 {
     struct bytes_mut body = {NULL, 0};
     struct log_state state = {0};
 
-    if (deleted_state_read(io, path, id, &body, &state, NULL) == PYR_OK &&
-        state.has_assignment_epoch) {
-        const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
-        if (segment_log_identify(io, path, &(struct segment_metadata){0}, NULL) == PYR_ERR_IO) {
-            (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
-        }
-        (void)segment_log_repair_metadata(io, path, &metadata);
-    }
+    enum pyr_err err = deleted_state_read(io, path, id, &body, &state, reterr);
     io_free(io, body.data);
+    if (err != PYR_OK || !state.has_assignment_epoch) {
+        return err_is_shortage(err) ? err : PYR_OK;
+    }
+    err = segment_log_identify(io, path, &(struct segment_metadata){0}, reterr);
+    if (err_is_shortage(err)) {
+        return err;
+    }
+    if (err == PYR_ERR_IO) {
+        (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
+    }
+    const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
+    return segment_log_repair_metadata(io, path, &metadata, &(bool){false}, reterr);
 }
 
 /* Register the directory @entry as belonging to the deleted log @name. The directory must be empty,
@@ -321,7 +330,7 @@ static enum pyr_err deleted_register(struct shard *shard,
     dir_path(shard->dir, entry, path);
     enum pyr_err err = segment_log_identify(shard->io, path, &metadata, reterr);
     if (!err_is_shortage(err) && (err != PYR_OK || !log_id_equal(&metadata.log, id))) {
-        deleted_repair_metadata(shard->io, path, id);
+        TRY(deleted_repair_metadata(shard->io, path, id, reterr));
         err = segment_log_identify(shard->io, path, &metadata, reterr);
     }
     bool is_match = err == PYR_OK && log_id_equal(&metadata.log, id);

@@ -459,8 +459,9 @@ static bool dir_recreate(const struct log_load *load)
     return io_create_dir(io, dir) == 0;
 }
 
-/* Repair a log's partition.metadata from the checkpoint. Return whether it was damaged. */
-static bool metadata_repair(const struct log_load *load)
+/* Repair a log's partition.metadata from the checkpoint. Set *@ret_is_repaired if it was
+ * damaged. */
+static enum pyr_err metadata_repair(struct log_load *load, bool *ret_is_repaired)
 {
     const struct log_state *state = &load->state;
     struct io *io = load->shard->io;
@@ -469,13 +470,16 @@ static bool metadata_repair(const struct log_load *load)
 
     dir_path(load->shard->dir, state->name, dir);
     if (state->is_replicated && !state->has_assignment_epoch) {
-        return false;
+        return PYR_OK;
     }
-    if (state->is_inline && segment_log_identify(io, dir, &metadata, NULL) == PYR_ERR_NOT_FOUND) {
-        return false;
+    if (state->is_inline) {
+        enum pyr_err err = segment_log_identify(io, dir, &metadata, &load->error);
+        if (err == PYR_ERR_NOT_FOUND || err_is_shortage(err)) {
+            return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+        }
     }
     metadata = (struct segment_metadata){state->id, state->id, state->assignment_epoch};
-    return segment_log_repair_metadata(io, dir, &metadata);
+    return segment_log_repair_metadata(io, dir, &metadata, ret_is_repaired, &load->error);
 }
 
 /* A replica stores its snapshot twice. If one copy is damaged, restore it from the other and return
@@ -596,7 +600,8 @@ static enum pyr_err load_partition(struct log_load *load)
     if (has_lost_dir) {
         TRY(io_dir_commit(load->shard->io, load->shard->dir->path, &load->error));
     }
-    bool is_repaired = metadata_repair(load);
+    bool is_repaired = false;
+    TRY(metadata_repair(load, &is_repaired));
     if (state->is_inline && !MUTANT(inline_dir_ignored)) {
         TRY(inline_recover(load));
     }
