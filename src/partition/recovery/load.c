@@ -204,19 +204,21 @@ static struct wal_cursor cursor_of_log(const struct shard *shard, struct log_id 
     return (struct wal_cursor){.dir = shard->dir, .shard = shard->options.index, .log = log};
 }
 
-/* Return whether the WAL alone can restore the log of @load. */
-static bool wal_has_whole_log(const struct log_load *load)
+/* Find out whether the WAL alone can restore the log of @load. Fails only in a shortage. */
+static enum pyr_err wal_has_whole_log(struct log_load *load, bool *ret_has)
 {
     struct wal_cursor cursor = cursor_of_log(load->shard, load->state.id);
     struct intact_batch batch = {0};
     int64_t end = 0;
 
-    while (next_wal_copy(&cursor, &batch, NULL) == PYR_OK && batch.data.count > 0 &&
-           batch.offset <= end) {
+    enum pyr_err err = next_wal_copy(&cursor, &batch, &load->error);
+    while (err == PYR_OK && batch.data.count > 0 && batch.offset <= end) {
         end = batch.offset_end;
+        err = next_wal_copy(&cursor, &batch, &load->error);
     }
     wal_cursor_close(&cursor);
-    return end >= load->state.offset_end && load->state.cleaned_to == 0;
+    *ret_has = end >= load->state.offset_end && load->state.cleaned_to == 0;
+    return err;
 }
 
 /* Open the segments of @partition up to the recovery point in @state. */
@@ -436,9 +438,9 @@ static enum pyr_err inline_recover(struct log_load *load)
     return PYR_OK;
 }
 
-/* Create a replica's directory again if it is gone, and return whether that happened. The caller
- * must then sync its parent. Its files are repaired like any other missing ones. */
-static bool dir_recreate(const struct log_load *load)
+/* Create a replica's directory again if it is gone, and then set *@ret_is_created. Its files
+ * are repaired like any other missing ones. */
+static enum pyr_err dir_recreate(struct log_load *load, bool *ret_is_created)
 {
     const struct dir *data_dir = load->shard->dir;
     struct io *io = load->shard->io;
@@ -448,15 +450,21 @@ static bool dir_recreate(const struct log_load *load)
     dir_path(data_dir, load->state.name, dir);
     if (!load->state.has_assignment_epoch || load->state.is_inline ||
         io_stat(io, dir, &stat) != ENOENT) {
-        return false;
+        return PYR_OK;
     }
     /* Do not recreate the only copy of the cluster metadata unless the WAL has all of it. The node
      * could serve nothing with a part of it, so let startup fail instead. */
     if (dir_own_topic(data_dir, load->state.name) == OWN_TOPIC_METADATA &&
-        is_only_copy(load->shard, &load->state) && !wal_has_whole_log(load)) {
-        return false;
+        is_only_copy(load->shard, &load->state)) {
+        bool is_in_wal = false;
+        TRY(wal_has_whole_log(load, &is_in_wal));
+        if (!is_in_wal) {
+            return PYR_OK;
+        }
     }
-    return io_create_dir(io, dir) == 0;
+    TRY(err_check_errno(&load->error, io_create_dir(io, dir), "create directory '%s'", dir));
+    *ret_is_created = true;
+    return io_dir_commit(io, data_dir->path, &load->error);
 }
 
 /* Repair a log's partition.metadata from the checkpoint. Set *@ret_is_repaired if it was
@@ -596,11 +604,10 @@ static enum pyr_err load_partition(struct log_load *load)
 {
     const struct log_state *state = &load->state;
     bool has_install_file = false;
-    bool has_lost_dir = dir_recreate(load);
-    if (has_lost_dir) {
-        TRY(io_dir_commit(load->shard->io, load->shard->dir->path, &load->error));
-    }
+    bool has_lost_dir = false;
     bool is_repaired = false;
+
+    TRY(dir_recreate(load, &has_lost_dir));
     TRY(metadata_repair(load, &is_repaired));
     if (state->is_inline && !MUTANT(inline_dir_ignored)) {
         TRY(inline_recover(load));

@@ -3,16 +3,20 @@
  * Tests opening logs in parallel at startup, and the shard's log lookup: partition/recovery/load.c,
  * partition/shard/shard.c and partition/recovery/orphans.c.
  */
+#include <errno.h>
 #include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/recovery/load.h"
+#include "partition/shard/internal.h"
 #include "segment/writer.h"
+#include "sim/io/damage.h"
 
 enum {
     MANY = 3 * SHARD_LOADS_MAX + 5,
@@ -301,6 +305,93 @@ TEST(startup, does_not_modify_a_copied_log)
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);
+}
+
+/* -- Single logs -- */
+
+static struct shard_fixture store;
+
+/* Return a load of @log from its checkpoint entry. It is valid until the next call. */
+static struct log_load *load_of(const struct partition *log)
+{
+    static uint8_t entry[2 * BLOCK_BYTES];
+    static struct log_load load;
+    struct log_state state;
+
+    CHECK_INT(shard_save(log->shard, NULL), PYR_OK);
+    checkpoint_entry_fill(log, &state);
+    const struct bytes body = {entry, checkpoint_entry_write(log, &state, entry)};
+    load = (struct log_load){.shard = log->shard};
+    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &load.state, NULL), PYR_OK);
+    return &load;
+}
+
+/* Return a load of a node's metadata log that has two entries, and has lost its directory. */
+static struct log_load *lose_metadata_log(void)
+{
+    const struct partition_options options = {.is_cached = true,
+                                              .is_replicated = true,
+                                              .id = {{7}}};
+    struct partition *log = NULL;
+
+    shard_case_open_logs(&store, sim_disk_create(), 1, 0);
+    CHECK_INT(shard_partition_open(store.shard, "__meta-0", &options, &log, NULL), PYR_OK);
+    shard_case_follow_clock(log, 1025, 1);
+    shard_case_follow_clock(log, 1025, 2);
+    CHECK_INT(partition_commit_to(log, 2, NULL), PYR_OK);
+    struct log_load *load = load_of(log);
+    load->state.is_only_copy = true;
+    store.dir.is_node = true;
+    sim_damage_delete_tree(store.disk, "/data/__meta-0");
+    return load;
+}
+
+static void load_end(struct log_load *load)
+{
+    log_load_deinit(load);
+    shard_case_crash(&store);
+    CHECK_INT(store.allocations_live, 0);
+    sim_disk_destroy(store.disk);
+}
+
+/* A node could serve nothing with a part of its metadata, unless other nodes have the rest. */
+TEST(log_load, recreates_the_only_metadata_log_only_if_the_wal_has_all_of_it)
+{
+    enum { INTACT, LONGER_THAN_WAL, COMPACTED, HAS_PEERS, ROWS };
+
+    for (int row = 0; row < ROWS; row++) {
+        struct log_load *load = lose_metadata_log();
+        load->state.offset_end += row == LONGER_THAN_WAL;
+        load->state.cleaned_to = row >= COMPACTED;
+        load->state.is_only_copy = row != HAS_PEERS;
+
+        log_load_run(load);
+
+        CHECK_INT(load->err == PYR_OK, row == INTACT || row == HAS_PEERS);
+        CHECK_INT(io_path_is_short(store.io, "/data/__meta-0", 0), load->err != PYR_OK);
+        load_end(load);
+    }
+}
+
+/* The operator would be told that the metadata is lost. */
+TEST(log_load, reports_a_shortage_while_it_recreates_a_directory)
+{
+    const struct sim_fault faults[] = {{SIM_OPEN, ".wal", .error = EMFILE},
+                                       {SIM_READ, ".wal", .error = ENOMEM},
+                                       {SIM_MAKE_DIR, .error = ENOMEM}};
+
+    for (size_t row = 0; row < COUNT_OF(faults); row++) {
+        struct log_load *load = lose_metadata_log();
+        sim_fault_add(store.sim, &faults[row]);
+
+        log_load_run(load);
+
+        CHECK_INT(load->err, err_from_errno(faults[row].error));
+        log_load_run(load);
+        CHECK_INT(load->err, PYR_OK);
+        CHECK(load->partition->has_lost_dir);
+        load_end(load);
+    }
 }
 
 /* -- Parallelism -- */
