@@ -412,6 +412,17 @@ TEST(shortage, while_the_wal_is_moved)
     sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
 }
 
+/* The operator must not be advised to give up the WAL because its old place is empty. */
+TEST(shortage, while_the_wal_is_found_in_another_place)
+{
+    struct sim_disk *disk = life_begin(&(struct settings){.wal_path = "/old"}, 1);
+    append(0, 3);
+    shard_case_end(&life);
+    CHECK_INT(disk_rename(disk, "/old", "/new"), 0);
+
+    sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
+}
+
 /* A directory that the start has created again must be synced, and known to have been lost. */
 TEST(shortage, while_a_lost_directory_is_synced)
 {

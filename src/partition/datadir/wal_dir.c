@@ -338,17 +338,22 @@ static enum pyr_err claim_wal_dir(struct dir *dir,
 
 /* -- Opening and closing -- */
 
-/* Return whether @path is where the WAL of @dir is. An operator may have copied the WAL directory,
- * or mounted it elsewhere. */
-static bool is_current_place(const struct dir *dir, const char *path)
+/* Find out whether @path is where the WAL of @dir is. An operator may have copied the WAL
+ * directory, or mounted it elsewhere. Fails only in a shortage. */
+static enum pyr_err check_place(const struct dir *dir,
+                                const char *path,
+                                bool *ret_is_current,
+                                struct pyr_error *reterr)
 {
     struct wal_marker marker;
 
-    if (strcmp(path, dir->wal_dir.path) == 0) {
-        return true;
+    *ret_is_current = strcmp(path, dir->wal_dir.path) == 0;
+    if (*ret_is_current || !dir_has_wal_dir(dir) || path[0] == '\0') {
+        return PYR_OK;
     }
-    return dir_has_wal_dir(dir) && path[0] != '\0' &&
-           read_wal_marker(dir->io, path, &marker, NULL) == PYR_OK && has_current_id(&marker, dir);
+    enum pyr_err err = read_wal_marker(dir->io, path, &marker, reterr);
+    *ret_is_current = err == PYR_OK && has_current_id(&marker, dir);
+    return err_is_shortage(err) ? err : PYR_OK;
 }
 
 static enum pyr_err prepare_move(struct dir *dir,
@@ -400,7 +405,9 @@ enum pyr_err wal_dir_open(struct dir *dir,
     if (path[0] != '\0') {
         TRY(check_wal_path(dir->io, path, reterr));
     }
-    if (!is_current_place(dir, path)) {
+    bool is_current = false;
+    TRY(check_place(dir, path, &is_current, reterr));
+    if (!is_current) {
         TRY(prepare_move(dir, loop, options, reterr));
     } else if (dir_has_wal_dir(dir)) {
         (void)snprintf(dir->wal_dir.path, sizeof dir->wal_dir.path, "%s", path);
