@@ -279,8 +279,16 @@ static enum pyr_err read_batches(struct live_log *live,
     return PYR_OK;
 }
 
-/* Return whether @live has read all that its current segment must have. */
-static bool is_segment_complete(const struct live_log *live)
+static enum pyr_err report_damage(const struct live_log *live, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "the records in '%.100s' cannot be read from offset %" PRId64
+                   " on; " RECOVER_ADVICE,
+                   live->dir, live->offset);
+}
+
+/* Check that @live has read all that its current segment must have. */
+static enum pyr_err check_segment_end(const struct live_log *live, struct pyr_error *reterr)
 {
     const struct live_segment *segment = &live->segments[live->segment_next];
     const struct segment_identity identity = {live->log->id, segment->offset_base};
@@ -288,23 +296,21 @@ static bool is_segment_complete(const struct live_log *live)
     struct segment_info info = {0};
 
     if (live->segment_next + 1 == live->segment_count) {
-        return true; /* Its end is checked against the copy of the WAL. */
+        return PYR_OK; /* Its end is checked against the copy of the WAL. */
     }
     if (live->offset == segment[1].offset_base) {
-        return true;
+        return PYR_OK;
+    }
+    if (live->position != segment->bytes) {
+        return report_damage(live, reterr);
     }
     /* The compaction of version 0.4.0 could remove the last offsets of a segment. */
-    return live->position == segment->bytes &&
-           segment_probe(live->offline.io, live->dir, &identity, &status, &info, NULL) == PYR_OK &&
-           info.is_cleaned;
-}
-
-static enum pyr_err report_damage(const struct live_log *live, struct pyr_error *reterr)
-{
-    return err_set(reterr, PYR_ERR_CORRUPT,
-                   "the records in '%.100s' cannot be read from offset %" PRId64
-                   " on; " RECOVER_ADVICE,
-                   live->dir, live->offset);
+    enum pyr_err err =
+        segment_probe(live->offline.io, live->dir, &identity, &status, &info, reterr);
+    if (err_is_shortage(err)) {
+        return err;
+    }
+    return err == PYR_OK && info.is_cleaned ? PYR_OK : report_damage(live, reterr);
 }
 
 enum pyr_err live_log_next(struct live_log *live,
@@ -325,9 +331,7 @@ enum pyr_err live_log_next(struct live_log *live,
         if (ret_batches->count > 0) {
             return PYR_OK;
         }
-        if (!is_segment_complete(live)) {
-            return report_damage(live, reterr);
-        }
+        TRY(check_segment_end(live, reterr));
         live->segment_next++;
         live->position = 0;
     }

@@ -2,15 +2,20 @@
 /*
  * Tests how partition/offline/live_log.c handles failures while another process has the store open.
  */
+#include <errno.h>
+
 #include "fault/shard_case.h"
 #include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/offline/live_log.h"
+#include "record/batch.h"
 #include "segment/writer.h"
+#include "sim/io/damage.h"
 #include "sim/io/sweep.h"
 
-#define LOG_PATH "/data/orders-0"
+#define LOG_PATH      "/data/orders-0"
+#define FIRST_SEGMENT LOG_PATH "/00000000000000000000.log"
 
 static struct shard_fixture life;
 static struct sim *reader;
@@ -32,17 +37,26 @@ static void end(void)
     shard_case_destroy(&life);
 }
 
+static enum pyr_err read_rest(struct live_log *live, struct pyr_error *reterr)
+{
+    struct bytes batches = {0};
+
+    do {
+        TRY(live_log_next(live, &batches, reterr));
+    } while (batches.count > 0);
+    return PYR_OK;
+}
+
 /* Read the log, and check that it is complete unless an error is returned. */
 static enum pyr_err read_all(struct pyr_error *reterr)
 {
     struct live_log live = {0};
-    struct bytes batches = {0};
 
     enum pyr_err err = live_log_open(&live, sim_io(reader), "/data", shard_case_name(0), reterr);
-    for (bool has_more = true; err == PYR_OK && has_more; has_more = batches.count > 0) {
-        err = live_log_next(&live, &batches, reterr);
+    if (err == PYR_OK) {
+        err = read_rest(&live, reterr);
     }
-    CHECK(err != PYR_OK || live.offset == 20);
+    CHECK(err != PYR_OK || live.offset == life.logs[0]->offset_end);
     live_log_close(&live);
     return err;
 }
@@ -57,11 +71,38 @@ TEST(live_log, reports_a_shortage_as_such)
         sim_sweep_arm(&sweep, reader);
         enum pyr_err err = read_all(&error);
         sim_sweep_disarm(&sweep, reader);
-        if (err != PYR_OK && !err_is_shortage(err)) {
-            fail_msg("%s %d: %s", sweep.name, (int)sweep.nth, error.message);
-        }
+        CHECK_TEXT(err == PYR_OK || err_is_shortage(err) ? "" : error.message, "");
     }
 
+    end();
+}
+
+/* Like begin(), with several segments. Return the size of the first batch. */
+static int64_t begin_long(void)
+{
+    begin();
+    shard_case_fill(&life, 0, 12);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    const struct bytes_mut file = sim_damage_read(life.disk, FIRST_SEGMENT);
+    const int64_t bytes = batch_header_of((struct bytes){file.data, file.count}).bytes;
+    free(file.data);
+    return bytes;
+}
+
+/* Only a compacted segment may end before the next one begins, and its index says which it is. */
+TEST(live_log, reports_a_short_segment_as_damaged_only_if_it_can_read_the_index)
+{
+    struct live_log live = {0};
+    int64_t batch_bytes = begin_long();
+    CHECK(sim_disk_truncate(life.disk, FIRST_SEGMENT, batch_bytes));
+    CHECK_INT(live_log_open(&live, sim_io(reader), "/data", shard_case_name(0), NULL), PYR_OK);
+    sim_fault_add(reader, &(struct sim_fault){.kind = SIM_OPEN, .error = EMFILE});
+
+    CHECK_INT(read_rest(&live, NULL), PYR_ERR_NO_FILES);
+    CHECK_INT(read_rest(&live, NULL), PYR_ERR_CORRUPT);
+
+    CHECK_INT(live.offset, 10);
+    live_log_close(&live);
     end();
 }
 
