@@ -84,9 +84,9 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         return PYR_OK;
     }
     /* Read a placeholder for lost records only from a segment, where the read reports the loss.
-     * From the cache, it would look like an empty batch (HOL-2). */
-    bool may_meet_gap =
-        offset < partition->cached_gap_end && partition->cached_gap_end <= offset_end;
+     * From the cache, it would look like an empty batch (HOL-2). Even if the newest placeholder
+     * is not committed, an earlier one may be. */
+    bool may_meet_gap = offset < partition->cached_gap_end;
     if (may_meet_gap && offset >= partition->offset_written) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is recording a loss of records; retry",
                        partition->name);

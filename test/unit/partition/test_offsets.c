@@ -8,6 +8,7 @@
 #include "lib/case.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
+#include "record/batch.h"
 #include "record/control.h"
 
 enum { OFFSETS_MAX = 8000, VALUE_BYTES = 60 };
@@ -206,6 +207,33 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
 
     CHECK(loaded_count > 10);
     CHECK(blocked_count > 0); /* After a load has failed, a job thread reads again. */
+    shard_case_destroy(&life);
+}
+
+/* HOL-2: from the cache, the reader would get an empty batch, and never learn of the loss. */
+TEST(partition_view, has_no_cached_placeholder_while_a_later_one_is_uncommitted)
+{
+    struct partition_view view;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+    struct partition *log = shard_case_open_replica(&life);
+    CHECK_INT(partition_promise(log, 1025, NULL), PYR_OK);
+    for (int64_t offset = 0; offset < 10; offset += 5) {
+        uint8_t data[BATCH_HEADER_BYTES];
+        batch_build_lost(&(struct batch_lost){offset, .offset_count = 5, .epoch = 1025}, data);
+        CHECK_INT(partition_append_follower(log, (struct bytes){data, sizeof data}, 0, &(size_t){0},
+                                            NULL),
+                  PYR_OK);
+    }
+    CHECK_INT(partition_commit_to(log, 5, NULL), PYR_OK);
+
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_ERR_BUSY);
+    shard_case_run(&life, 100);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+
+    CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
+    partition_view_release(log, &view);
+    CHECK_INT(partition_view_acquire(log, 6, &(struct cache_cursor){0}, &view, NULL),
+              PYR_ERR_OUT_OF_RANGE);
     shard_case_destroy(&life);
 }
 
