@@ -86,6 +86,9 @@
 /* Batches per shard that may wait for the WAL. Further appends are blocked. */
 #define SHARD_PENDING_MAX 65536
 
+/* Size of the payload of the WAL entry that resets a log: a digest, a time and a count. */
+#define RESET_PAYLOAD_BYTES 24
+
 /* A log's cached data is flushed to its segment once it reaches the target size. The other two
  * constants limit the bytes and buffers of one flush. */
 #define FLUSH_BYTES_TARGET ((size_t)(1 * MIB))

@@ -20,8 +20,6 @@
 #include "partition/state/state.h"
 #include "segment/repair/install.h"
 
-enum { RESTART_BYTES = 24 };
-
 /* -- Reset steps shared with crash recovery -- */
 
 /* Drop the cached batches of @partition, and make @head its new log end. The segment files must
@@ -94,7 +92,7 @@ enum pyr_err partition_reset(struct partition *partition,
     ASSERT(head->epoch <= partition->epoch); /* PAR-8 */
 
     TRY(partition_reset_check(partition, reterr));
-    uint8_t payload[RESTART_BYTES];
+    uint8_t payload[RESET_PAYLOAD_BYTES];
     put_le64(payload, head->digest);
     put_le64(payload + 8, (uint64_t)head->clock_ms);
     put_le64(payload + 16, (uint64_t)head->internal_count);
@@ -147,7 +145,7 @@ enum pyr_err reset_replay(struct partition *partition,
                           struct pyr_error *reterr)
 {
     struct bytes payload = entry->parts[0];
-    if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {
+    if (payload.count != RESET_PAYLOAD_BYTES || entry->offset < partition->offset_committed) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': a WAL entry says to restart the log at offset %" PRId64
                        ", but records are committed up to offset %" PRId64,

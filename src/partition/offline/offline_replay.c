@@ -13,6 +13,7 @@
 #include "base/endian.h"
 #include "io/grow.h"
 #include "partition/offline/offline.h"
+#include "partition/partition_limits.h"
 #include "partition/recovery/replay_rules.h"
 
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
@@ -191,14 +192,18 @@ static enum pyr_err apply_reset(struct offline_log *log,
                                 struct pyr_error *reterr)
 {
     struct bytes payload = entry->parts[0];
-    int64_t internal_count = payload.count >= 24 ? (int64_t)get_le64(payload.data + 16) : 0;
+    if (payload.count != RESET_PAYLOAD_BYTES || entry->offset < log->offset_committed) {
+        log->has_gap = true; /* Recovery refuses such an entry. */
+        return PYR_OK;
+    }
+    int64_t internal_count = (int64_t)get_le64(payload.data + 16);
     const struct log_state state = {.is_replicated = true,
                                     .offset_start = entry->offset,
                                     .record_start = {entry->offset - internal_count},
                                     .offset_end = entry->offset,
                                     .internal_count = internal_count,
                                     .epoch_last = entry->epoch,
-                                    .digest = payload.count >= 8 ? get_le64(payload.data) : 0};
+                                    .digest = get_le64(payload.data)};
     return restart_at(log, &state, reterr);
 }
 

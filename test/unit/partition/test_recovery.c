@@ -102,14 +102,14 @@ static size_t build_batch(struct bytes_mut space, bool is_continued)
     return builder_seal(&builder, &stamp).count;
 }
 
-/* Return what the offline tools find for log 0 on @disk. Its pointers are invalid. */
-static struct offline_log inspect_log(struct sim_disk *disk)
+/* Return what the offline tools find for the log @name on @disk. Its pointers are invalid. */
+static struct offline_log inspect_log(struct sim_disk *disk, const char *name)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct offline offline;
 
     CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    const struct offline_log log = *offline_log_find(&offline, shard_case_name(0), NULL);
+    const struct offline_log log = *offline_log_find(&offline, name, NULL);
     offline_close(&offline);
     sim_destroy(sim);
     return log;
@@ -142,7 +142,7 @@ TEST(recovery, refuses_an_append_that_does_not_continue_the_log)
         entry.parts[1] = (struct bytes){space + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
         entry.checked_bytes = BATCH_HEADER_BYTES;
         write_entry_and_crash(&life, &entry);
-        CHECK(inspect_log(disk).has_gap);
+        CHECK(inspect_log(disk, shard_case_name(0)).has_gap);
 
         enum pyr_err err = open_store(&life, disk, 0);
 
@@ -152,20 +152,30 @@ TEST(recovery, refuses_an_append_that_does_not_continue_the_log)
     }
 }
 
-TEST(recovery, refuses_a_reset_without_its_payload)
+/* The offline tools must notice what recovery refuses. */
+TEST(recovery, refuses_a_reset_without_its_payload_or_below_the_commit_offset)
 {
-    struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life;
-    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
-    const struct wal_entry entry =
-        entry_above(shard_case_open_replica(&life), WAL_ENTRY_RESTART, 9);
-    write_entry_and_crash(&life, &entry);
+    static const uint8_t payload[24];
 
-    enum pyr_err err = open_store(&life, disk, 0);
+    for (size_t has_payload = 0; has_payload < 2; has_payload++) {
+        struct shard_fixture life;
+        shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+        struct partition *replica = shard_case_open_replica(&life);
+        shard_case_follow_clock(replica, 1025, 1);
+        CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
+        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        struct wal_entry entry = entry_above(replica, WAL_ENTRY_RESTART, has_payload ? 0 : 9);
+        entry.parts[0] = (struct bytes){payload, has_payload * sizeof payload};
+        entry.checked_bytes = (uint32_t)entry.parts[0].count;
+        write_entry_and_crash(&life, &entry);
+        CHECK(inspect_log(life.disk, "replica-0").has_gap);
 
-    CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "restart the log at offset 9") != NULL);
-    shard_case_destroy(&life);
+        enum pyr_err err = open_store(&life, life.disk, 0);
+
+        CHECK_INT(err, PYR_ERR_CORRUPT);
+        CHECK(strstr(life.error.message, "restart the log at offset") != NULL);
+        shard_case_destroy(&life);
+    }
 }
 
 /* The offline tools must notice what recovery refuses. */
@@ -269,7 +279,7 @@ TEST(recovery, finds_each_batch_of_an_atomic_append)
     wal_cursor_close(&cursor);
     shard_case_crash(&life);
 
-    const struct offline_log log = inspect_log(disk);
+    const struct offline_log log = inspect_log(disk, shard_case_name(0));
     CHECK(!log.has_gap);
     CHECK_INT(log.batch_count, BATCHES + 1);
     CHECK_INT(log.offset_end, BATCHES + 1);
