@@ -446,6 +446,22 @@ TEST(shortage, while_a_lost_directory_is_synced)
     sim_disk_destroy(disk);
 }
 
+/* The offline tools would report the segment as missing. */
+TEST(shortage, while_the_segments_are_listed)
+{
+    struct offline offline;
+    struct sim_disk *disk = life_begin(&(struct settings){0}, 1);
+    append(0, 3);
+    shard_case_end(&life);
+    life_init(disk, &(struct settings){0});
+    sim_fault_add(life.sim, &(struct sim_fault){SIM_STAT, SEGMENT_PATH ".log", .error = ENOMEM});
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_NO_MEMORY);
+
+    shard_case_destroy(&life);
+    CHECK_INT(life.allocations_live, 0);
+}
+
 /* -- After the start -- */
 
 TEST(shortage, while_a_shard_is_saved_is_transient)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/offline/offline.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -70,20 +71,26 @@ static enum pyr_err log_count_segments(struct offline *offline,
         io_entries_free(offline->io, &entries);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the segments");
     }
-    for (size_t index = 0; index < entries.count; index++) {
+    int error = 0;
+    for (size_t index = 0; index < entries.count && error != ENOMEM; index++) {
         int64_t base =
             segment_name_base(entries.rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+        if (base < 0) {
+            continue;
+        }
         char file[PATH_BYTES_MAX];
         struct io_stat stat;
-        if (base >= 0 && segment_path_try_join(file, path, entries.rows[index].name) &&
-            io_stat(offline->io, file, &stat) == 0) {
+        segment_log_path(file, path, base);
+        error = io_stat(offline->io, file, &stat);
+        if (error == 0) {
             ASSERT(stat.bytes >= 0);
             log->bases[log->segments++] = base; /* Entries are sorted by name. */
             log->bytes += (uint64_t)stat.bytes;
         }
     }
     io_entries_free(offline->io, &entries);
-    return PYR_OK;
+    /* After any other error, the segment counts as missing. */
+    return err_check_errno(reterr, error == ENOMEM ? error : 0, "list the segments in '%s'", path);
 }
 
 /* Load deleted.state, the file that saves a log's state when the log is deleted, from the log
