@@ -78,7 +78,7 @@ static enum pyr_err log_create(struct shard *shard,
         struct shard_report report = {0};
         err = log_load_now(shard, &state, &report, ret_partition, reterr);
     }
-    if (err != PYR_OK && is_own && !logs_find_by_name(shard, name)) {
+    if (err != PYR_OK && is_own) {
         log_undo_create(shard, name);
     }
     return err;

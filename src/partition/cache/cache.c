@@ -185,7 +185,8 @@ void cache_follow_budget(struct cache *cache)
     }
     uint64_t allowed = budget_cache_bytes(cache->io, charge_spare_bytes(cache));
     if (spare > allowed) {
-        while (cache->bytes_evictable > allowed && cache_evict_one(cache)) {
+        while (cache->bytes_evictable > allowed) {
+            (void)cache_evict_one(cache);
         }
         cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
         arena_trim(&cache->arenas, allowed - MIN(allowed, cache->bytes_evictable));
@@ -372,11 +373,11 @@ static void mark_add(struct cache_chunk *chunk)
 {
     ASSERT(chunk->offset_end >= chunk->offset_first);
     ASSERT(chunk->mark_count <= CACHE_MARKS_MAX);
+    ASSERT(chunk->bytes_used <= UINT32_MAX);
 
     size_t due = (chunk->mark_count + 1) * (chunk->bytes_max / (CACHE_MARKS_MAX + 1));
     int64_t records = chunk->offset_end - chunk->offset_first;
-    if (chunk->mark_count < CACHE_MARKS_MAX && chunk->bytes_used >= due &&
-        chunk->bytes_used <= UINT32_MAX && records <= UINT32_MAX) {
+    if (chunk->mark_count < CACHE_MARKS_MAX && chunk->bytes_used >= due && records <= UINT32_MAX) {
         chunk->marks[chunk->mark_count++] =
             (struct cache_mark){(uint32_t)chunk->bytes_used, (uint32_t)records,
                                 (uint32_t)(chunk->log->internal_count - chunk->internal_first)};

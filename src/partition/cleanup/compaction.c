@@ -205,6 +205,7 @@ static bool purge_is_worth_it(const struct partition *partition, int64_t horizon
  * compaction. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
+    ASSERT(partition->options.is_compacted);
     ASSERT(partition->cleaned.keyless_end <= partition->offset_committed);
 
     int64_t done = MIN(end, partition->cleaned.keyless_end);
@@ -213,7 +214,7 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     /* Number of records in the log. This overestimates if compaction dropped some before the last
      * restart. */
     int64_t held = had - (int64_t)partition->compaction.records_dropped;
-    return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
+    return done > before && 2 * (done - before) >= held;
 }
 
 /* Return whether the last compaction did not finish, and one up to @limit can repeat it. */
@@ -394,7 +395,9 @@ static void compaction_end(struct partition *partition, bool is_done)
  * now. */
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
-    if (!partition->compaction.job || partition->works[WORK_COMPACT]) {
+    ASSERT(partition->compaction.job);
+
+    if (partition->works[WORK_COMPACT]) {
         return false;
     }
     compaction_charge(partition);

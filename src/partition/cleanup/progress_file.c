@@ -100,7 +100,7 @@ void progress_file_load(struct shard *shard)
     /* The progress file records when logs were deleted. Until it has been read successfully, assume
      * that it has a stale entry for a log that was restored after its deletion (NTE-1). */
     shard->progress_file.may_list_live_logs = shard->progress_file.may_exist;
-    if (body.count >= FILE_BYTES_MIN && body_is_valid((struct bytes){body.data, body.count})) {
+    if (body_is_valid((struct bytes){body.data, body.count})) {
         progress_file_decode(shard, (struct bytes){body.data, body.count - PROGRESS_CRC_BYTES});
     }
     io_free(io, body.data);

@@ -117,11 +117,9 @@ static enum pyr_err state_decode(struct bytes body,
                                  const struct log_id *id,
                                  struct log_state *ret_state)
 {
-    struct bytes rows = {body.data,
-                         body.count >= TRASH_CRC_BYTES ? body.count - TRASH_CRC_BYTES : 0};
-    if (rows.count == 0 || get_le32(body.data + rows.count) != checksum_crc32c(0, rows)) {
-        return PYR_ERR_CORRUPT;
-    }
+    ASSERT(body.count > TRASH_CRC_BYTES); /* state_file_read() has verified the checksum. */
+
+    const struct bytes rows = {body.data, body.count - TRASH_CRC_BYTES};
     uint32_t count = 0;
     size_t position = checkpoint_header_bytes();
     TRY(checkpoint_header_decode(rows, &count, NULL));
@@ -425,8 +423,7 @@ static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
         io_shrink(clear->io, &clear->shrinking, step_bytes);
         return 0;
     }
-    for (int64_t left = step_bytes;
-         left > 0 && !clear->shrinking && clear->entry_next < clear->entries.count;) {
+    for (int64_t left = step_bytes; left > 0 && clear->entry_next < clear->entries.count;) {
         const struct io_entry *entry = &clear->entries.rows[clear->entry_next++];
         char path[PATH_BYTES_MAX];
         struct io_stat stat;

@@ -161,6 +161,8 @@ static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
 {
+    ASSERT(!orphan->is_known);
+
     orphan->is_known = true;
     if (logs_find(shard, &orphan->id)) { /* PAR-6 */
         report->quarantined++;
@@ -241,7 +243,7 @@ enum pyr_err orphans_find(struct shard *shard,
     TRY(err);
     for (size_t index = 0; index < shard->orphans.count; index++) {
         struct shard_orphan *orphan = &shard->orphans.rows[index];
-        if (orphan->has_state && !orphan->is_known) {
+        if (orphan->has_state) {
             TRY(orphan_restore(shard, orphan, report, reterr));
         }
     }

@@ -49,7 +49,7 @@ static enum pyr_err cache_reserve_forced(struct partition *partition,
 {
     struct cache *cache = &partition->shard->cache;
     enum pyr_err err = cache_reserve(cache, &partition->cached, bytes, ret_space);
-    while (err == PYR_ERR_BUSY && cache->bytes_max < UINT64_MAX / 2) {
+    while (err == PYR_ERR_BUSY) {
         cache->bytes_max += bytes + CACHE_CHUNK_BYTES_MIN;
         err = cache_reserve(cache, &partition->cached, bytes, ret_space);
     }
@@ -513,11 +513,10 @@ static enum pyr_err recover_entry(struct shard *shard,
                                   struct pyr_error *reterr)
 {
     ASSERT(entry->position < entry->position_end);
+    ASSERT(entry->entry.kind != WAL_ENTRY_CHECKPOINT);
 
     struct partition *partition = NULL;
-    if (entry->entry.kind != WAL_ENTRY_CHECKPOINT) {
-        TRY(recover_log(shard, entry, report, &partition, reterr));
-    }
+    TRY(recover_log(shard, entry, report, &partition, reterr));
     if (!partition) {
         return PYR_OK;
     }
