@@ -447,6 +447,13 @@ static bool clear_has_files(const struct deleted_clear *clear)
     return clear->shrinking || clear->entry_next < clear->entries.count;
 }
 
+/* Return whether the directory no longer exists. An earlier attempt may have failed only in its
+ * last sync, or an operator may have removed it. */
+static bool clear_is_gone(const struct deleted_clear *clear)
+{
+    return io_stat(clear->io, clear->path, &(struct io_stat){0}) == ENOENT;
+}
+
 /* Remove about @step_bytes more of a deleted log's directory. The files go in an order that is safe
  * if a crash interrupts the removal. */
 static enum pyr_err clear_step(struct deleted_clear *clear,
@@ -456,6 +463,9 @@ static enum pyr_err clear_step(struct deleted_clear *clear,
     const char *path = clear->path;
 
     if (!clear->is_listed) {
+        if (clear_is_gone(clear)) {
+            return io_dir_sync(clear->io, clear->parent->path, reterr);
+        }
         TRY(clear_begin(clear, reterr));
         clear->is_listed = true;
     }
@@ -493,7 +503,7 @@ static void trash_quarantine_run(struct work *work)
     enum pyr_err err =
         deleted_state_read(clear->io, clear->path, &deleted->id, &body, &state, NULL);
     io_free(clear->io, body.data);
-    if (clear->is_listed || (err == PYR_OK && state.offset_end == 0)) {
+    if (clear->is_listed || clear_is_gone(clear) || (err == PYR_OK && state.offset_end == 0)) {
         trash_remove_run(work);
         return;
     }
