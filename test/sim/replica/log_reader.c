@@ -79,7 +79,8 @@ static bool segment_visit(struct walk_state *walk)
         partition_report_damage(partition, offset); /* Report it, as a real reader would. */
         return false;
     }
-    if (err == PYR_ERR_BUSY && segment_log_is_installing(partition->segments)) {
+    if (err == PYR_ERR_BUSY &&
+        (segment_log_is_installing(partition->segments) || offset < partition->cached_gap_end)) {
         return false; /* A real reader would retry. */
     }
     if (err != PYR_OK || (is_good && walk->offset == offset)) {
