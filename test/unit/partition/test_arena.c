@@ -340,3 +340,22 @@ TEST(arena_grow, changes_nothing_when_out_of_memory)
     arena_deinit(&arenas);
     io_destroy(io);
 }
+
+TEST(arena_prefault, passes_larger_blocks_that_are_paged_in)
+{
+    struct io *io = case_io();
+    struct arenas arenas;
+    arena_init(&arenas, io, 4 * UNIT);
+    CHECK(arena_grow(&arenas, 4 * UNIT));
+    struct arena_block *used = arena_alloc(&arenas, UNIT, UNIT);
+    arena_free(&arenas, arena_alloc(&arenas, 2 * UNIT, 2 * UNIT), 2 * UNIT);
+
+    struct arena_block *cold = arena_prefault_start(&arenas);
+
+    CHECK_INT(cold->bytes, UNIT);
+    arena_prefault_finish(&arenas, cold);
+    CHECK_INT(arenas.bytes_cold, 0);
+    arena_free(&arenas, used, 0);
+    arena_deinit(&arenas);
+    io_destroy(io);
+}

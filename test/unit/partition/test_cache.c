@@ -374,3 +374,68 @@ TEST(cache_chunk_slice, ignores_a_stale_cursor)
         teardown(&fixture);
     }
 }
+
+TEST(cache_unreserve, does_nothing_without_a_reservation)
+{
+    struct fixture fixture;
+    setup(&fixture, 64 * KIB);
+
+    cache_unreserve(&fixture.cache, &fixture.log);
+    put_range(&fixture, 100, 0, 1);
+    cache_unreserve(&fixture.cache, &fixture.log);
+
+    CHECK_INT(fixture.log.bytes_unwritten, 100);
+    teardown(&fixture);
+}
+
+TEST(cache_truncate, passes_the_empty_chunk_of_a_rejected_append)
+{
+    struct fixture fixture;
+    setup(&fixture, 64 * KIB);
+    put_range(&fixture, 100, 0, 2);
+    CHECK_INT(cache_reserve(&fixture.cache, &fixture.log, 8 * KIB, &(struct bytes_mut){0}), PYR_OK);
+    cache_unreserve(&fixture.cache, &fixture.log);
+
+    cache_truncate(&fixture.cache, &fixture.log, 1);
+
+    CHECK_INT(fixture.log.last->offset_end, 1);
+    CHECK_INT(fixture.log.bytes_unwritten, 100);
+    teardown(&fixture);
+}
+
+/* CCH-6: the unused half of an arena counts too. Only one batch may exceed the bound. */
+TEST(cache_reserve, counts_unused_arena_memory_against_small_chunks)
+{
+    struct fixture fixture;
+    struct cache *cache = &fixture.cache;
+    setup(&fixture, 16 * MIB);
+    put_range(&fixture, MIB, 0, 1);
+    CHECK_INT(cache_footprint(cache), 2 * MIB);
+    cache->bytes_max = 2 * MIB;
+    cache->free_bytes_max = 0;
+
+    CHECK(batch_put(cache, &fixture.other, 4096, 0));
+    CHECK(!batch_put(cache, &fixture.other, 4096, 1));
+    cache_mark_written(cache, &fixture.other, 4096);
+    CHECK(batch_put(cache, &fixture.other, 4096, 1));
+
+    CHECK_INT(cache_first(&fixture.other), 1);
+    teardown(&fixture);
+}
+
+/* CCH-1 */
+TEST(cache_reserve_excess, admits_one_batch_to_a_full_cache_without_arenas)
+{
+    struct fixture fixture;
+    struct cache *cache = &fixture.cache;
+    struct bytes_mut space;
+    setup(&fixture, 2 * MIB);
+    cache->free_bytes_max = 0;
+    put_range(&fixture, 2 * MIB, 0, 1);
+
+    CHECK_INT(cache_reserve_excess(cache, &fixture.other, 2 * MIB, &space), PYR_OK);
+    CHECK_INT(cache_reserve_excess(cache, &fixture.log, 100, &space), PYR_ERR_BUSY);
+
+    cache_unreserve(cache, &fixture.other);
+    teardown(&fixture);
+}
