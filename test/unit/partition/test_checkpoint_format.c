@@ -163,6 +163,8 @@ TEST(checkpoint_entry, rejects_impossible_boundaries_and_spans)
         {.record_start = {-1}},
         {.internal_count = -1},
         {.tier_mark = {.phase = 1, .start = -1}},
+        {.purged_to = 2, .purged_marker_span = 1, .retaining_marker_span = -1},
+        {.is_inline = true, .is_replicated = true, .segment_position = 3, .tail = {peer_acks, 3}},
         {.is_inline = true},
         {.is_inline = true, .is_replicated = true, .offset_end = 1},
     };
@@ -249,6 +251,57 @@ TEST(checkpoint_entry, includes_uncommitted_batches)
     CHECK_INT(memcmp(got.cached.data, batch, sizeof batch), 0);
 }
 
+/* The entry's size must agree with the sizes and flags of its fields, and a log needs a name. */
+TEST(checkpoint_entry, refuses_every_wrong_size_and_an_empty_name)
+{
+    uint8_t entry[BODY_BYTES] = {0};
+    const struct bytes body = {entry, sizeof entry};
+    struct log_state state = state_sample();
+    const size_t bytes = checkpoint_entry_encode(entry, &state);
+
+    for (uint32_t count = 0; count < bytes + 4; count++) {
+        put_le32(entry, count);
+        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL),
+                  count == bytes ? PYR_OK : PYR_ERR_CORRUPT);
+    }
+    (void)checkpoint_entry_encode(entry, &(struct log_state){0});
+    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL), PYR_ERR_CORRUPT);
+}
+
+/* The name is copied into an array. */
+TEST(checkpoint_entry, refuses_a_name_that_is_too_long)
+{
+    enum { NAME_SIZE_POSITION = 92 };
+
+    uint8_t entry[BODY_BYTES] = {0};
+    struct log_state state = {.name = "x"};
+    const size_t bytes = checkpoint_entry_encode(entry, &state) - 1;
+
+    for (uint16_t count = LOG_NAME_BYTES_MAX - 1; count <= LOG_NAME_BYTES_MAX; count++) {
+        put_le32(entry, (uint32_t)bytes + count);
+        put_le16(entry + NAME_SIZE_POSITION, count);
+        CHECK_INT(checkpoint_entry_decode((struct bytes){entry, sizeof entry}, &(size_t){0}, &state,
+                                          NULL),
+                  count < LOG_NAME_BYTES_MAX ? PYR_OK : PYR_ERR_CORRUPT);
+    }
+}
+
+/* A truncated copy would make recovery overwrite a correct partition.metadata. */
+TEST(checkpoint_entry, omits_an_assignment_epoch_that_does_not_fit)
+{
+    for (uint32_t epoch = (1 << 24) - 1; epoch <= 1 << 24; epoch++) {
+        uint8_t entry[BODY_BYTES];
+        struct log_state state = {.name = "x",
+                                  .has_assignment_epoch = true,
+                                  .assignment_epoch = epoch};
+        const struct bytes body = {entry, checkpoint_entry_encode(entry, &state)};
+
+        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL), PYR_OK);
+
+        CHECK_INT(state.has_assignment_epoch, epoch < 1 << 24);
+    }
+}
+
 TEST(checkpoint_header, refuses_a_newer_version_by_number)
 {
     uint8_t body[BODY_BYTES];
@@ -273,4 +326,6 @@ TEST(checkpoint_header, refuses_a_wrong_magic_number)
     body[0] ^= 1;
 
     CHECK_INT(checkpoint_header_decode((struct bytes){body, bytes}, &count, NULL), PYR_ERR_CORRUPT);
+    body[0] ^= 1;
+    CHECK_INT(checkpoint_header_decode((struct bytes){body, 4}, &count, NULL), PYR_ERR_CORRUPT);
 }

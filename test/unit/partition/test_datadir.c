@@ -215,6 +215,7 @@ TEST(dir_check_embedded, refuses_the_directory_of_a_node)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;
+    CHECK(dir_check_embedded(fixture.io, fixture.path, NULL) != PYR_OK);
     CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
     CHECK_INT(dir_check_embedded(fixture.io, fixture.path, NULL), PYR_OK);
 
@@ -417,4 +418,60 @@ TEST(dir_open, remembers_that_a_store_predates_the_expiry_clock)
     CHECK(dir_predates_expiry_clock(&dir));
     dir_close(&dir);
     fixture_close(&fixture);
+}
+
+#define ID "00112233445566778899aabbccddeeff"
+#define MARKER_HEAD(version) \
+    "pyralog-store " version "\nstorage " ID "\nshards 1\nwal-generation 1\n"
+#define WAL_MARKER_HEAD MARKER_HEAD("3") "state ready\ncreated-by 0.5.0\n"
+
+TEST(dir_open, refuses_a_marker_that_lacks_a_required_line)
+{
+    static const char *const rows[] = {
+        MARKER_HEAD("2") "state ready\n", /* Valid. */
+        MARKER_HEAD("2"),
+        WAL_MARKER_HEAD "wal-dir wal\nwal-id " ID "\nwal-counter 1\n",
+        WAL_MARKER_HEAD "wal-dir /" ID ID ID ID ID ID ID ID "\nwal-id " ID "\nwal-counter 1\n",
+        WAL_MARKER_HEAD "wal-dir /wal\nwal-counter 1\n",
+        WAL_MARKER_HEAD "wal-dir /wal\nwal-id " ID "\n",
+    };
+    struct fixture fixture = fixture_open();
+    CHECK_INT(mkdir(fixture.path, 0700), 0);
+    file_write(fixture.path, DIR_NODE_NAME, "short"); /* The node reports this later. */
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        char text[DIR_MARKER_BYTES_MAX];
+        struct dir dir = {0};
+        (void)snprintf(text, sizeof text, "%s", rows[row]);
+        (void)marker_add_checksum(text);
+        file_write(fixture.path, "pyralog.store", text);
+        file_write(fixture.path, "pyralog.store.copy", text);
+
+        CHECK_INT(dir_try(&fixture, &dir, NULL), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+
+        CHECK(!dir_predates_expiry_clock(&dir));
+        dir_close(&dir);
+    }
+    fixture_close(&fixture);
+}
+
+TEST(marker, refuses_an_unfinished_line_and_bytes_after_its_checksum)
+{
+    char text[DIR_MARKER_BYTES_MAX] = "key value\n";
+    const size_t bytes = marker_add_checksum(text).count;
+
+    CHECK(marker_checksum_matches(text, bytes));
+    CHECK(!marker_checksum_matches(text, bytes + 1));
+    text[strlen("key value")] = '\0';
+    CHECK(!marker_line_value(&(char *){text}, "key"));
+}
+
+TEST(dir_is_log_name, refuses_a_name_that_is_too_long)
+{
+    char name[LOG_NAME_BYTES_MAX + 1] = {0};
+    memset(name, '0', LOG_NAME_BYTES_MAX);
+    name[5] = '-';
+
+    CHECK(dir_is_log_name(name + 1));
+    CHECK(!dir_is_log_name(name));
 }

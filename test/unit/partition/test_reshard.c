@@ -213,11 +213,22 @@ TEST(reshard_run, sets_the_count_of_an_unfinished_store)
 /* RSH-2: a file that a repair left in a WAL directory may be the only copy of its data. */
 TEST(reshard_remove_old_wals, removes_only_wal_files)
 {
+    static const char *const foreign[] = {
+        "/data/wal/x.0", "/data/wal/1.x",
+        "/data/wal/1.0000000000000000000000000000000000000000000000000000000000000000"};
     static struct shard_fixture life;
     struct sim_disk *disk = disk_with(2);
     open_store(&life, disk, 0);
     file_put(&life, "/data/wal/1.1/00000000.wal.damaged");
     file_put(&life, "/data/wal/notes");
+    CHECK_INT(io_create_dir(life.io, "/data/wal/0.0"), 0);
+    file_put(&life, "/data/wal/0.0/00000009.new");
+    file_put(&life, "/data/wal/1.0/notes");
+    file_put(&life, "/data/wal/1.0/notes.new");
+    file_put(&life, "/data/wal/1.1/other");
+    for (size_t index = 0; index < COUNT_OF(foreign); index++) {
+        CHECK_INT(io_create_dir(life.io, foreign[index]), 0);
+    }
     shard_case_end(&life);
 
     open_store(&life, disk, 3);
@@ -227,6 +238,11 @@ TEST(reshard_remove_old_wals, removes_only_wal_files)
     CHECK(!is_there(&life, "/data/wal/1.1/checkpoint"));
     CHECK(is_there(&life, "/data/wal/1.1/00000000.wal.damaged"));
     CHECK(is_there(&life, "/data/wal/notes"));
+    CHECK(!is_there(&life, "/data/wal/0.0"));
+    CHECK(is_there(&life, "/data/wal/1.1/other"));
+    for (size_t index = 0; index < COUNT_OF(foreign); index++) {
+        CHECK(is_there(&life, foreign[index]));
+    }
     CHECK(is_there(&life, "/data/wal/2.0/checkpoint"));
     shard_case_destroy(&life);
 }
@@ -274,6 +290,8 @@ TEST(reshard_run, keeps_the_size_of_the_wal_files_unless_it_is_set)
     CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, NULL), PYR_OK);
     const struct shard_options options = {.dir = &life.dir, .cache_bytes_max = CACHE_BYTES_MIN};
 
+    CHECK_INT(reshard_run(life.loop, &options, DIR_SHARDS_MAX + 1, &life.report, NULL),
+              PYR_ERR_INVALID);
     CHECK_INT(reshard_run(life.loop, &options, 2, &life.report, NULL), PYR_OK);
 
     shard_case_end(&life);

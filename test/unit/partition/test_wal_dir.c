@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/strbuf.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/datadir/ballast.h"
@@ -80,6 +81,74 @@ TEST(wal_dir, of_a_newer_version_is_refused)
 
     CHECK(!strstr(life.error.message, "--accept-loss"));
     CHECK_INT(try_offline(), PYR_ERR_VERSION);
+    shard_case_destroy(&life);
+}
+
+#define ID "00112233445566778899aabbccddeeff"
+
+TEST(wal_dir, whose_marker_lacks_a_line_is_refused)
+{
+    static const char *const lines[] = {"pyralog-waldir 1\n", "storage " ID "\n", "wal-id " ID "\n",
+                                        "wal-counter 2\n", "data-path-crc 0\n"};
+    begin();
+
+    for (size_t missing = 0; missing < COUNT_OF(lines); missing++) {
+        char text[DIR_MARKER_BYTES_MAX];
+        struct strbuf buffer = strbuf_of(text, sizeof text);
+        for (size_t index = 0; index < COUNT_OF(lines); index++) {
+            strbuf_format(&buffer, "%s", index == missing ? "" : lines[index]);
+        }
+        replace_marker(text);
+
+        expect_refusal(PYR_ERR_FOREIGN, "is damaged");
+
+        shard_case_end(&life);
+        life_init(life.disk);
+    }
+    shard_case_destroy(&life);
+}
+
+/* The path becomes a line of the marker file. */
+TEST(wal_dir, needs_a_short_absolute_path_on_one_line)
+{
+    static const char *const paths[] = {"wal", "/" ID ID ID ID ID ID ID ID, "/wal\nwal-id"};
+
+    for (size_t row = 0; row < COUNT_OF(paths); row++) {
+        life_init(sim_disk_create());
+        life.wal_path = paths[row];
+        expect_refusal(PYR_ERR_INVALID, "storage.wal.dir");
+        shard_case_destroy(&life);
+    }
+}
+
+/* A new node on a slow disk lowers its shard count before it has any WAL. */
+TEST(wal_dir, is_not_yet_moved_if_only_the_shard_count_changes)
+{
+    const struct dir_options options = {.path = "/data", .shards = 2, .wal_path = "/wal"};
+    life_init(sim_disk_create());
+    CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 8}, &life.loop), 0);
+    CHECK_INT(dir_open(life.loop, &options, &life.dir, NULL), PYR_OK);
+
+    CHECK_INT(dir_set_shards(&life.dir, 1, life.dir.wal_generation, NULL), PYR_OK);
+
+    CHECK(life.dir.is_moving_wal && !dir_has_wal_dir(&life.dir));
+    dir_close(&life.dir);
+    shard_case_destroy(&life);
+}
+
+TEST(wal_dir, without_the_files_of_a_shard_still_lets_the_checkpoint_be_read)
+{
+    struct offline offline;
+    begin();
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    shard_case_end(&life);
+    life_init(life.disk);
+    CHECK_INT(io_rename(life.io, "/wal/2.0", "/aside"), 0);
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+
+    CHECK_INT(offline.logs[0].offset_end, 10);
+    offline_close(&offline);
     shard_case_destroy(&life);
 }
 
@@ -180,13 +249,15 @@ TEST(wal_dir, start_releases_the_ballast_on_a_full_disk)
     end();
 }
 
-TEST(ballast, is_left_alone_if_it_cannot_be_opened)
+TEST(ballast, is_left_alone_if_it_cannot_be_opened_or_truncated)
 {
     begin();
     CHECK_INT(shard_case_open(&life), PYR_OK);
     ballast_resize(&life.dir, BLOCK_BYTES);
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_OPEN, .name = "ballast"});
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_TRUNCATE, .name = "ballast"});
 
+    ballast_resize(&life.dir, 0);
     ballast_resize(&life.dir, 0);
 
     CHECK_INT(ballast_bytes(&life.dir), BLOCK_BYTES);
