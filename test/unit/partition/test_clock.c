@@ -152,3 +152,21 @@ TEST(clock_replica, is_stored_exactly_in_each_segment)
     }
     shard_case_destroy(&life);
 }
+
+/* The checkpoint's copy of the last block may be stale, and no checksum covers a batch's offset. */
+TEST(clock_start, recognizes_only_a_segment_that_is_one_clock_record)
+{
+    struct partition *replica = replica_open(sim_disk_create(), 1);
+    shard_case_follow_clock(replica, 1025, 1);
+    CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+
+    for (int is_intact = 0; is_intact < 2; is_intact++) {
+        replica->clock.idle_end = 0;
+        replica->flush.tail[7] = !is_intact;
+        clock_start(replica);
+        clock_start(replica);
+        CHECK_INT(replica->clock.idle_end, is_intact);
+    }
+    shard_case_destroy(&life);
+}

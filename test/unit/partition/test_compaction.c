@@ -9,7 +9,9 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
+#include "partition/cleanup/internal.h"
 #include "partition/lifecycle.h"
+#include "partition/log/loss_scan.h"
 #include "partition/log/reader.h"
 #include "partition/shard/internal.h"
 #include "record/iterator.h"
@@ -475,4 +477,174 @@ TEST(compaction, stops_when_its_log_is_deleted)
 
         teardown(&life);
     }
+}
+
+/* -- Single decisions -- */
+
+TEST(compaction, limits_the_active_segment)
+{
+    static const struct {
+        uint64_t segment_age_ms;
+        uint64_t lag_ms;
+        bool is_hurried;
+        int64_t age_ms;
+    } rows[] = {{5000, 9000, false, 5000}, {9000, 5000, false, 5000}, {0, 100, true, 100}};
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){0});
+    log->options.segment_bytes = 0;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        log->options.segment_age_ms = rows[row].segment_age_ms;
+        log->options.compaction.max_compaction_lag_ms = rows[row].lag_ms;
+        life.shard->cleaner.hurry_end_ns = rows[row].is_hurried ? IO_TIME_NEVER : 0;
+
+        shard_compaction_step(life.shard, true);
+
+        CHECK_INT(log->segment_memory.limits.age_ms, rows[row].age_ms);
+        CHECK_INT(log->segment_memory.limits.bytes, SEGMENT_BYTES);
+    }
+    teardown(&life);
+}
+
+/* Return a log with compacted segments, which start with a tombstone that is being timed. */
+static struct partition *setup_compacted(struct shard_fixture *life)
+{
+    struct partition *log = setup(life, (struct pyr_compaction){.delete_retention_ms = HOUR_MS,
+                                                                .min_cleanable_dirty_ratio = 1});
+
+    (void)put(life, log, 0, true);
+    (void)put_keys(life, log, 1, 20);
+    (void)shard_case_idle(life, 60);
+    CHECK(log->compaction.retaining_to > 0);
+    return log;
+}
+
+/* Otherwise a purge would pass uncompacted records, or wait for a time far in the future. */
+TEST(compaction, times_tombstones_again_if_its_timer_is_impossible)
+{
+    for (int is_in_future = 0; is_in_future < 2; is_in_future++) {
+        struct shard_fixture life;
+        struct partition *log = setup_compacted(&life);
+        log->compaction.retaining_to = log->cleaned.end + !is_in_future;
+        log->compaction.retaining_since_ms += is_in_future * INT64_C(100) * (int64_t)HOUR_MS;
+
+        shard_compaction_step(life.shard, true);
+
+        CHECK_INT(log->compaction.retaining_to, log->cleaned.end);
+        CHECK_INT(log->compaction.retaining_since_ms, partition_now_ms(log));
+        CHECK_INT(log->cleaned.purge_wanted, 0);
+        teardown(&life);
+    }
+}
+
+TEST(compaction, does_not_start_for_a_log_that_must_wait)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_compacted(&life);
+    struct shard *shard = life.shard;
+    (void)put_keys(&life, log, 1, 20);
+    CHECK_INT(shard_save(shard, NULL), PYR_OK);
+
+    log->compaction.is_unfinished = true; /* But the limit has fallen below the compacted part. */
+    log->compaction_end = 1;
+    shard_compaction_step(shard, true);
+    CHECK(!log->compaction.job);
+    log->compaction.is_unfinished = false;
+    log->compaction_end = 0;
+
+    log->compaction.due_ns = 1; /* But its deletion has begun since. */
+    shard->cleaner.has_waiting = log->is_deleting = true;
+    shard_compaction_step(shard, false);
+    CHECK(!log->compaction.job);
+    log->is_deleting = false;
+
+    shard_hurry_compaction(shard); /* But the log rests after its last compaction. */
+    log->compaction.rest_ns = IO_TIME_NEVER;
+    shard_compaction_step(shard, true);
+    CHECK(!log->compaction.job);
+    log->compaction.rest_ns = 0;
+    shard_compaction_step(shard, true);
+    CHECK(log->compaction.job);
+    teardown(&life);
+}
+
+TEST(compaction, requests_a_checkpoint_in_order_to_drop_keyless_records)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_compacted(&life);
+    int64_t first = log->offset_end;
+    for (int count = 0; count < 60; count++) {
+        (void)put(&life, log, NO_KEY, false);
+    }
+
+    partition_drop_keyless(log, log->offset_committed);
+    (void)shard_case_idle(&life, 60);
+
+    CHECK(!is_readable(log, first));
+    teardown(&life);
+}
+
+/* An embedded table would wait forever. */
+TEST(compaction, is_not_awaited_while_it_cannot_run)
+{
+    enum { DELETING, DISK_FULL, SHORTAGE, FAILED, ROWS };
+
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){0});
+    log->options.is_compacted = false; /* Only the polls start a compaction. */
+    (void)put(&life, log, 0, false);
+    log->cleaned.failed_ms = 1; /* Long ago. */
+    CHECK(!partition_poll_compaction(log, 1));
+    while (!partition_poll_roll(log, 1)) {
+        shard_case_tick(&life);
+    }
+    life.shard->cleaner.running = COMPACTIONS_MAX; /* Other logs take their turn first. */
+    CHECK(!partition_poll_compaction(log, 1));
+    life.shard->cleaner.running = 0;
+
+    (void)put(&life, log, 0, false);
+
+    for (int row = 0; row < ROWS; row++) {
+        log->is_deleting = row == DELETING;
+        life.shard->is_disk_full = row == DISK_FULL;
+        life.shard->flush.shortage_count = row == SHORTAGE ? UINT32_MAX : 0;
+        life.shard->failure.code = row == FAILED ? PYR_ERR_IO : PYR_OK;
+
+        CHECK(partition_poll_compaction(log, 2));
+        CHECK(partition_poll_roll(log, 2));
+    }
+    teardown(&life);
+}
+
+TEST(compaction, keeps_a_requested_drop_until_it_is_done_or_canceled)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_compacted(&life);
+    struct loss_drop drop = {.permission.offset = log->offset_end - 1}; /* In the active segment. */
+    loss_request_drop(log, &drop);
+    shard_compaction_step(life.shard, true);
+    CHECK(!log->compaction.job);
+
+    drop.permission.offset = 0;
+    log->is_compaction_paused = true;
+    shard_compaction_step(life.shard, true);
+    CHECK(!log->compaction.job && log->cleaned.drop);
+
+    log->is_compaction_paused = false;
+    shard_compaction_step(life.shard, true);
+    log->segments->recreation.is_due = true; /* Deleted files are recreated first. */
+    for (int turn = 0; log->compaction.job; turn++) {
+        CHECK(turn < 1000);
+        shard_case_tick(&life);
+    }
+    CHECK(log->cleaned.drop);
+
+    log->segments->recreation.is_due = false;
+    shard_compaction_step(life.shard, true);
+    CHECK(log->compaction.job);
+    loss_request_drop(log, NULL);
+    (void)shard_case_idle(&life, 5);
+
+    CHECK(!log->compaction.job && !drop.is_done);
+    teardown(&life);
 }

@@ -542,23 +542,30 @@ static int list_with_long_name(struct io *io, const char *path, struct io_entrie
 /* A truncated path could name another file. */
 TEST(deleted, is_not_removed_while_it_holds_a_file_whose_path_is_too_long)
 {
-    struct shard_fixture life;
-    open_store(&life, sim_disk_create());
-    const struct log_id id = life.logs[LOG]->id;
-    CHECK_INT(delete_log(&life), PYR_OK);
-    release_log(&life);
-    real_ops = life.io->ops;
-    struct io_ops ops = *real_ops;
-    ops.list = list_with_long_name;
+    for (int is_in_quarantine = 0; is_in_quarantine < 2; is_in_quarantine++) {
+        struct shard_fixture life;
+        open_store(&life, sim_disk_create());
+        const struct log_id id = life.logs[LOG]->id;
+        if (is_in_quarantine) {
+            CHECK_INT(io_create_dir(life.io, "/data/orders-0/quarantine"), 0);
+            CHECK_INT(disk_make(life.disk, "/data/orders-0/quarantine/a", false, &(uint32_t){0}),
+                      0);
+        }
+        CHECK_INT(delete_log(&life), PYR_OK);
+        release_log(&life);
+        real_ops = life.io->ops;
+        struct io_ops ops = *real_ops;
+        ops.list = list_with_long_name;
 
-    life.io->ops = &ops;
-    (void)shard_case_idle(&life, 4000);
-    life.io->ops = real_ops;
+        life.io->ops = &ops;
+        (void)shard_case_idle(&life, 4000);
+        life.io->ops = real_ops;
 
-    CHECK(dir_is_there(&life, &id));
-    (void)shard_case_idle(&life, 4000);
-    CHECK(!dir_is_there(&life, &id));
-    shard_case_destroy(&life);
+        CHECK(dir_is_there(&life, &id));
+        (void)shard_case_idle(&life, 4000);
+        CHECK(!dir_is_there(&life, &id));
+        shard_case_destroy(&life);
+    }
 }
 
 TEST(deleted_state, of_another_log_is_refused)

@@ -190,6 +190,7 @@ TEST(clock, ignores_a_step_after_a_restart_until_it_is_accepted)
     for (int accepts = 0; accepts < 2; accepts++) {
         shard_case_init(&life, disk, 6);
         life.mask = 1;
+        life.shards_wanted = 2;
         life.accepts_clock_step = accepts;
         sim_step_wall(life.sim, (10 * DAY_MS) + 10000);
         CHECK_INT(shard_case_open(&life), PYR_OK);

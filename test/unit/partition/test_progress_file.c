@@ -6,7 +6,9 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "io/expiry_clock.h"
+#include "io/testing.h"
 #include "lib/case.h"
+#include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
@@ -142,6 +144,45 @@ TEST(progress_file, is_written_again_after_a_failure)
 
     CHECK_INT(sim_fault_count(life.sim), 1);
     CHECK(has_progress_file(&life));
+    shard_case_destroy(&life);
+}
+
+TEST(progress_file, waits_for_memory_and_disk_space)
+{
+    struct shard_fixture life;
+    deleted_begin(&life);
+    struct shard *shard = life.shard;
+    (void)shard_case_idle(&life, 1);
+
+    for (int is_full = 1; is_full >= 0; is_full--) {
+        shard->is_disk_full = is_full;
+        shard->progress_file.due_ns = 1;
+        io_testing_fail_allocation(life.io, !is_full);
+        shard_progress_file_step(shard);
+        CHECK(!shard->progress_file.is_running);
+    }
+    shard->is_stopping = true;
+    io_testing_fail_allocation(life.io, 1);
+    progress_file_save(shard);
+    shard->is_stopping = false;
+    CHECK(!has_progress_file(&life));
+
+    (void)shard_case_idle(&life, 2 * MINUTE_S);
+    CHECK(has_progress_file(&life));
+    shard_case_destroy(&life);
+}
+
+/* NTE-1: the old time of the deletion must not outlive the restore. */
+TEST(progress_file, that_cannot_be_removed_fails_a_restore)
+{
+    struct shard_fixture life;
+    deleted_begin(&life);
+    (void)shard_case_idle(&life, 2 * MINUTE_S);
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_REMOVE, .name = PROGRESS_FILE_PATH});
+
+    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_ERR_IO);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_OK);
+
     shard_case_destroy(&life);
 }
 
@@ -405,5 +446,19 @@ TEST(progress_file, skip_a_missing_log)
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 2); /* The next pass starts from the first log. */
     CHECK(report.bytes > 0);
+    shard_case_destroy(&life);
+}
+
+TEST(progress_file, ignores_a_negative_scrub_position)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create(), 0, 0);
+    life.shard->scrub.has_position = true;
+    life.shard->scrub.position.offset = -1;
+    life.shard->progress_file.is_stale = true;
+
+    reopen(&life, 0, 0);
+
+    CHECK(has_progress_file(&life) && !life.shard->scrub.has_position);
     shard_case_destroy(&life);
 }

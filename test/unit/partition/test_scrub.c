@@ -3,6 +3,7 @@
  * Tests the background scrub on a simulated disk: partition/cleanup/scrub.c, with
  * segment/repair/scrub.c and direct_reader.c.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -346,4 +347,70 @@ TEST(scrub, retries_after_allocation_failures)
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);
+}
+
+/* Open a store with two filled logs, and run until a scrub job of the first one is running. */
+static void begin_pass(struct shard_fixture *life)
+{
+    open_store(life, sim_disk_create(), 0, 3);
+    fill(life, 0, 2);
+    fill(life, 1, 2);
+    shard_set_rates(life->shard, 0, 1 << 30);
+    for (int turn = 0; !life->shard->scrub.is_running; turn++) {
+        CHECK(turn < TURNS_MAX);
+        shard_case_tick(life);
+    }
+}
+
+TEST(scrub, pauses_within_a_pass_while_its_rate_is_zero)
+{
+    struct shard_fixture life;
+    begin_pass(&life);
+
+    shard_set_rates(life.shard, 0, 0);
+    (void)shard_case_idle(&life, 10);
+    CHECK_INT(report_of(&life).passes, 0);
+    shard_set_rates(life.shard, 0, 1 << 30);
+
+    run_passes(&life, 1);
+    const uint64_t due_ns = life.shard->scrub.due_ns;
+    shard_set_rates(life.shard, 0, 1 << 20);
+    CHECK_INT(life.shard->scrub.due_ns, due_ns); /* A new rate does not start another pass. */
+    shard_case_destroy(&life);
+}
+
+/* A deletion waits until the log has no jobs. */
+TEST(scrub, starts_no_job_on_a_log_that_is_being_deleted)
+{
+    struct shard_fixture life;
+    begin_pass(&life);
+    struct partition *first = life.shard->scrub.partition;
+    struct partition *second = life.logs[first == life.logs[0]];
+
+    first->is_deleting = true;
+    second->is_deleting = true;
+    (void)shard_case_idle(&life, 1);
+    CHECK(life.shard->scrub.partition == first);
+    first->is_deleting = false;
+    run_passes(&life, 1);
+
+    CHECK_INT(second->scrub.bytes, 0);
+    second->is_deleting = false;
+    shard_case_destroy(&life);
+}
+
+TEST(scrub, keeps_to_a_low_rate_in_a_shortage)
+{
+    struct shard_fixture life;
+    begin_pass(&life);
+    shard_set_rates(life.shard, 0, SCRUB_COST_BYTES_MIN);
+    sim_fault_add(life.sim,
+                  &(struct sim_fault){SIM_OPEN, ".log", .times = UINT64_MAX, .error = EMFILE});
+
+    (void)shard_case_idle(&life, 10);
+
+    assert_in_range(sim_fault_count(life.sim), 1, 20);
+    CHECK_INT(report_of(&life).errors, 0);
+    sim_faults_clear(life.sim);
+    shard_case_destroy(&life);
 }
