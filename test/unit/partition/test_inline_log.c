@@ -9,6 +9,8 @@
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
+#include "record/control.h"
+#include "sim/io/sweep.h"
 
 #define NAME "replica-0"
 #define PATH "/data/" NAME
@@ -177,6 +179,81 @@ TEST(inline_log, uses_the_directory_of_an_earlier_attempt)
     CHECK(!replica->is_inline);
     CHECK_INT(replica->offset_written, 1);
     end(disk);
+}
+
+TEST(inline_log, gets_its_directory_after_any_shortage)
+{
+    for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
+        struct sim_disk *disk = begin(0);
+        CHECK_INT(inline_create_dir(replica, NULL), PYR_OK);
+        inline_request_dir(replica);
+
+        sim_sweep_arm(&sweep, life.sim);
+        shard_inline_step(life.shard);
+        (void)shard_case_idle(&life, 1);
+        sim_sweep_disarm(&sweep, life.sim);
+        (void)shard_case_idle(&life, 3);
+
+        CHECK(!replica->is_inline);
+        CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+        end(disk);
+    }
+}
+
+/* The deletion creates the directory itself. */
+TEST(inline_log, requests_no_directory_while_it_is_being_deleted)
+{
+    struct sim_disk *disk = begin(0);
+    replica->is_deleting = true;
+
+    inline_request_dir(replica);
+
+    CHECK(!replica->wants_dir);
+    replica->is_deleting = false;
+    end(disk);
+}
+
+/* Append an internal entry that records no time, as the start of an epoch does. */
+static void follow_token(void)
+{
+    uint8_t data[CONTROL_BATCH_BYTES_MAX];
+    const struct bytes_mut batch = control_build((struct bytes_mut){data, sizeof data},
+                                                 &(struct control){.type = CONTROL_TOKEN}, 0);
+
+    batch_set_offset_and_epoch(batch, replica->offset_end, EPOCH);
+    CHECK_INT(partition_append_follower(replica, (struct bytes){data, batch.count}, 0, &(size_t){0},
+                                        NULL),
+              PYR_OK);
+}
+
+TEST(inline_log, counts_its_age_from_the_first_time_before_its_records)
+{
+    static const int64_t rows[][2] = {{5000, 5100}, {0, 100}}; /* The recorded time, and the end. */
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        uint8_t data[BLOCK_BYTES];
+        shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+        life.shard->options.inline_from = 1;
+        replica = shard_case_open_replica(&life);
+        replica->options.segment_age_ms = 100;
+        CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+        follow_token();
+        if (rows[row][0] > 0) {
+            shard_case_follow_clock(replica, EPOCH, rows[row][0]);
+        }
+        const size_t bytes =
+            shard_case_build(&life, 0, 0, 1, (struct bytes_mut){data, sizeof data});
+        batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, EPOCH);
+        CHECK_INT(
+            partition_append_follower(replica, (struct bytes){data, bytes}, 0, &(size_t){0}, NULL),
+            PYR_OK);
+
+        CHECK_INT(inline_end_ms(replica), rows[row][1]);
+
+        replica->options.segment_bytes = BLOCK_BYTES - 1;
+        CHECK_INT(inline_end_ms(replica), 0);
+        end(life.disk);
+    }
 }
 
 TEST(inline_log, does_not_use_the_directory_of_another_log)

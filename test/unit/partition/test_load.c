@@ -14,6 +14,7 @@
 #include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/recovery/load.h"
+#include "partition/recovery/recovery.h"
 #include "partition/shard/internal.h"
 #include "segment/writer.h"
 #include "sim/io/damage.h"
@@ -392,6 +393,125 @@ TEST(log_load, reports_a_shortage_while_it_recreates_a_directory)
         CHECK(load->partition->has_lost_dir);
         load_end(load);
     }
+}
+
+/* The checkpoint entry of an empty log refers to offsets past its end. */
+TEST(log_load, ignores_what_lies_past_the_end_of_the_log)
+{
+    uint8_t batch[BLOCK_BYTES];
+    struct partition *log = NULL;
+    shard_case_open_logs(&store, sim_disk_create(), 1, 0);
+    const size_t bytes = shard_case_build(&store, 0, 0, 1, (struct bytes_mut){batch, sizeof batch});
+    const struct log_state state = {.name = "small-0",
+                                    .epoch_last = -1,
+                                    .is_replicated = true,
+                                    .is_inline = true,
+                                    .inline_committed = 5,
+                                    .has_boundaries = true,
+                                    .damage_offset = 3,
+                                    .config_batch = {batch, bytes}};
+
+    CHECK_INT(log_load_now(store.shard, &state, &(struct shard_report){0}, &log, NULL), PYR_OK);
+
+    CHECK(log->offset_committed == 0 && log->damage_offset == -1 && !log->flushed_configs);
+    shard_case_destroy(&store);
+}
+
+/* A failed creation removes its metadata file, but must not remove that of another log. */
+TEST(shard_create_log, leaves_an_existing_log_alone)
+{
+    const struct partition_options options = {.is_cached = true, .is_replicated = true};
+    struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
+    struct log_load *creation = NULL;
+    shard_case_open_logs(&store, sim_disk_create(), 1, 0);
+    store.shard->options.inline_from = 1;
+    CHECK_INT(segment_log_create(store.io, "/data/taken-0", &other, NULL), PYR_OK);
+    CHECK_INT(io_create_dir(store.io, "/data/empty-0"), 0);
+
+    for (int is_taken = 0; is_taken < 2; is_taken++) {
+        CHECK_INT(shard_create_log_start(store.shard, is_taken ? "taken-0" : "empty-0", &options,
+                                         &creation, NULL),
+                  PYR_OK);
+        shard_case_run(&store, 20);
+        CHECK_INT(shard_create_log_finish(creation, NULL), is_taken ? PYR_ERR_EXISTS : PYR_OK);
+    }
+
+    CHECK(!logs_find_by_name(store.shard, "empty-0")->is_inline);
+    CHECK_INT(segment_log_identify(store.io, "/data/taken-0", &other, NULL), PYR_OK);
+    shard_case_destroy(&store);
+}
+
+/* Return a disk with a log and its copy, a restored log, a directory of Kafka, and more unfinished
+ * directories than are inspected at once. */
+static struct sim_disk *disk_with_orphans(void)
+{
+    shard_case_open_logs(&store, sim_disk_create(), 1, 3);
+    shard_case_fill(&store, 0, 1);
+    shard_case_fill(&store, 1, 1);
+    CHECK_INT(shard_case_delete(&store, "orders-1"), PYR_OK);
+    CHECK_INT(shard_save(store.shard, NULL), PYR_OK);
+    copy_and_extend(&store, "/data/orders-0", "/data/copy-0");
+    CHECK_INT(shard_partition_restore(store.shard, "orders-1", NULL, NULL), PYR_OK);
+    for (int number = 0; number <= SHARD_LOADS_MAX + 1; number++) {
+        char path[PATH_BYTES_MAX];
+        (void)snprintf(path, sizeof path, "/data/new-%d", number);
+        CHECK_INT(io_create_dir(store.io, path), 0);
+    }
+    CHECK_INT(disk_make(store.disk, "/data/new-0/" SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX,
+                        false, &(uint32_t){0}),
+              0);
+    CHECK_INT(io_create_dir(store.io, "/data/kafka-0"), 0);
+    const struct bytes kafka = bytes_of_text("version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n");
+    CHECK_INT(
+        segment_file_replace(store.io, "/data/kafka-0", SEGMENT_METADATA_FILE_NAME, kafka, NULL),
+        PYR_OK);
+    shard_case_crash(&store);
+    return store.disk;
+}
+
+TEST(startup, fails_if_it_cannot_handle_an_orphan_and_succeeds_the_next_time)
+{
+    static const struct sim_fault faults[] = {
+        {SIM_LIST, "new-0", .nth = 1},
+        {SIM_REMOVE, "new-0", .nth = 1},
+        {SIM_REMOVE, "new-0", .nth = 2},
+        {SIM_RENAME, "copy-0", .nth = 1},
+        {SIM_OPEN, "orders-1/deleted.state", .nth = 3, .times = 2},
+        {SIM_LIST, "orders-1", .nth = 2},
+    };
+    struct sim_disk *base = disk_with_orphans();
+
+    for (size_t row = 0; row < COUNT_OF(faults); row++) {
+        life_open(&store, sim_disk_copy(base), 2);
+        sim_fault_add(store.sim, &faults[row]);
+        CHECK_INT(shard_case_open(&store), PYR_ERR_IO);
+        shard_case_crash(&store);
+        CHECK_INT(store.allocations_live, 0);
+
+        shard_case_open_logs(&store, store.disk, 3, 3);
+
+        CHECK(store.ends[0] == 10 && store.ends[1] == 10);
+        CHECK_INT(io_dir_count(store.io, "/data/quarantine"), 2);
+        shard_case_destroy(&store);
+    }
+    sim_disk_destroy(base);
+}
+
+/* PAR-6: after a loss of WAL entries, other orphans are opened, but a copy must not be. */
+TEST(orphans_add_rest, skips_the_copy_of_a_live_or_deleted_log)
+{
+    shard_case_open_logs(&store, sim_disk_create(), 1, 3);
+    struct shard_orphan rows[] = {{store.logs[0]->id, .name = "a-0"},
+                                  {store.logs[1]->id, .name = "b-0"}};
+    CHECK_INT(shard_case_delete(&store, "orders-1"), PYR_OK);
+    const struct shard_orphans real = store.shard->orphans;
+    store.shard->orphans = (struct shard_orphans){rows, COUNT_OF(rows)};
+
+    CHECK_INT(orphans_add_rest(store.shard, &(struct shard_report){0}, NULL), PYR_OK);
+
+    CHECK(!rows[0].is_known && !rows[1].is_known);
+    store.shard->orphans = real;
+    shard_case_destroy(&store);
 }
 
 /* -- Parallelism -- */

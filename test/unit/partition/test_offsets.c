@@ -210,6 +210,29 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
     shard_case_destroy(&life);
 }
 
+/* Neither a direct read nor a page fault can report a miss instead of waiting for the disk. */
+TEST(log_read, leaves_direct_and_mapped_reads_to_a_job)
+{
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    shard_case_fill(&life, 0, 1);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+
+    for (int is_mapped = 0; is_mapped < 2; is_mapped++) {
+        struct log_read read = {
+            .reader = {.buffer_bytes_min = BLOCK_BYTES, .bypasses_page_cache = !is_mapped}};
+        CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, NULL), PYR_OK);
+        struct segment_view view = read.view;
+        struct segment_handle mapped = {.log_map = (void *)&view};
+        read.view.handle = is_mapped ? &mapped : view.handle;
+
+        CHECK(!log_read_try_inline(&read));
+
+        read.view = view;
+        segment_log_view_release(life.logs[0]->segments, &read.view);
+    }
+    shard_case_destroy(&life);
+}
+
 /* HOL-2: from the cache, the reader would get an empty batch, and never learn of the loss. */
 TEST(partition_view, has_no_cached_placeholder_while_a_later_one_is_uncommitted)
 {
@@ -234,6 +257,21 @@ TEST(partition_view, has_no_cached_placeholder_while_a_later_one_is_uncommitted)
     partition_view_release(log, &view);
     CHECK_INT(partition_view_acquire(log, 6, &(struct cache_cursor){0}, &view, NULL),
               PYR_ERR_OUT_OF_RANGE);
+    shard_case_destroy(&life);
+}
+
+/* A rejected append has left an empty chunk as the only one. */
+TEST(record_offsets, pass_an_empty_chunk)
+{
+    struct partition *log = replica_log_open(sim_disk_create());
+    fill(log, 10);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    partition_drop_cache(log);
+    CHECK_INT(partition_reserve(log, 100, &(struct bytes_mut){0}, NULL), PYR_OK);
+
+    check_every_record(log);
+
+    partition_unreserve(log);
     shard_case_destroy(&life);
 }
 

@@ -458,33 +458,51 @@ TEST(recovery, refuses_bypassed_batches_that_do_not_continue_the_log)
     shard_case_destroy(&life);
 }
 
-TEST(recovery, refuses_a_checkpoint_that_lists_a_log_twice)
+/* Write a checkpoint that lists log 0 twice, and crash. Its body is cut after @bytes_max. */
+static void write_checkpoint_and_crash(struct shard_fixture *life, size_t bytes_max)
 {
     uint8_t body[BLOCK_BYTES];
     struct log_state state;
-    struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life;
-    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
-    struct wal *wal = life.shard->wal;
+    struct wal *wal = life->shard->wal;
     size_t bytes = checkpoint_header_bytes();
+
+    CHECK_INT(shard_save(life->shard, NULL), PYR_OK);
     checkpoint_header_encode(body, 2);
-    checkpoint_entry_fill(life.logs[0], &state);
-    for (int count = 0; count < 2; count++) {
-        bytes += checkpoint_entry_write(life.logs[0], &state, body + bytes);
+    checkpoint_entry_fill(life->logs[0], &state);
+    for (int copy = 0; copy < 2; copy++) {
+        bytes += checkpoint_entry_write(life->logs[0], &state, body + bytes);
     }
-    CHECK_INT(
-        wal_checkpoint_begin(wal, (struct bytes){body, bytes}, wal_durable_position(wal), NULL),
-        PYR_OK);
+    CHECK_INT(wal_checkpoint_begin(wal, (struct bytes){body, MIN(bytes, bytes_max)},
+                                   wal_durable_position(wal), NULL),
+              PYR_OK);
     while (wal_checkpoint_is_running(wal)) {
-        shard_case_tick(&life);
+        shard_case_tick(life);
     }
-    shard_case_crash(&life);
+    shard_case_crash(life);
+}
 
-    CHECK_INT(open_store(&life, disk, 0), PYR_ERR_CORRUPT);
+TEST(recovery, refuses_a_checkpoint_that_lists_a_log_twice_or_is_truncated)
+{
+    static const struct {
+        size_t bytes_max;
+        const char *message;
+    } rows[] = {{SIZE_MAX, "there are two logs called"}, {20, "is truncated"}, {8, "bad magic"}};
 
-    CHECK(strstr(life.error.message, "there are two logs called"));
-    shard_case_destroy(&life);
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        struct shard_fixture life;
+        struct offline offline;
+        shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+        write_checkpoint_and_crash(&life, rows[row].bytes_max);
+        shard_case_init(&life, life.disk, 5);
+        CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL),
+                  row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+        offline_close(&offline);
+
+        CHECK_INT(shard_case_open(&life), PYR_ERR_CORRUPT);
+
+        CHECK(strstr(life.error.message, rows[row].message));
+        shard_case_destroy(&life);
+    }
 }
 
 /* The checkpoint has no copy of the last block of the segment that replaces the deleted one. */
@@ -516,4 +534,152 @@ TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
         CHECK_INT(life.allocations_live, 0);
     }
     sim_disk_destroy(disk);
+}
+
+/* The entry that named the log may have been in the hole. */
+TEST(recovery, skips_the_entries_of_an_unknown_log_after_a_hole)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    append_each(&life, 1);
+    int64_t position = (int64_t)wal_durable_position(life.shard->wal) % (64 * KIB);
+    append_each(&life, 1);
+    append_each(&life, 1);
+    const struct wal_entry entry = {WAL_ENTRY_CLOCK, .log = {{9}}, .number = 2};
+    write_entry_and_crash(&life, &entry);
+    CHECK(sim_disk_flip(life.disk, "/data/wal/1.0/00000000.wal", position + 150, 2));
+
+    shard_case_open_logs(&life, life.disk, 5, 1);
+
+    CHECK_INT(life.logs[0]->offset_end, 3);
+    shard_case_destroy(&life);
+}
+
+/* No checksum would cover the extra bytes. */
+TEST(recovery_verify, refuses_bytes_after_the_batch)
+{
+    uint8_t space[BATCH_SPACE] = {0};
+    const size_t bytes = build_batch((struct bytes_mut){space, sizeof space}, false);
+
+    for (size_t extra = 0; extra < 2; extra++) {
+        const struct wal_replay_entry entry = {.entry.parts[0] = {space, bytes + extra}};
+        CHECK_INT(recovery_verify(NULL, &entry), extra == 0);
+    }
+}
+
+TEST(offline_log, takes_neither_a_damaged_batch_nor_a_commit_offset_past_its_end)
+{
+    uint8_t space[BATCH_SPACE];
+    const size_t bytes = build_batch((struct bytes_mut){space, sizeof space}, false);
+    const struct log_state state = {.is_replicated = true,
+                                    .cached = {space, bytes},
+                                    .inline_committed = 1};
+    struct offline_log log = {0};
+    space[bytes - 2] ^= 1;
+
+    CHECK_INT(offline_log_init(&log, &state, NULL), PYR_OK);
+
+    CHECK(log.has_gap && log.offset_end == 0 && log.offset_committed == 0);
+}
+
+TEST(offline_log, counts_only_the_internal_entries_before_an_offset)
+{
+    struct segment_epoch epochs[] = {{1025, 0, 1}, {2050, 5, 2}};
+    const struct offline_log log = {.epochs = epochs, .epoch_count = 2};
+
+    CHECK_INT(offline_record_offset(&log, 5), 4);
+    CHECK_INT(offline_record_offset(&log, 6), 4);
+}
+
+TEST(offline_open, refuses_the_wal_of_another_store_and_skips_the_quarantine)
+{
+    struct shard_fixture life;
+    struct offline offline;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    shard_case_end(&life);
+    CHECK_INT(disk_rename(life.disk, "/data", "/other"), 0);
+    shard_case_open_logs(&life, life.disk, 6, 0);
+    shard_case_end(&life);
+    shard_case_init(&life, life.disk, 7);
+    CHECK_INT(io_rename(life.io, "/other/orders-0", "/data/quarantine"), 0);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline.log_count, 0);
+    offline_close(&offline);
+    CHECK_INT(io_rename(life.io, "/data/wal", "/aside"), 0);
+    CHECK_INT(io_rename(life.io, "/other/wal", "/data/wal"), 0);
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_FOREIGN);
+
+    shard_case_destroy(&life);
+}
+
+/* The logs are examined in the order of their names: audit-0, orders-0 and orders-1. */
+TEST(offline_open, reports_the_first_reference_to_a_missing_batch)
+{
+    struct shard_fixture life;
+    struct offline offline;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 15);
+    for (size_t index = 0; index < 3; index++) {
+        struct wal_entry entry = entry_above(life.logs[index], WAL_ENTRY_APPEND_INDIRECT, 0);
+        entry.segment = (struct wal_segment_ref){.count = BLOCK_BYTES, .offset_end = 1};
+        CHECK_INT(wal_append(life.shard->wal, &entry,
+                             (struct wal_need){.kind = WAL_NEED_DURABLE_NOW}, &(uint64_t){0}, NULL),
+                  PYR_OK);
+        shard_case_fill(&life, 3, 1);
+        shard_case_fill(&life, 3, 1);
+    }
+    shard_case_crash(&life);
+    shard_case_init(&life, life.disk, 6);
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+
+    CHECK(strstr(offline.wals[0].missing.reason, "orders-0"));
+    offline_close(&offline);
+    shard_case_destroy(&life);
+}
+
+/* The WAL's checksum is valid, so a repair must not crash on the entry. */
+TEST(wal_cursor, returns_an_append_that_is_no_batch_whole)
+{
+    struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND, 0);
+    entry.parts[0] = bytes_of_text("no batch");
+    entry.checked_bytes = (uint32_t)entry.parts[0].count;
+    CHECK_INT(wal_append(life.shard->wal, &entry, (struct wal_need){.kind = WAL_NEED_DURABLE_NOW},
+                         &(uint64_t){0}, NULL),
+              PYR_OK);
+    shard_case_run(&life, 10);
+    struct wal_cursor cursor = {.dir = &life.dir, .log = entry.log};
+
+    CHECK(wal_cursor_next(&cursor));
+
+    CHECK(bytes_equal(cursor.append.parts[0], entry.parts[0]));
+    wal_cursor_close(&cursor);
+    shard_case_destroy(&life);
+}
+
+/* FLU-1: the metadata log is flushed at once, so it cannot stand in as an inline log. */
+TEST(recovery, recreates_the_directory_of_a_new_metadata_log)
+{
+    const struct partition_options options = {.is_cached = true,
+                                              .is_replicated = true,
+                                              .id = {{7}}};
+    struct shard_fixture life;
+    struct partition *log = NULL;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+    struct shard_options shard_options = life.shard->options;
+    CHECK_INT(shard_partition_open(life.shard, "__meta-0", &options, &log, NULL), PYR_OK);
+    shard_case_follow_clock(log, 1025, 1);
+    shard_case_run(&life, 10);
+    shard_fail(life.shard, &(struct pyr_error){.code = PYR_ERR_IO, .message = "crash"});
+    shard_close(life.shard);
+    sim_damage_delete_tree(life.disk, "/data/__meta-0");
+    life.dir.is_node = true;
+
+    CHECK_INT(shard_open(life.loop, &shard_options, &life.shards[0], &life.report, NULL), PYR_OK);
+
+    log = life.shards[0]->partitions;
+    CHECK(log->has_lost_dir && !log->is_inline && log->offset_end == 1);
+    shard_case_destroy(&life);
 }
