@@ -275,6 +275,17 @@ TEST(shortage, while_the_last_block_is_compared_with_the_checkpoint)
     sweep_recovery(disk, &settings);
 }
 
+TEST(shortage, while_a_torn_last_block_is_restored)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 1);
+    append(0, 1);
+    shard_case_end(&life);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 70, 3));
+
+    sweep_recovery(disk, &settings);
+}
+
 /* The checkpoint still lists the restored log as deleted, so only its state file describes it. */
 TEST(shortage, while_deleted_and_restored_logs_are_found)
 {

@@ -228,10 +228,14 @@ static void follow_token(void)
 
 TEST(inline_log, counts_its_age_from_the_first_time_before_its_records)
 {
-    static const int64_t rows[][2] = {{5000, 5100}, {0, 100}}; /* The recorded time, and the end. */
+    /* The recorded time, the end, and the number of records. Many go to another cache chunk. */
+    static const int64_t rows[][3] = {{5000, 5100, 1},
+                                      {0, 100, 1},
+                                      {0, 100, 15},
+                                      {INT64_MAX - 1, 0, 1}};
 
     for (size_t row = 0; row < COUNT_OF(rows); row++) {
-        uint8_t data[BLOCK_BYTES];
+        static uint8_t data[4 * BLOCK_BYTES];
         shard_case_open_logs(&life, sim_disk_create(), 5, 0);
         life.shard->options.inline_from = 1;
         replica = shard_case_open_replica(&life);
@@ -241,8 +245,8 @@ TEST(inline_log, counts_its_age_from_the_first_time_before_its_records)
         if (rows[row][0] > 0) {
             shard_case_follow_clock(replica, EPOCH, rows[row][0]);
         }
-        const size_t bytes =
-            shard_case_build(&life, 0, 0, 1, (struct bytes_mut){data, sizeof data});
+        const size_t bytes = shard_case_build(&life, 0, 0, (size_t)rows[row][2],
+                                              (struct bytes_mut){data, sizeof data});
         batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, EPOCH);
         CHECK_INT(
             partition_append_follower(replica, (struct bytes){data, bytes}, 0, &(size_t){0}, NULL),

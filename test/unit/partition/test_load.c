@@ -327,8 +327,9 @@ static struct log_load *load_of(const struct partition *log)
     return &load;
 }
 
-/* Return a load of a node's metadata log that has two entries, and has lost its directory. */
-static struct log_load *lose_metadata_log(void)
+/* Return a load of a node's metadata log that has lost its directory. It had two entries from
+ * offset @first on. */
+static struct log_load *lose_metadata_log(int64_t first)
 {
     const struct partition_options options = {.is_cached = true,
                                               .is_replicated = true,
@@ -337,9 +338,14 @@ static struct log_load *lose_metadata_log(void)
 
     shard_case_open_logs(&store, sim_disk_create(), 1, 0);
     CHECK_INT(shard_partition_open(store.shard, "__meta-0", &options, &log, NULL), PYR_OK);
+    if (first > 0) {
+        CHECK_INT(partition_promise(log, 1025, NULL), PYR_OK);
+        CHECK_INT(partition_reset(log, &(struct partition_reset_point){first, .epoch = 1025}, NULL),
+                  PYR_OK);
+    }
     shard_case_follow_clock(log, 1025, 1);
     shard_case_follow_clock(log, 1025, 2);
-    CHECK_INT(partition_commit_to(log, 2, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(log, first + 2, NULL), PYR_OK);
     struct log_load *load = load_of(log);
     load->state.is_only_copy = true;
     store.dir.is_node = true;
@@ -358,10 +364,10 @@ static void load_end(struct log_load *load)
 /* A node could serve nothing with a part of its metadata, unless other nodes have the rest. */
 TEST(log_load, recreates_the_only_metadata_log_only_if_the_wal_has_all_of_it)
 {
-    enum { INTACT, LONGER_THAN_WAL, COMPACTED, HAS_PEERS, ROWS };
+    enum { INTACT, START_MISSING, LONGER_THAN_WAL, COMPACTED, HAS_PEERS, ROWS };
 
     for (int row = 0; row < ROWS; row++) {
-        struct log_load *load = lose_metadata_log();
+        struct log_load *load = lose_metadata_log(row == START_MISSING ? 9 : 0);
         load->state.offset_end += row == LONGER_THAN_WAL;
         load->state.cleaned_to = row >= COMPACTED;
         load->state.is_only_copy = row != HAS_PEERS;
@@ -382,7 +388,7 @@ TEST(log_load, reports_a_shortage_while_it_recreates_a_directory)
                                        {SIM_MAKE_DIR, .error = ENOMEM}};
 
     for (size_t row = 0; row < COUNT_OF(faults); row++) {
-        struct log_load *load = lose_metadata_log();
+        struct log_load *load = lose_metadata_log(0);
         sim_fault_add(store.sim, &faults[row]);
 
         log_load_run(load);

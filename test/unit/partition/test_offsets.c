@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "io/budget.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
@@ -190,7 +191,10 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
             sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ});
         }
         if (!is_done) {
+            io_testing_fail_allocation(life.io,
+                                       round > 130 && round <= 150); /* The load's buffer. */
             log_read_start(&read, life.loop);
+            io_testing_fail_allocation(life.io, 0);
         }
         while (!is_done && !read.ctx) {
             io_loop_wait(life.loop, IO_TIME_NEVER);

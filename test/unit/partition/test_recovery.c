@@ -536,23 +536,29 @@ TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
     sim_disk_destroy(disk);
 }
 
-/* The entry that named the log may have been in the hole. */
+/* The entry that named a log may have been in the hole, but no entry has the number 0. */
 TEST(recovery, skips_the_entries_of_an_unknown_log_after_a_hole)
 {
-    struct shard_fixture life;
-    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
-    append_each(&life, 1);
-    int64_t position = (int64_t)wal_durable_position(life.shard->wal) % (64 * KIB);
-    append_each(&life, 1);
-    append_each(&life, 1);
-    const struct wal_entry entry = {WAL_ENTRY_CLOCK, .log = {{9}}, .number = 2};
-    write_entry_and_crash(&life, &entry);
-    CHECK(sim_disk_flip(life.disk, "/data/wal/1.0/00000000.wal", position + 150, 2));
+    for (int is_known = 0; is_known < 2; is_known++) {
+        struct shard_fixture life;
+        shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+        append_each(&life, 1);
+        int64_t position = (int64_t)wal_durable_position(life.shard->wal) % (64 * KIB);
+        append_each(&life, 1);
+        append_each(&life, 1);
+        struct wal_entry entry = {WAL_ENTRY_CLOCK, .log = life.logs[0]->id};
+        entry.log.value[0] ^= !is_known;
+        write_entry_and_crash(&life, &entry);
+        CHECK(sim_disk_flip(life.disk, "/data/wal/1.0/00000000.wal", position + 150, 2));
 
-    shard_case_open_logs(&life, life.disk, 5, 1);
+        shard_case_init(&life, life.disk, 6);
+        life.mask = 1;
 
-    CHECK_INT(life.logs[0]->offset_end, 3);
-    shard_case_destroy(&life);
+        CHECK_INT(shard_case_open(&life), is_known ? PYR_ERR_CORRUPT : PYR_OK);
+
+        CHECK(is_known || life.logs[0]->offset_end == 3);
+        shard_case_destroy(&life);
+    }
 }
 
 /* No checksum would cover the extra bytes. */

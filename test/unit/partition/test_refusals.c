@@ -17,6 +17,8 @@
 #include "partition/log/loss_scan.h"
 #include "partition/log/offsets.h"
 #include "partition/log/wal_cursor.h"
+#include "partition/shard/flush_parts.h"
+#include "segment/aborted.h"
 #include "segment/internal.h"
 #include "wal/internal.h"
 
@@ -235,7 +237,37 @@ TEST(flush, is_not_awaited_or_started_if_it_cannot_run)
     end();
 }
 
-TEST(flush_roll_now, waits_for_the_preallocation_of_the_next_segment)
+TEST(flush_parts, end_where_a_write_is_exactly_full)
+{
+    static struct work_parts parts;
+    begin();
+    const size_t bytes = plain->cached.bytes_unwritten;
+    shard_case_fill(&life, 0, 1);
+    CHECK(plain->cached.first->next);
+
+    flush_parts_acquire(plain, bytes, &parts);
+
+    CHECK(parts.count == 1 && parts.spans[0].count == bytes);
+    flush_parts_release(&parts);
+    end();
+}
+
+TEST(abort_search, passes_the_empty_chunk_of_an_unfinished_append)
+{
+    struct abort_search search = {0};
+    begin();
+    plain->cached.abort_end = plain->offset_committed;
+    CHECK_INT(partition_reserve(plain, 64 * KIB, &(struct bytes_mut){0}, NULL), PYR_OK);
+    CHECK_INT(plain->cached.last->bytes_used, 0);
+
+    partition_search_cached_aborts(plain, &search);
+
+    CHECK_INT(search.offset_end, 0);
+    partition_unreserve(plain);
+    end();
+}
+
+TEST(flush_roll_now, waits_for_a_preallocation_and_for_memory)
 {
     begin();
     CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
@@ -245,6 +277,10 @@ TEST(flush_roll_now, waits_for_the_preallocation_of_the_next_segment)
 
     CHECK(!plain->works[WORK_APPEND]);
     plain->works[WORK_PREPARE] = false;
+    segment_log_roll_soon(plain->segments);
+    io_testing_fail_allocation(life.io, 1);
+    flush_roll_now(plain);
+    CHECK(!plain->works[WORK_APPEND] && shard_health(shard, NULL) == PYR_OK);
     end();
 }
 
@@ -289,6 +325,7 @@ TEST(checkpoint, is_not_delayed_on_a_full_disk_or_while_the_shard_stops)
         begin();
         shard->is_disk_full = row == DISK_FULL;
         shard->is_stopping = row == STOPPING;
+        shard->wal->files.rows[0].is_lost = row == STOPPING;
         shard->checkpoint.paced_ns = IO_TIME_NEVER;
         shard->checkpoint.stored_bytes = 2 * CHECKPOINT_SLACK_BYTES;
         checkpoint_request_paced(shard);

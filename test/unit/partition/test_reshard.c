@@ -323,3 +323,23 @@ TEST(recovery_run, refuses_an_entry_of_another_shard)
     shard_case_crash(&life);
     sim_disk_destroy(disk);
 }
+
+/* The last write is the one that stops the new WAL, after its checkpoint has succeeded. */
+TEST(reshard_run, keeps_the_old_shards_if_any_write_of_a_new_wal_fails)
+{
+    static struct shard_fixture life;
+    shard_case_open_logs(&life, sim_disk_create(), 3, 0);
+    shard_case_end(&life);
+
+    for (uint64_t nth = 1; life.dir.shards == 1; nth++) {
+        shard_case_init(&life, life.disk, 3);
+        life.mask = 0;
+        life.shards_wanted = 2;
+        sim_fault_add(life.sim,
+                      &(struct sim_fault){SIM_WRITE, "wal/2.1/", .nth = nth, .times = UINT64_MAX});
+        enum pyr_err err = shard_case_open(&life);
+        CHECK(err != PYR_OK || life.dir.shards == 2);
+        shard_case_crash(&life);
+    }
+    sim_disk_destroy(life.disk);
+}
