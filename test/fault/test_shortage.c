@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/checksum.h"
 #include "base/strbuf.h"
@@ -187,10 +188,12 @@ static void sweep_recovery(struct sim_disk *base, const struct settings *setting
         if (err != PYR_OK) {
             check_shortage(&sweep, err, life.error.message);
             life_crash();
-            if (sweep.nth % file_step != 0) {
-                sim_disk_destroy(life.disk);
-                continue;
-            }
+        }
+        if (err != PYR_OK && sweep.nth % file_step != 0) {
+            sim_disk_destroy(life.disk);
+            continue;
+        }
+        if (err != PYR_OK) {
             life_init(life.disk, settings);
             CHECK_INT(shard_case_open(&life), PYR_OK);
         }
@@ -272,6 +275,17 @@ TEST(shortage, while_the_last_block_is_compared_with_the_checkpoint)
     sweep_recovery(disk, &settings);
 }
 
+TEST(shortage, while_a_torn_last_block_is_restored)
+{
+    const struct settings settings = {0};
+    struct sim_disk *disk = life_begin(&settings, 1);
+    append(0, 1);
+    shard_case_end(&life);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 70, 3));
+
+    sweep_recovery(disk, &settings);
+}
+
 /* The checkpoint still lists the restored log as deleted, so only its state file describes it. */
 TEST(shortage, while_deleted_and_restored_logs_are_found)
 {
@@ -288,6 +302,29 @@ TEST(shortage, while_deleted_and_restored_logs_are_found)
     life_crash();
 
     sweep_recovery(disk, &settings);
+}
+
+/* Without its partition.metadata, a deleted log would be quarantined, and a live one refused. */
+TEST(shortage, while_the_metadata_of_a_log_is_repaired)
+{
+    const struct settings settings = {0};
+
+    for (int is_deleted = 0; is_deleted < 2; is_deleted++) {
+        char name[DELETED_NAME_BYTES_MAX] = "replica-0";
+        char path[PATH_BYTES_MAX];
+        struct sim_disk *disk = life_begin(&settings, 0);
+        struct partition *replica = shard_case_open_replica(&life);
+        follow_config(replica);
+        if (is_deleted) {
+            deleted_name_format(replica->name, &replica->id, name);
+            CHECK_INT(shard_case_delete(&life, replica->name), PYR_OK);
+        }
+        shard_case_end(&life);
+        (void)snprintf(path, sizeof path, "/data/%s/" SEGMENT_METADATA_FILE_NAME, name);
+        CHECK(sim_disk_truncate(disk, path, 3));
+
+        sweep_recovery(disk, &settings);
+    }
 }
 
 /* The log is its only copy, so recovery replaces the lost batch and renews the WAL. */
@@ -388,6 +425,17 @@ TEST(shortage, while_the_wal_is_moved)
     sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
 }
 
+/* The operator must not be advised to give up the WAL because its old place is empty. */
+TEST(shortage, while_the_wal_is_found_in_another_place)
+{
+    struct sim_disk *disk = life_begin(&(struct settings){.wal_path = "/old"}, 1);
+    append(0, 3);
+    shard_case_end(&life);
+    CHECK_INT(disk_rename(disk, "/old", "/new"), 0);
+
+    sweep_recovery(disk, &(struct settings){.wal_path = "/new", .is_sampled = true});
+}
+
 /* A directory that the start has created again must be synced, and known to have been lost. */
 TEST(shortage, while_a_lost_directory_is_synced)
 {
@@ -409,6 +457,22 @@ TEST(shortage, while_a_lost_directory_is_synced)
         sim_disk_destroy(life.disk);
     }
     sim_disk_destroy(disk);
+}
+
+/* The offline tools would report the segment as missing. */
+TEST(shortage, while_the_segments_are_listed)
+{
+    struct offline offline;
+    struct sim_disk *disk = life_begin(&(struct settings){0}, 1);
+    append(0, 3);
+    shard_case_end(&life);
+    life_init(disk, &(struct settings){0});
+    sim_fault_add(life.sim, &(struct sim_fault){SIM_STAT, SEGMENT_PATH ".log", .error = ENOMEM});
+
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_NO_MEMORY);
+
+    shard_case_destroy(&life);
+    CHECK_INT(life.allocations_live, 0);
 }
 
 /* -- After the start -- */
@@ -453,9 +517,7 @@ TEST(shortage, while_a_segment_is_scanned_is_no_loss)
             check_shortage(&sweep, err, life.error.message);
             CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
         }
-        if (scan.found.record_count > 0) {
-            fail_msg("%s %" PRIu64 ": records are reported as lost", sweep.name, sweep.nth);
-        }
+        CHECK_INT(scan.found.record_count, 0);
         CHECK(scan.has_restored);
         loss_scan_end(life.logs[0], &scan);
         life_crash();

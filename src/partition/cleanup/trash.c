@@ -117,11 +117,9 @@ static enum pyr_err state_decode(struct bytes body,
                                  const struct log_id *id,
                                  struct log_state *ret_state)
 {
-    struct bytes rows = {body.data,
-                         body.count >= TRASH_CRC_BYTES ? body.count - TRASH_CRC_BYTES : 0};
-    if (rows.count == 0 || get_le32(body.data + rows.count) != checksum_crc32c(0, rows)) {
-        return PYR_ERR_CORRUPT;
-    }
+    ASSERT(body.count > TRASH_CRC_BYTES); /* state_file_read() has verified the checksum. */
+
+    const struct bytes rows = {body.data, body.count - TRASH_CRC_BYTES};
     uint32_t count = 0;
     size_t position = checkpoint_header_bytes();
     TRY(checkpoint_header_decode(rows, &count, NULL));
@@ -288,21 +286,30 @@ static enum pyr_err remove_entry(struct io *io,
 }
 
 /* Rebuild the damaged file partition.metadata in the deleted log's directory @path from the file
- * deleted.state there, provided that it belongs to the replicated log @id. */
-static void deleted_repair_metadata(struct io *io, const char *path, const struct log_id *id)
+ * deleted.state there, provided that it belongs to the replicated log @id. Fails only in a
+ * shortage. */
+static enum pyr_err deleted_repair_metadata(struct io *io,
+                                            const char *path,
+                                            const struct log_id *id,
+                                            struct pyr_error *reterr)
 {
     struct bytes_mut body = {NULL, 0};
     struct log_state state = {0};
 
-    if (deleted_state_read(io, path, id, &body, &state, NULL) == PYR_OK &&
-        state.has_assignment_epoch) {
-        const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
-        if (segment_log_identify(io, path, &(struct segment_metadata){0}, NULL) == PYR_ERR_IO) {
-            (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
-        }
-        (void)segment_log_repair_metadata(io, path, &metadata);
-    }
+    enum pyr_err err = deleted_state_read(io, path, id, &body, &state, reterr);
     io_free(io, body.data);
+    if (err != PYR_OK || !state.has_assignment_epoch) {
+        return err_is_shortage(err) ? err : PYR_OK;
+    }
+    err = segment_log_identify(io, path, &(struct segment_metadata){0}, reterr);
+    if (err_is_shortage(err)) {
+        return err;
+    }
+    if (err == PYR_ERR_IO) {
+        (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
+    }
+    const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
+    return segment_log_repair_metadata(io, path, &metadata, &(bool){false}, reterr);
 }
 
 /* Register the directory @entry as belonging to the deleted log @name. The directory must be empty,
@@ -321,7 +328,7 @@ static enum pyr_err deleted_register(struct shard *shard,
     dir_path(shard->dir, entry, path);
     enum pyr_err err = segment_log_identify(shard->io, path, &metadata, reterr);
     if (!err_is_shortage(err) && (err != PYR_OK || !log_id_equal(&metadata.log, id))) {
-        deleted_repair_metadata(shard->io, path, id);
+        TRY(deleted_repair_metadata(shard->io, path, id, reterr));
         err = segment_log_identify(shard->io, path, &metadata, reterr);
     }
     bool is_match = err == PYR_OK && log_id_equal(&metadata.log, id);
@@ -416,8 +423,7 @@ static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
         io_shrink(clear->io, &clear->shrinking, step_bytes);
         return 0;
     }
-    for (int64_t left = step_bytes;
-         left > 0 && !clear->shrinking && clear->entry_next < clear->entries.count;) {
+    for (int64_t left = step_bytes; left > 0 && clear->entry_next < clear->entries.count;) {
         const struct io_entry *entry = &clear->entries.rows[clear->entry_next++];
         char path[PATH_BYTES_MAX];
         struct io_stat stat;
@@ -441,6 +447,13 @@ static bool clear_has_files(const struct deleted_clear *clear)
     return clear->shrinking || clear->entry_next < clear->entries.count;
 }
 
+/* Return whether the directory no longer exists. An earlier attempt may have failed only in its
+ * last sync, or an operator may have removed it. */
+static bool clear_is_gone(const struct deleted_clear *clear)
+{
+    return io_stat(clear->io, clear->path, &(struct io_stat){0}) == ENOENT;
+}
+
 /* Remove about @step_bytes more of a deleted log's directory. The files go in an order that is safe
  * if a crash interrupts the removal. */
 static enum pyr_err clear_step(struct deleted_clear *clear,
@@ -450,6 +463,9 @@ static enum pyr_err clear_step(struct deleted_clear *clear,
     const char *path = clear->path;
 
     if (!clear->is_listed) {
+        if (clear_is_gone(clear)) {
+            return io_dir_sync(clear->io, clear->parent->path, reterr);
+        }
         TRY(clear_begin(clear, reterr));
         clear->is_listed = true;
     }
@@ -487,7 +503,7 @@ static void trash_quarantine_run(struct work *work)
     enum pyr_err err =
         deleted_state_read(clear->io, clear->path, &deleted->id, &body, &state, NULL);
     io_free(clear->io, body.data);
-    if (clear->is_listed || (err == PYR_OK && state.offset_end == 0)) {
+    if (clear->is_listed || clear_is_gone(clear) || (err == PYR_OK && state.offset_end == 0)) {
         trash_remove_run(work);
         return;
     }

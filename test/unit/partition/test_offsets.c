@@ -5,9 +5,11 @@
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "io/budget.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
+#include "record/batch.h"
 #include "record/control.h"
 
 enum { OFFSETS_MAX = 8000, VALUE_BYTES = 60 };
@@ -189,7 +191,10 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
             sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ});
         }
         if (!is_done) {
+            io_testing_fail_allocation(life.io,
+                                       round > 130 && round <= 150); /* The load's buffer. */
             log_read_start(&read, life.loop);
+            io_testing_fail_allocation(life.io, 0);
         }
         while (!is_done && !read.ctx) {
             io_loop_wait(life.loop, IO_TIME_NEVER);
@@ -206,6 +211,71 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
 
     CHECK(loaded_count > 10);
     CHECK(blocked_count > 0); /* After a load has failed, a job thread reads again. */
+    shard_case_destroy(&life);
+}
+
+/* Neither a direct read nor a page fault can report a miss instead of waiting for the disk. */
+TEST(log_read, leaves_direct_and_mapped_reads_to_a_job)
+{
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    shard_case_fill(&life, 0, 1);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+
+    for (int is_mapped = 0; is_mapped < 2; is_mapped++) {
+        struct log_read read = {
+            .reader = {.buffer_bytes_min = BLOCK_BYTES, .bypasses_page_cache = !is_mapped}};
+        CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, NULL), PYR_OK);
+        struct segment_view view = read.view;
+        struct segment_handle mapped = {.log_map = (void *)&view};
+        read.view.handle = is_mapped ? &mapped : view.handle;
+
+        CHECK(!log_read_try_inline(&read));
+
+        read.view = view;
+        segment_log_view_release(life.logs[0]->segments, &read.view);
+    }
+    shard_case_destroy(&life);
+}
+
+/* HOL-2: from the cache, the reader would get an empty batch, and never learn of the loss. */
+TEST(partition_view, has_no_cached_placeholder_while_a_later_one_is_uncommitted)
+{
+    struct partition_view view;
+    shard_case_open_logs(&life, sim_disk_create(), 5, 0);
+    struct partition *log = shard_case_open_replica(&life);
+    CHECK_INT(partition_promise(log, 1025, NULL), PYR_OK);
+    for (int64_t offset = 0; offset < 10; offset += 5) {
+        uint8_t data[BATCH_HEADER_BYTES];
+        batch_build_lost(&(struct batch_lost){offset, .offset_count = 5, .epoch = 1025}, data);
+        CHECK_INT(partition_append_follower(log, (struct bytes){data, sizeof data}, 0, &(size_t){0},
+                                            NULL),
+                  PYR_OK);
+    }
+    CHECK_INT(partition_commit_to(log, 5, NULL), PYR_OK);
+
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_ERR_BUSY);
+    shard_case_run(&life, 100);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+
+    CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
+    partition_view_release(log, &view);
+    CHECK_INT(partition_view_acquire(log, 6, &(struct cache_cursor){0}, &view, NULL),
+              PYR_ERR_OUT_OF_RANGE);
+    shard_case_destroy(&life);
+}
+
+/* A rejected append has left an empty chunk as the only one. */
+TEST(record_offsets, pass_an_empty_chunk)
+{
+    struct partition *log = replica_log_open(sim_disk_create());
+    fill(log, 10);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    partition_drop_cache(log);
+    CHECK_INT(partition_reserve(log, 100, &(struct bytes_mut){0}, NULL), PYR_OK);
+
+    check_every_record(log);
+
+    partition_unreserve(log);
     shard_case_destroy(&life);
 }
 
