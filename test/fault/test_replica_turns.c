@@ -21,7 +21,7 @@ static void drop_message(void *ctx, const struct replica_id *to, const struct pe
     *(bool *)ctx = true;
 }
 
-static struct replica *open_replica(struct shard_fixture *fixture, int index, bool *ret_has_sent)
+static struct replica *open_replica(struct shard_fixture *fixture, int index, void *has_sent)
 {
     const struct partition_options log_options = {
         .policy = PARTITION_POLICY_ALWAYS,
@@ -35,7 +35,7 @@ static struct replica *open_replica(struct shard_fixture *fixture, int index, bo
                                             .timeout_ns = TIMEOUT_TICKS * UINT64_C(1000000),
                                             .seed = (uint64_t)index,
                                             .send = drop_message,
-                                            .ctx = ret_has_sent};
+                                            .ctx = has_sent};
     struct partition *log = NULL;
     struct replica *replica = NULL;
     char name[LOG_NAME_BYTES_MAX];

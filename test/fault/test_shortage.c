@@ -187,10 +187,12 @@ static void sweep_recovery(struct sim_disk *base, const struct settings *setting
         if (err != PYR_OK) {
             check_shortage(&sweep, err, life.error.message);
             life_crash();
-            if (sweep.nth % file_step != 0) {
-                sim_disk_destroy(life.disk);
-                continue;
-            }
+        }
+        if (err != PYR_OK && sweep.nth % file_step != 0) {
+            sim_disk_destroy(life.disk);
+            continue;
+        }
+        if (err != PYR_OK) {
             life_init(life.disk, settings);
             CHECK_INT(shard_case_open(&life), PYR_OK);
         }
@@ -453,9 +455,7 @@ TEST(shortage, while_a_segment_is_scanned_is_no_loss)
             check_shortage(&sweep, err, life.error.message);
             CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
         }
-        if (scan.found.record_count > 0) {
-            fail_msg("%s %" PRIu64 ": records are reported as lost", sweep.name, sweep.nth);
-        }
+        CHECK_INT(scan.found.record_count, 0);
         CHECK(scan.has_restored);
         loss_scan_end(life.logs[0], &scan);
         life_crash();
