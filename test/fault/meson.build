@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Fault injection tests: crashes, I/O errors and corruption, mostly on the simulated disk.
-shard_case = static_library('shard_case', 'replica_case.c', 'replica_sweep.c', 'shard_case.c', c_args: '-ftree-vectorize',
-  dependencies: [partition_dep, sim_dep, fixture_dep])
+shard_case = static_library('shard_case', 'override.c', 'replica_case.c', 'replica_sweep.c', 'shard_case.c',
+  c_args: '-ftree-vectorize', dependencies: [partition_dep, sim_dep, fixture_dep])
 shard_case_dep = declare_dependency(link_with: shard_case,
   dependencies: [partition_dep, sim_dep, case_dep])
 
