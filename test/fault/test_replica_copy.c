@@ -6,10 +6,14 @@
  */
 #include <errno.h>
 
+#include "base/endian.h"
 #include "fault/compaction_case.h"
+#include "fault/override.h"
 #include "fault/replica_sweep.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
+#include "record/marker.h"
+#include "segment/repair/install.h"
 #include "sim/io/damage.h"
 
 /* A replica that must copy segments, and the contents that its log must have afterward. */
@@ -262,4 +266,95 @@ TEST(replica_copy, builds_the_state_from_copied_segments)
     CHECK_INT(node->replica->state.conditions.offset_end, node->log->offset_end);
     CHECK_INT(node->replica->state.conditions.internal_count, node->log->cached.internal_count);
     trio_deinit();
+}
+
+/* -- Odd responses and offers -- */
+
+/* A message that was taken off the network. */
+struct held_msg {
+    struct peer_msg msg;
+    uint8_t payload[8 * SEGMENT_BYTES];
+};
+
+static struct held_msg held_response;
+static struct held_msg held_offer;
+
+static void hold(struct held_msg *held, const struct peer_msg *msg)
+{
+    CHECK(msg->batches.count <= sizeof held->payload);
+    held->msg = *msg;
+    held->msg.batches.data = memcpy(held->payload, msg->batches.data, msg->batches.count);
+}
+
+/* Keep the last offer and the last response with batches, and drop the responses. */
+static void hold_copies(struct peer_msg *msg)
+{
+    if (msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        hold(&held_offer, msg);
+    } else if (repair_is_about(&msg->message, REPAIR_SUBJECT_COPY) && msg->batches.count > 0) {
+        hold(&held_response, msg);
+    }
+    drop_copies(msg);
+}
+
+/* Start the replicas of @copy, and return the one that waits for `held_response`. */
+static struct replica *await_response(const struct copy *copy)
+{
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    held_response.msg = (struct peer_msg){0};
+    trio.tamper = hold_copies;
+    TICK_UNTIL(held_response.msg.batches.data);
+    return node_of(copy->number)->replica;
+}
+
+static void finish_copy(struct copy *copy)
+{
+    trio.tamper = NULL;
+    TICK_UNTIL(step_copy(copy, false));
+    check_copy(copy);
+    trio_deinit();
+}
+
+/* Deliver the response @msg, and return whether @replica has begun to write it. */
+static bool is_taken(struct replica *replica, const struct peer_msg *msg)
+{
+    CHECK_INT(replica_receive(replica, msg, NULL), PYR_OK);
+    return install_due_ns(replica) == UINT64_MAX;
+}
+
+/* Like is_taken(), for `held_response` with @batches and their checksum. */
+static bool are_batches_taken(struct replica *replica, struct bytes_mut batches)
+{
+    struct peer_msg msg = held_response.msg;
+
+    msg.batches = (struct bytes){batches.data, batches.count};
+    msg.message.as.repair.checksum = checksum_crc32c(0, msg.batches);
+    return is_taken(replica, &msg);
+}
+
+TEST(replica_copy, refuses_malformed_batches_in_a_response)
+{
+    struct copy copy;
+    uint8_t memory[MARKER_BYTES_MAX];
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    const struct bytes_mut marker =
+        marker_build((struct bytes_mut){memory, sizeof memory}, &(struct marker){0}, 0);
+
+    put_be32(memory + BATCH_RECORD_COUNT_POSITION, UINT32_MAX);
+    CHECK(!are_batches_taken(replica, marker));
+    put_be32(memory + BATCH_RECORD_COUNT_POSITION, 1);
+    CHECK(!are_batches_taken(replica, (struct bytes_mut){memory, marker.count - 1}));
+    put_be64(memory, INT64_MAX); /* The batch's checksum does not cover its offset. */
+    CHECK(!are_batches_taken(replica, marker));
+
+    const struct peer_msg *msg = &held_response.msg;
+    int64_t *internal_count = &held_response.msg.message.as.repair.internal_count;
+    CHECK_WITH(*internal_count, INT64_MIN, !is_taken(replica, msg));
+    CHECK_WITH(*internal_count, INT64_MAX, !is_taken(replica, msg));
+    CHECK(is_taken(replica, msg));
+    CHECK_INT(replica->counts.installs_abandoned, 0);
+    finish_copy(&copy);
 }

@@ -606,6 +606,27 @@ static void install_on_missing(struct replica_install *install, const struct pee
     write_up_to(install, install->gap_end.offset);
 }
 
+/* Return whether the response @msg is intact, and stays within a copy that ends at @offset_end. */
+static bool is_response_valid(const struct peer_msg *msg, int64_t offset_end)
+{
+    const struct consensus_repair *response = &msg->message.as.repair;
+    struct batch_header header;
+
+    /* Verify the response's checksum too. A batch's own checksum does not cover its offset, and
+     * compaction leaves gaps, so a corrupt offset would look valid. */
+    if (response->offset_end > offset_end || response->marker_span < 0 ||
+        response->checksum != checksum_crc32c(0, msg->batches)) {
+        return false;
+    }
+    for (struct bytes rest = msg->batches; rest.count > 0; rest = bytes_after(rest, header.bytes)) {
+        if (batch_read_verified(rest, &header, NULL) != PYR_OK) {
+            return false;
+        }
+    }
+    return msg->batches.count == 0 ||
+           (response->internal_count >= 0 && response->internal_count <= offset_end);
+}
+
 void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_install *install = replica->install;
@@ -620,21 +641,21 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     struct segment_manifest *manifest = &install->files.manifest;
-    /* Verify the response's checksum too. A batch's own checksum does not cover its offset, and
-     * compaction leaves gaps, so a corrupt offset would look valid. */
-    bool is_valid = response->offset_end <= manifest->end.offset && response->marker_span >= 0 &&
-                    response->checksum == checksum_crc32c(0, msg->batches);
+    if (!is_response_valid(msg, manifest->end.offset)) {
+        request_retry(install);
+        return;
+    }
     const struct compaction_marks marks = {.cleaned_to = response->cleaned_to,
                                            .purged_to =
                                                MIN(response->purged_to, response->offset_end)};
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
-    bool may_lack_marker = is_valid && may_lack_staged_marker(install, msg); /* LOS-2 */
-    if (is_valid && (!is_complete || may_lack_marker)) {
+    bool may_lack_marker = may_lack_staged_marker(install, msg); /* LOS-2 */
+    if (!is_complete || may_lack_marker) {
         copy_conflict_on_refusal(&install->conflict, replica, msg, may_lack_marker);
     }
-    if (!is_valid || !is_complete || may_lack_marker || !input_set(install, msg->batches)) {
+    if (!is_complete || may_lack_marker || !input_set(install, msg->batches)) {
         request_retry(install);
         return;
     }
