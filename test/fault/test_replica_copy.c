@@ -358,3 +358,20 @@ TEST(replica_copy, refuses_malformed_batches_in_a_response)
     CHECK_INT(replica->counts.installs_abandoned, 0);
     finish_copy(&copy);
 }
+
+/* The follower would ask the sender for the segments. */
+TEST(replica_copy, ignores_an_offer_without_a_sender)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    held_offer.msg.envelope.from.node.value = 0;
+
+    CHECK_INT(replica_receive(replica, &held_offer.msg, NULL), PYR_OK);
+
+    held_response.msg.message.as.repair.checksum++;
+    for (int source = 0; source <= REPLICAS; source++) {
+        CHECK(!is_taken(replica, &held_response.msg));
+    }
+    finish_copy(&copy);
+}

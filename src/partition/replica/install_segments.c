@@ -722,6 +722,9 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
         !log_lacks(replica, &offered.end)) {
         return true;
     }
+    if (!epoch_node_is_valid(msg->envelope.from.node)) {
+        return false; /* No request could be sent to it. */
+    }
     replica_schedule(replica);
     if (!install) {
         bool may_start = !replica->partition->has_install_file &&
