@@ -7,9 +7,11 @@
 #include <errno.h>
 
 #include "base/checksum.h"
+#include "fault/override.h"
 #include "fault/replica_sweep.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/repair_internal.h"
 #include "partition/shard/internal.h"
 #include "segment/read.h"
 #include "segment/repair/salvage.h"
@@ -773,5 +775,85 @@ TEST(replica_repair, rewrites_partition_metadata)
     CHECK(!segment_log_repair_metadata(node->fixture.io, dir, &metadata));
     CHECK(!segment_log_repair_metadata(node->fixture.io, dir,
                                        &(struct segment_metadata){{{9}}, {{9}}, 5}));
+    trio_deinit();
+}
+
+/* -- Repairs that are held in one state -- */
+
+static void drop_responses(struct peer_msg *msg)
+{
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
+        msg->message.kind = CONSENSUS_MESSAGE_NONE;
+    }
+}
+
+/* Start a repair of the damage in @replica, and run until its first scan has ended. */
+static struct replica_repair *await_scan(struct replica *replica)
+{
+    replica->damage = damage_find(0);
+    replica->repair_ns = 0;
+    repair_step(replica);
+    while (!replica->repair->is_done) {
+        shard_case_tick(&trio.nodes[0].fixture);
+    }
+    return replica->repair;
+}
+
+/* Like await_scan(), but run until the repair waits for a response, which never comes. */
+static struct replica_repair *await_request(struct replica *replica)
+{
+    struct replica_repair *repair = await_scan(replica);
+
+    trio.tamper = drop_responses;
+    for (int round = 0; repair->state != REPAIR_ASKING; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+    return repair;
+}
+
+/* Start three replicas, and return the first, which is damaged. */
+static struct replica *begin_damaged(void)
+{
+    (void)begin();
+    damage(0);
+    return trio.nodes[0].replica;
+}
+
+/* Give the repair of @replica a response for @offset to @offset_end. */
+static void respond(struct replica *replica, int64_t offset, int64_t offset_end, struct bytes data)
+{
+    const struct peer_msg msg = {
+        .envelope = trio.nodes[1].replica->consensus.self,
+        .message = {.kind = CONSENSUS_REPAIR_RESPONSE, .as.repair = {offset, offset_end}},
+        .batches = data};
+
+    repair_on_response(replica, &msg);
+}
+
+/* Respond with a peer's snapshot, without its last @cut_bytes. Return whether it was accepted. */
+static bool is_snapshot_taken(struct replica *replica, size_t cut_bytes)
+{
+    size_t count = 0;
+    uint8_t *data = replica_snapshot_encode(trio.nodes[1].replica, true, &count);
+
+    respond(replica, replica->repair->next, replica->repair->next,
+            (struct bytes){data, count - cut_bytes});
+    io_free(trio.nodes[1].fixture.io, data);
+    return replica->counts.configs_recovered > 0;
+}
+
+/* The snapshot responds to a request from when the replica could not read its configuration. */
+TEST(replica_repair, ignores_a_late_snapshot_while_it_saves_its_own)
+{
+    struct replica *replica = begin_damaged();
+    (void)await_request(replica);
+    CHECK(!replica_snapshot_covers(replica, replica->partition->offset_committed));
+    CHECK(!replica_snapshot_is_idle(replica));
+
+    CHECK(!is_snapshot_taken(replica, 0));
+
+    trio.tamper = NULL;
+    await_repair(0);
     trio_deinit();
 }

@@ -157,7 +157,6 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
 {
     struct partition *partition = replica->partition;
     struct snapshot_info place = {0};
-    ASSERT(replica_snapshot_is_idle(replica));
 
     bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
                    place.position.end >= replica_replay_start(replica) &&
@@ -166,6 +165,7 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
         file_write_is_running(replica->write)) {
         return false;
     }
+    ASSERT(replica_snapshot_is_idle(replica)); /* There is no state to save. */
     enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
     if (err != PYR_OK && !file_write_is_running(replica->write)) {
         return false;
