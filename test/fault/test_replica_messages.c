@@ -5,6 +5,7 @@
  * Covers partition/replica/receive.c, partition/replica/repair_source.c and
  * partition/replica/log_hash.c.
  */
+#include "fault/override.h"
 #include "fault/replica_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
@@ -224,4 +225,29 @@ TEST(replica_messages, stops_a_differing_follower_whose_older_hashes_are_unknown
         CHECK_INT(trio_leader(), leader);
         trio_deinit();
     }
+}
+
+/* RPL-4. The replica must store the new epoch before it stops, and has no space for that yet. */
+TEST(replica_messages, reports_a_conflict_that_it_finds_while_the_wal_is_full)
+{
+    int leader = begin(1);
+    struct test_replica *node = &trio.nodes[(leader + 1) % REPLICAS];
+    struct peer_msg msg = message_from(leader, CONSENSUS_APPEND);
+    int32_t epoch = msg.message.epoch;
+    int64_t end = node->log->offset_end;
+    msg.message.epoch = epoch_of(epoch_round(epoch) + 1, epoch_node(epoch));
+    node->fixture.shard->pending_count += SHARD_PENDING_MAX;
+    receive_batch(node->number, msg,
+                  (struct consensus_batches){.before = {epoch, end - 1},
+                                             .epoch = msg.message.epoch,
+                                             .offset_end = end});
+    replica_step(node->replica);
+    CHECK(replica_has_deferred(node->replica));
+
+    node->fixture.shard->pending_count -= SHARD_PENDING_MAX;
+    shard_replicas_step(node->fixture.shard);
+
+    CHECK(strstr(node->replica->failure.message, "gone on without this one's 1 record"));
+    CHECK_INT(node->log->offset_end, end);
+    trio_deinit();
 }

@@ -604,8 +604,7 @@ static void process_events(struct replica *replica)
     relaxed_ack_update(replica, false);
     bool has_event = true;
     replica->is_processing = true;
-    while (has_event && replica->failure.code == PYR_OK &&
-           replica->consensus.role != CONSENSUS_STOPPED) {
+    while (has_event && replica->failure.code == PYR_OK) {
         if (replica_has_deferred(replica)) {
             effects_resume(replica);
         }
@@ -613,7 +612,9 @@ static void process_events(struct replica *replica)
             replica_now_ns(replica) >= effects_deadline_ns(replica)) {
             effects_abandon_append(replica);
         }
-        has_event = replica->failure.code == PYR_OK && report_next(replica);
+        /* A stopped state machine takes no events, but its last effects may still be deferred. */
+        has_event = replica->failure.code == PYR_OK &&
+                    replica->consensus.role != CONSENSUS_STOPPED && report_next(replica);
     }
     replica->is_processing = false;
     if (lost_tail_is_unknown(replica->partition) &&
