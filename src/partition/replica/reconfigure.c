@@ -389,37 +389,26 @@ static bool same_learners(const struct quorum_config *left, const struct quorum_
            same_members(left->learners, right->learners, left->learner_count);
 }
 
-/* Return the index of the last learner of @config that will not become a voter in @wanted, or
- * -1. */
-static int32_t find_permanent_learner(const struct quorum_config *config,
-                                      const struct quorum_config *wanted)
-{
-    for (int32_t slot = config->learner_count - 1; slot >= 0; slot--) {
-        if (!is_among(&config->learners[slot], wanted->voters, wanted->rules.voter_count)) {
-            return slot;
-        }
-    }
-    return -1;
-}
-
-/* Add @voter, a new voter of @wanted, to the learners of @config. Return false if all slots are
- * taken by other new voters. */
-static bool learner_add(struct quorum_config *config,
+/* Add @voter, a new voter of @wanted, to the learners of @config. */
+static void learner_add(struct quorum_config *config,
                         const struct quorum_config *wanted,
                         const struct replica_id *voter)
 {
+    static_assert(QUORUM_LEARNERS_MAX >= QUORUM_VOTERS_MAX,
+                  "all new voters fit among the learners");
+
     if (config->learner_count < QUORUM_LEARNERS_MAX) {
         config->learners[config->learner_count++] = *voter;
-        return true;
+        return;
     }
     /* No slot is free. Replace a learner that will not become a voter; the final configuration,
      * @wanted, adds it back. */
-    int32_t slot = find_permanent_learner(config, wanted);
-    if (slot < 0) {
-        return false;
+    int32_t slot = config->learner_count - 1;
+    while (is_among(&config->learners[slot], wanted->voters, wanted->rules.voter_count)) {
+        ASSERT(slot > 0);
+        slot--;
     }
     config->learners[slot] = *voter;
-    return true;
 }
 
 /* Set @ret_row to the configuration @now, with the new voters of @wanted added as learners. Return
@@ -448,7 +437,8 @@ static bool learners_admit(const struct quorum_config *now,
         const struct replica_id *voter = &wanted->voters[index];
         bool is_present = is_among(voter, now->voters, now->rules.voter_count) ||
                           is_among(voter, config->learners, config->learner_count);
-        if (!is_present && learner_add(config, wanted, voter)) {
+        if (!is_present) {
+            learner_add(config, wanted, voter);
             has_changed = true;
         }
     }

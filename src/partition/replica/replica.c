@@ -51,10 +51,10 @@ static bool is_quiescent(const struct replica *replica)
                consensus->committed >= consensus->follower.leader_commit &&
                consensus->promised_epoch_durable == consensus->promised_epoch;
     }
-    bool is_quiescent =
-        consensus->role == CONSENSUS_LEADER && consensus->leadership.epoch_start >= 0 &&
-        consensus->leadership.successor == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
-        consensus->committed == replica->partition->offset_end;
+    bool is_quiescent = consensus->role == CONSENSUS_LEADER &&
+                        consensus->leadership.successor == QUORUM_NO_MEMBER &&
+                        consensus->set.half_count == 1 &&
+                        consensus->committed == replica->partition->offset_end;
     uint64_t contact_ns[QUORUM_MEMBERS_MAX] = {0};
     for (int32_t peer = 0; is_quiescent && peer < consensus->peer_count; peer++) {
         if (peer != consensus->peer &&
