@@ -32,7 +32,7 @@ static int node_of(const struct replica_id *member)
 static void node_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     struct test_replica *node = ctx;
-    if (node->is_isolated || trio.msg_count == GROUP_MSGS_MAX) {
+    if (node->is_isolated || node_of(to) >= REPLICAS || trio.msg_count == GROUP_MSGS_MAX) {
         return; /* The message is dropped. */
     }
     struct inflight_msg *kept = &trio.msgs[trio.msg_count++];
@@ -393,6 +393,21 @@ void trio_await_sync(void)
         trio_tick();
     }
     CHECK(is_in_sync());
+}
+
+void trio_await_flush(void)
+{
+    trio_await_sync();
+    for (int number = 0; number < REPLICAS; number++) {
+        const struct test_replica *node = &trio.nodes[number];
+        for (int round = 0; node->replica && (node->log->offset_written < node->log->offset_end ||
+                                              node->log->works[WORK_APPEND]);
+             round++) {
+            CHECK(round < GROUP_TICKS_MAX);
+            (void)flush_hasten_sync(node->log, node->log->offset_end);
+            trio_tick();
+        }
+    }
 }
 
 uint8_t *trio_read(int number, size_t *ret_count)

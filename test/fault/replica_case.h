@@ -122,6 +122,9 @@ enum pyr_err trio_append_record(int number,
 /** Run until every live replica has the whole log and has committed it. */
 void trio_await_sync(void);
 
+/** Like trio_await_sync(), and then run until every live replica has its log in segments. */
+void trio_await_flush(void);
+
 /** Return all committed batches of replica @number. The caller must free() the result. */
 uint8_t *trio_read(int number, size_t *ret_count);
 

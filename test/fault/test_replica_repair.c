@@ -13,6 +13,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/repair_internal.h"
 #include "partition/shard/internal.h"
+#include "segment/internal.h"
 #include "segment/read.h"
 #include "segment/repair/salvage.h"
 #include "segment/repair/scrub.h"
@@ -823,10 +824,10 @@ static struct replica *begin_damaged(void)
 /* Give the repair of @replica a response for @offset to @offset_end. */
 static void respond(struct replica *replica, int64_t offset, int64_t offset_end, struct bytes data)
 {
-    const struct peer_msg msg = {
-        .envelope = trio.nodes[1].replica->consensus.self,
-        .message = {.kind = CONSENSUS_REPAIR_RESPONSE, .as.repair = {offset, offset_end}},
-        .batches = data};
+    const struct peer_msg msg = {.envelope = trio.nodes[1].replica->consensus.self,
+                                 .message = {.kind = CONSENSUS_REPAIR_RESPONSE,
+                                             .as.repair = {offset, .offset_end = offset_end}},
+                                 .batches = data};
 
     repair_on_response(replica, &msg);
 }
@@ -855,5 +856,143 @@ TEST(replica_repair, ignores_a_late_snapshot_while_it_saves_its_own)
 
     trio.tamper = NULL;
     await_repair(0);
+    trio_deinit();
+}
+
+TEST(replica_repair, takes_only_a_response_that_fits_its_request)
+{
+    static const uint8_t zeros[2 * SEGMENT_BYTES];
+    static struct file_write running = {.task.is_running = true};
+    struct replica *replica = begin_damaged();
+    struct replica_repair *repair = await_request(replica);
+    int64_t end = repair->place.after.offset;
+
+    respond(replica, repair->next + 1, end + 1, (struct bytes){zeros, 1});
+    respond(replica, repair->next, end, (struct bytes){zeros, repair->space.count + 1});
+    respond(replica, repair->next, end, (struct bytes){0});
+    CHECK(repair->state == REPAIR_ASKING && repair->count == 0);
+
+    replica->is_config_unknown = true;
+    CHECK(!is_snapshot_taken(replica, 1));
+    CHECK_WITH(replica->damage, INT64_MAX, !is_snapshot_taken(replica, 0)); /* BLD-1 */
+    CHECK_WITH(replica->partition->offset_start, INT64_MAX, !is_snapshot_taken(replica, 0));
+    CHECK_WITH(replica->build, (void *)&running, !is_snapshot_taken(replica, 0));
+    CHECK_WITH(replica->write, &running, !is_snapshot_taken(replica, 0));
+    replica->is_config_unknown = false;
+
+    /* The repair has asked for a snapshot, but the state has been built since. */
+    repair->place.after.offset = repair->next;
+    CHECK(!is_snapshot_taken(replica, 0) && !replica->repair);
+    trio.tamper = NULL;
+    await_repair(0);
+    trio_deinit();
+}
+
+/* Let the job of @repair in @state end with @err, and return whether whole segments are copied. */
+static bool is_replaced_after(struct replica_repair *repair,
+                              enum repair_state state,
+                              enum pyr_err err)
+{
+    struct replica *replica = repair->replica;
+
+    io_free(trio.nodes[0].fixture.io, repair->space.data);
+    repair->space = (struct bytes_mut){0};
+    repair->state = state;
+    repair->err = err;
+    repair_step(replica);
+    CHECK(!replica->repair);
+    return replica->install != NULL;
+}
+
+/* Leave @repair without open files, as if its job had been unable to open them. */
+static void release_files(struct replica_repair *repair)
+{
+    segment_log_view_release(repair->replica->partition->segments, &repair->view);
+    repair->view = (struct segment_view){0};
+}
+
+TEST(replica_repair, replaces_a_segment_only_for_a_lasting_fault_and_with_a_peer)
+{
+    struct replica *replica = begin_damaged();
+
+    struct replica_repair *repair = await_request(replica);
+    CHECK(!is_replaced_after(repair, REPAIR_WRITING, PYR_ERR_NO_MEMORY));
+    repair = await_request(replica);
+    CHECK_WITH(replica->consensus.peer_count, 1,
+               !is_replaced_after(repair, REPAIR_WRITING, PYR_ERR_IO));
+    repair = await_request(replica);
+    release_files(repair);
+    CHECK(!is_replaced_after(repair, REPAIR_FINDING, PYR_ERR_IO));
+    repair = await_request(replica);
+    release_files(repair);
+    CHECK(is_replaced_after(repair, REPAIR_FINDING, PYR_ERR_NOT_FOUND));
+
+    trio.tamper = NULL;
+    await_repair(0);
+    check_same_records();
+    trio_deinit();
+}
+
+/* Continue after the scan of @repair. Return whether it regards the segment as still growing. */
+static bool finds_growing_end(struct replica_repair *repair)
+{
+    repair_step(repair->replica);
+    return repair->state == REPAIR_FINDING && repair->end == SEGMENT_REPAIR_END_GROWS;
+}
+
+/* Give up the repair of @replica during a write to its segment, which must therefore stay open. */
+static void give_up_during_append(struct replica *replica)
+{
+    while (!replica->repair->is_done) {
+        shard_case_tick(&trio.nodes[0].fixture);
+    }
+    CHECK(OVERRIDE(replica->partition->works[WORK_APPEND], true));
+    repair_give_up(replica);
+    CHECK(override_restore(replica->repair == NULL));
+}
+
+TEST(replica_repair, leaves_the_last_block_alone_while_it_may_be_written)
+{
+    (void)begin_with(MIB);
+    save_segments(0);
+    damage(0);
+    struct replica *replica = trio.nodes[0].replica;
+    struct partition *log = replica->partition;
+
+    struct replica_repair *repair = await_scan(replica);
+    CHECK_WITH(replica->is_config_unknown, true,
+               OVERRIDE(log->works[WORK_APPEND], true) && finds_growing_end(repair));
+    give_up_during_append(replica);
+
+    /* Without its configuration, the replica cannot be sure that it has the only copy. */
+    repair = await_scan(replica);
+    segment_log_set_only_copy(log->segments, true);
+    CHECK_WITH(replica->is_config_unknown, true,
+               OVERRIDE(log->offset_written, log->offset_written - 1) && finds_growing_end(repair));
+    trio_deinit();
+}
+
+/* The log start passes the range before a request, and the segment is gone after a scan. */
+TEST(replica_repair, copes_with_the_deletion_of_its_range)
+{
+    struct replica *replica = begin_damaged();
+    struct replica_repair *repair = await_request(replica);
+    int64_t first = repair->next;
+    io_free(trio.nodes[0].fixture.io, repair->space.data);
+    repair->space = (struct bytes_mut){0};
+    repair->is_beside_gap = true;
+    repair->state = REPAIR_FINDING;
+
+    CHECK(OVERRIDE(replica->partition->offset_start, repair->place.after.offset));
+    repair_step(replica);
+
+    CHECK(override_restore(repair->must_replace && repair->next == first));
+    repair_leave_damage(replica, INT64_MAX); /* No segment has that offset. */
+    CHECK(replica->damage == -1 && !replica->loss);
+
+    (void)await_scan(replica);
+    CHECK(OVERRIDE(replica->partition->segments->count, 0));
+    repair_step(replica);
+    CHECK(override_restore(!replica->repair && replica->damage == -1));
     trio_deinit();
 }
