@@ -10,9 +10,11 @@
 #include "fault/compaction_case.h"
 #include "fault/override.h"
 #include "fault/replica_sweep.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "record/marker.h"
+#include "segment/internal.h"
 #include "segment/repair/install.h"
 #include "sim/io/damage.h"
 
@@ -374,4 +376,231 @@ TEST(replica_copy, ignores_an_offer_without_a_sender)
         CHECK(!is_taken(replica, &held_response.msg));
     }
     finish_copy(&copy);
+}
+
+TEST(replica_copy, takes_only_the_response_that_it_has_asked_for)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    struct peer_msg *msg = &held_response.msg;
+    struct consensus_repair *response = &msg->message.as.repair;
+
+    CHECK_WITH(replica->install, NULL, replica_receive(replica, msg, NULL) == PYR_OK);
+    CHECK_WITH(response->offset, response->offset + 1, !is_taken(replica, msg));
+    CHECK_WITH(response->offset_end, INT64_MAX, !is_taken(replica, msg));
+    CHECK_WITH(response->marker_span, -1, !is_taken(replica, msg));
+    CHECK_WITH(response->is_missing, true,
+               OVERRIDE(response->boundary.internal_count, -1) && !is_taken(replica, msg));
+    CHECK_WITH(response->is_missing, true,
+               OVERRIDE(msg->envelope.from.node.value, 9) && !is_taken(replica, msg));
+
+    /* No replica purges more than it has compacted. The later responses do not fit this one. */
+    response->cleaned_to = 0;
+    response->purged_to = response->offset_end;
+    CHECK(is_taken(replica, msg));
+    finish_copy(&copy);
+}
+
+static int txn_response_count;
+
+/* Make the batches of all copies transactional, and let only the second response come from another
+ * source than the others. */
+static void mix_transactions(struct peer_msg *msg)
+{
+    struct consensus_repair *response = &msg->message.as.repair;
+    if (!repair_is_about(&msg->message, REPAIR_SUBJECT_COPY) || msg->batches.count == 0) {
+        return;
+    }
+    hold(&held_response, msg);
+    *msg = held_response.msg;
+    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_next(&iter);) {
+        uint8_t *batch = held_response.payload + iter.position;
+        if (!batch_is_control(&iter.header)) {
+            put_be16(batch + BATCH_ATTRIBUTES_POSITION,
+                     iter.header.attributes | BATCH_ATTRIBUTE_TRANSACTIONAL);
+            const struct bytes checked = bytes_after(iter.data, BATCH_ATTRIBUTES_POSITION);
+            put_be32(batch + BATCH_CRC_POSITION, checksum_crc32c(0, checked));
+        }
+    }
+    response->checksum = checksum_crc32c(0, msg->batches);
+    msg->envelope.from.node.value = 9;
+    response->rewrite_id = ++txn_response_count == 2;
+    response->is_compacted = txn_response_count != 2;
+}
+
+/* LOS-2: not even the first source may now leave out a marker. */
+TEST(replica_copy, refuses_compacted_batches_after_transactions_of_two_sources)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    trio.tamper = mix_transactions;
+
+    TICK_UNTIL(replica->counts.installs_abandoned > 0);
+
+    CHECK(txn_response_count > 2 + REPLICAS);
+    CHECK_INT(replica->counts.installs, 0);
+    finish_copy(&copy);
+}
+
+static bool is_offer_valid(const struct replica *replica)
+{
+    return install_snapshot_check(replica, &held_offer.msg, NULL) == PYR_OK;
+}
+
+TEST(replica_copy, refuses_an_offer_that_disagrees_with_its_payload)
+{
+    struct copy copy;
+    struct segment_manifest manifest;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    struct peer_msg *msg = &held_offer.msg;
+    struct consensus_install_snapshot *head = &msg->message.as.install_snapshot;
+    CHECK(is_offer_valid(replica));
+
+    CHECK_WITH(head->position.end, head->position.end - 1, !is_offer_valid(replica));
+    CHECK_WITH(head->position.epoch, head->position.epoch + 1, !is_offer_valid(replica));
+    CHECK_WITH(head->internal_count, -1, !is_offer_valid(replica));
+    CHECK_WITH(head->internal_count, head->position.end + 1, !is_offer_valid(replica));
+    CHECK_WITH(msg->batches.count, msg->batches.count - 1, !is_offer_valid(replica));
+
+    CHECK(segment_manifest_decode(msg->batches, &manifest));
+    msg->batches = bytes_after(msg->batches, manifest.data.count);
+    CHECK(is_offer_valid(replica));
+    CHECK_WITH(head->position.end, INT64_MAX, !is_offer_valid(replica));
+    finish_copy(&copy);
+}
+
+/* Offer @replica the leader's segments from @start to @end. Return whether it abandons a copy. */
+static bool abandons_for_offer(struct replica *replica, int64_t start, int64_t end)
+{
+    const struct test_replica *leader = node_of(trio_leader());
+    const struct bytes_mut manifest = segment_manifest_encode(
+        leader->log->segments, start, (struct record_offset){0}, end, (struct bytes){0});
+    struct peer_msg offer = held_offer.msg;
+    uint64_t count = replica->counts.installs_abandoned;
+
+    offer.batches = (struct bytes){manifest.data, manifest.count};
+    CHECK(!install_on_offer(replica, &offer));
+    io_free(leader->fixture.io, manifest.data);
+    install_step(replica);
+    while (replica->install && replica->counts.installs_abandoned > count) {
+        shard_case_tick(&((struct test_replica *)replica->options.ctx)->fixture);
+        install_step(replica);
+    }
+    return replica->counts.installs_abandoned > count;
+}
+
+TEST(replica_copy, is_abandoned_for_an_offer_of_other_segments)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    int64_t end = held_offer.msg.message.as.install_snapshot.position.end;
+    int64_t middle = segment_log_segment_of(node_of(trio_leader())->log->segments, end - 1);
+    CHECK_WITH(held_offer.msg.message.epoch, 1, install_on_offer(replica, &held_offer.msg));
+
+    CHECK(abandons_for_offer(replica, 0, middle));
+    CHECK_WITH(replica->partition->has_install_file, true,
+               !install_on_offer(replica, &held_offer.msg) && !replica->install);
+    CHECK(!abandons_for_offer(replica, 0, middle));
+    CHECK(!abandons_for_offer(replica, 0, end));
+    CHECK(abandons_for_offer(replica, middle, end));
+
+    /* The log has caught up to the end of the copy. */
+    CHECK(!abandons_for_offer(replica, 0, middle));
+    CHECK_WITH(replica->consensus.epochs.offset_end, middle, abandons_for_offer(replica, 0, end));
+
+    CHECK(install_start_repair(replica, QUORUM_NO_MEMBER));
+    CHECK(abandons_for_offer(replica, 0, end));
+    finish_copy(&copy);
+}
+
+/* An unclean election has replaced the batches that are being copied. */
+TEST(replica_copy, is_abandoned_for_an_offer_of_another_epoch)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    struct segment_log *segments = node_of(trio_leader())->log->segments;
+    int64_t end = held_offer.msg.message.as.install_snapshot.position.end;
+
+    /* A follower that has the offered position needs no copy, even if it has not committed it. */
+    CHECK_WITH(replica->consensus.epochs.offset_end, end,
+               install_on_offer(replica, &held_offer.msg));
+
+    for (size_t index = 0; segments->rows[index]->info.end.offset <= end; index++) {
+        CHECK(OVERRIDE(segments->rows[index]->info.end.epoch, segments->epochs[0].epoch + 1));
+    }
+    CHECK_WITH(segments->epochs[0].epoch, segments->epochs[0].epoch + 1,
+               abandons_for_offer(replica, 0, end));
+    finish_copy(&copy);
+}
+
+static void drop_offers(struct peer_msg *msg)
+{
+    if (msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        msg->message.kind = CONSENSUS_MESSAGE_NONE;
+    }
+}
+
+static bool is_reset_busy(struct replica *replica, struct bytes payload)
+{
+    const struct consensus_install_snapshot *head = &held_offer.msg.message.as.install_snapshot;
+
+    return install_snapshot_apply(replica, head, payload, NULL) == PYR_ERR_BUSY;
+}
+
+/* The replica stops while the job that records the switch is running. */
+TEST(replica_copy, switches_only_while_nothing_else_uses_the_log)
+{
+    struct copy copy;
+    struct segment_manifest manifest;
+    prepare_catch_up(&copy);
+    struct replica *replica = await_response(&copy);
+    struct peer_msg *offer = &held_offer.msg;
+    trio.tamper = drop_offers;
+    TICK_UNTIL(install_on_offer(replica, offer));
+
+    CHECK_WITH(replica->repair, (void *)&copy, !install_on_offer(replica, offer));
+    CHECK_WITH(replica->partition->epoch_durable, EPOCH_NONE,
+               is_reset_busy(replica, offer->batches) && !install_is_committing(replica));
+    io_testing_fail_allocation(replica->partition->shard->io, 1);
+    CHECK_INT(replica_receive(replica, offer, NULL), PYR_OK);
+    CHECK(!install_is_committing(replica));
+    effects_resume(replica);
+    CHECK(install_is_committing(replica));
+    CHECK(segment_manifest_decode(offer->batches, &manifest));
+    CHECK(is_reset_busy(replica, bytes_after(offer->batches, manifest.data.count)) &&
+          !replica->write);
+
+    trio_stop(copy.number, false);
+    trio_start(copy.number);
+    CHECK(!node_of(copy.number)->log->has_install_file);
+    finish_copy(&copy);
+}
+
+TEST(replica_copy, repair_ends_if_all_its_records_are_deleted)
+{
+    struct copy copy;
+    prepare_repair(&copy);
+    struct replica *replica = await_response(&copy);
+    struct partition *log = replica->partition;
+    struct peer_msg missing = held_response.msg;
+    held_response.msg.message.as.repair.marker_span = -1;
+
+    /* All replicas lack a batch whose local segment is gone, so no lost batch is written for it. */
+    missing.message.as.repair.is_missing = true;
+    for (int number = 0; number < REPLICAS; number++) {
+        missing.envelope.from = node_of(number)->self;
+        CHECK_WITH(log->segments->count, 0, !is_taken(replica, &missing));
+    }
+
+    CHECK(OVERRIDE(log->offset_start, log->offset_committed));
+    install_on_batches(replica, &held_response.msg);
+    install_step(replica);
+
+    CHECK(override_restore(replica->counts.installs_abandoned == 1));
+    trio_deinit();
 }
