@@ -19,7 +19,9 @@ test('bypass', executable('test_bypass',
 
 test('replica', executable('test_replica',
   'test_replica.c',
+  'test_replica_guards.c',
   'test_replica_messages.c',
+  'test_replica_observers.c',
   'test_replica_turns.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 

@@ -5,11 +5,15 @@
  * Covers partition/replica/receive.c, partition/replica/repair_source.c and
  * partition/replica/log_hash.c.
  */
+#include <errno.h>
+
 #include "fault/override.h"
 #include "fault/replica_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/peer_read.h"
 
 /* Start three replicas with @count records, and return the leader. */
 static int begin(uint64_t count)
@@ -249,5 +253,206 @@ TEST(replica_messages, reports_a_conflict_that_it_finds_while_the_wal_is_full)
 
     CHECK(strstr(node->replica->failure.message, "gone on without this one's 1 record"));
     CHECK_INT(node->log->offset_end, end);
+    trio_deinit();
+}
+
+/* Let replica @number start a read for @request, and return it once it has finished. */
+static struct peer_read *await_read(int number, const struct peer_msg *request)
+{
+    struct replica *replica = trio.nodes[number].replica;
+
+    CHECK_INT(replica_receive(replica, request, NULL), PYR_OK);
+    while (!replica->repair_sources->is_done) {
+        shard_case_tick(&trio.nodes[number].fixture);
+    }
+    return replica->repair_sources;
+}
+
+TEST(replica_messages, takes_a_hash_only_from_an_original_segment)
+{
+    struct consensus_hash hash;
+    int leader = begin(10);
+    trio_await_flush();
+    struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
+    request.message.as.repair =
+        (struct consensus_repair){.offset = REPAIR_OFFSET_OF_HASH, .offset_end = 1};
+    struct peer_read *read = await_read(leader, &request);
+    struct segment_view *view = &read->log.view;
+    CHECK(log_hash_before_read(read, &hash));
+
+    CHECK_WITH(view->info.is_cleaned, true, !log_hash_before_read(read, &hash));
+    CHECK_WITH(view->info.start.kind, DIGEST_ENTRY_LOST, !log_hash_before_read(read, &hash));
+    CHECK_WITH(view->passes_gaps, true, !log_hash_before_read(read, &hash));
+    CHECK_WITH(read->log.reader.run.data.count, 0, !log_hash_before_read(read, &hash));
+
+    read->log.err = PYR_ERR_IO;
+    repair_source_step(trio.nodes[leader].replica);
+    CHECK(trio.msgs[trio.msg_count - 1].msg.message.as.repair.is_missing);
+    trio_deinit();
+}
+
+static bool is_hash_taken(struct replica *replica, const struct peer_msg *response)
+{
+    log_hash_on_response(replica, response);
+    return replica->hash_search.responses[1].has_arrived;
+}
+
+TEST(replica_messages, searches_only_with_the_hashes_that_it_has_asked_for)
+{
+    int leader = begin(1);
+    struct replica *replica = trio.nodes[leader].replica;
+    struct hash_search *search = &replica->hash_search;
+    struct peer_msg response = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR_RESPONSE);
+    *search =
+        (struct hash_search){.is_running = true, .follower = response.envelope.from, .high = 1};
+
+    CHECK_WITH(search->is_running, false, !is_hash_taken(replica, &response));
+    CHECK_WITH(search->offset, 1, !is_hash_taken(replica, &response));
+    CHECK_WITH(response.envelope.from.node.value, 9, !is_hash_taken(replica, &response));
+    CHECK(is_hash_taken(replica, &response));
+
+    /* The leader has no hash, and the follower has been removed meanwhile. */
+    search->responses[0] = (struct hash_response){.has_arrived = true, .is_missing = true};
+    search->follower.node.value = 9;
+    CHECK(!log_hash_search_step(replica));
+    CHECK(!search->is_running && search->low == 1);
+    trio_deinit();
+}
+
+/* Return how many messages replica @number sends at once in return for @request. */
+static uint32_t response_count(int number, const struct peer_msg *request)
+{
+    uint32_t count = trio.msg_count;
+
+    repair_on_request(trio.nodes[number].replica, request);
+    return trio.msg_count - count;
+}
+
+TEST(replica_messages, sends_no_part_of_an_uncommitted_batch)
+{
+    struct replica_proposal proposal;
+    struct bytes_mut space;
+    int leader = begin(1);
+    struct replica *replica = trio.nodes[leader].replica;
+    CHECK_INT(replica_reserve(replica, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_append(replica, batch_of(space, 2).count, 0, &proposal, NULL), PYR_OK);
+    struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
+    request.message.config_end = QUORUM_END_UNKNOWN;
+
+    for (int64_t offset = proposal.offset; offset < proposal.offset_end; offset++) {
+        request.message.as.repair = (struct consensus_repair){offset, .offset_end = offset + 1};
+        CHECK(exchange(leader, &request)->message.as.repair.is_missing);
+    }
+    trio_deinit();
+}
+
+TEST(replica_messages, limits_what_it_does_for_repair_requests)
+{
+    int leader = begin(10);
+    trio_await_flush();
+    struct replica *replica = trio.nodes[leader].replica;
+    struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
+    request.message.config_end = QUORUM_END_UNKNOWN;
+    CHECK_INT(response_count(leader, &request), 1); /* It is a snapshot. */
+    CHECK_WITH(replica->is_stopping, true, response_count(leader, &request) == 0);
+    CHECK_WITH(replica->is_stopping, true,
+               replica_receive(replica, &request, NULL) == PYR_ERR_BUSY);
+    io_testing_fail_allocation(trio.nodes[leader].fixture.io, 1);
+    CHECK_INT(response_count(leader, &request), 0);
+
+    /* A copy gets no snapshot in place of deleted batches, and no response without batches. */
+    request.message.as.repair = (struct consensus_repair){.offset_end = 1, .is_copy = true};
+    CHECK_WITH(replica->consensus.log_start.end, 1, response_count(leader, &request) == 0);
+    await_read(leader, &request)->log.reader.run.data.count = 0;
+    uint32_t count = trio.msg_count;
+    repair_source_step(replica);
+    CHECK_INT(trio.msg_count, count);
+
+    uint32_t reads = replica->reads;
+    for (int sender = 0; sender < 2 * CONSENSUS_PEERS_MAX; sender++) {
+        request.envelope.from.storage.value[1]++;
+        repair_on_request(replica, &request);
+    }
+    CHECK_INT(replica->reads - reads, CONSENSUS_PEERS_MAX);
+    trio_deinit();
+}
+
+TEST(replica_messages, excludes_only_other_members_from_a_copy)
+{
+    int leader = begin(0);
+    int other = (leader + 1) % REPLICAS;
+    struct replica *replica = trio.nodes[leader].replica;
+    struct peer_msg response = message_from(other, CONSENSUS_REPAIR_RESPONSE);
+    struct copy_conflict conflict = {.refused = 7, .obstacles = 1U << leader};
+
+    /* The local batches are the obstacle, so the peers are of no use for the rest of the copy. */
+    copy_conflict_exclude(&conflict, replica, 5, 9);
+    CHECK_INT(replica->streams[other].excluded_end, 9);
+    CHECK_INT(replica->streams[leader].excluded_end, 0);
+    CHECK(copy_conflict_is_excluded(replica, &response));
+    CHECK_WITH(response.message.as.repair.rewrite_id, 1,
+               !copy_conflict_is_excluded(replica, &response));
+    CHECK_WITH(response.envelope.from.node.value, 9,
+               !copy_conflict_is_excluded(replica, &response));
+    CHECK_WITH(replica->consensus.leader, CONSENSUS_NON_MEMBER_LEADER,
+               copy_conflict_leader(replica) == QUORUM_NO_MEMBER);
+
+    /* A replica that has been removed is no obstacle. An exclusion never gets shorter. */
+    conflict.obstacles = 1U << other;
+    CHECK(OVERRIDE(replica->consensus.peer, QUORUM_NO_MEMBER));
+    copy_conflict_exclude(&conflict, replica, 5, 20);
+    CHECK(override_restore(replica->streams[other].excluded_end == 9));
+    trio_deinit();
+}
+
+/* Make the replicas of an unclean log diverge, and return the one with the @count lost records. */
+static struct test_replica *diverge(int count)
+{
+    struct replica_response response;
+    trio_init_unclean();
+    trio.runs_in_turns = true;
+    struct test_replica *old = &trio.nodes[trio_await_leader()];
+    trio_await_sync();
+
+    old->is_isolated = true;
+    CHECK_INT(replica_raise_token(old->replica, 1, &response, NULL), PYR_OK);
+    trio_append_many(old->number, 0, (uint64_t)count);
+    trio_append_many(trio_await_leader(), 0, 1);
+    old->is_isolated = false;
+    return old;
+}
+
+/* The longer tail takes several files. The first write of one fails for lack of space. */
+TEST(replica_messages, truncates_only_after_the_quarantine_files_are_written)
+{
+    for (int count = 0; count <= 8; count += 8) {
+        struct test_replica *node = diverge(count);
+        sim_fault_add(
+            node->fixture.sim,
+            &(struct sim_fault){.kind = SIM_WRITE, .name = "quarantine", .error = ENOSPC});
+
+        trio_await_sync();
+
+        CHECK_INT(node->replica->counts.records_quarantined, count);
+        CHECK_INT(sim_fault_count(node->fixture.sim), count > 0);
+        CHECK(count > 0 ? node->log->quarantined > 1 : node->log->quarantined == 0);
+        trio_check_equal();
+        trio_deinit();
+    }
+}
+
+/* A replica that restarts before its truncation writes the same file again. */
+TEST(replica_messages, counts_a_quarantine_file_once)
+{
+    struct test_replica *node = diverge(1);
+    uint64_t records = 0;
+
+    for (int round = 0; round < 2; round++) {
+        CHECK_INT(quarantine_tail(node->replica, node->log->offset_committed, &records, NULL),
+                  PYR_OK);
+        node->replica->quarantined_end = 0;
+    }
+
+    CHECK_INT(node->log->quarantined, 1);
     trio_deinit();
 }

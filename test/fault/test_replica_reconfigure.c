@@ -4,11 +4,14 @@
  *
  * test/sim/cluster covers membership changes under random faults.
  */
+#include "fault/override.h"
 #include "fault/replica_sweep.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
+#include "partition/replica/repair_internal.h"
+#include "partition/shard/flushed_config.h"
 
 /* Request configuration @wanted from the current leader until it takes effect. */
 static void change_wait(const struct quorum_config *wanted)
@@ -320,6 +323,10 @@ TEST(config, feeds_a_learner_at_its_rate)
     trio_run(1000);
 
     CHECK_INT(replica_counts(trio.nodes[2].replica)->appends, 1);
+    const struct copy_rates higher = {.rows = {{trio.nodes[2].self.node, 1000}}};
+    replica_set_copy_rates(trio.nodes[leader].replica, &higher);
+    trio_run(1000);
+    CHECK_INT(replica_counts(trio.nodes[2].replica)->appends, 2);
     replica_set_copy_rates(trio.nodes[leader].replica, &(struct copy_rates){0});
     trio_await_sync();
     trio_deinit();
@@ -367,5 +374,119 @@ TEST(config, waits_while_too_many_appends_are_unsynced)
 
     CHECK(!config_of(leader).is_changing && !cache_is_reserved(&trio.nodes[leader].log->cached));
     change_wait(&wanted);
+    trio_deinit();
+}
+
+static struct replica_id absent_member(int32_t number)
+{
+    return (struct replica_id){.node = {REPLICAS + 1 + number}, .storage = {{9, (uint8_t)number}}};
+}
+
+/* All slots are taken, the last one by a learner that is to become a voter too. */
+TEST(config, lends_a_new_voter_the_slot_of_a_permanent_learner)
+{
+    trio_init(2, 0);
+    struct quorum_config wanted = trio.config;
+    for (wanted.learner_count = 0; wanted.learner_count < QUORUM_LEARNERS_MAX;
+         wanted.learner_count++) {
+        wanted.learners[wanted.learner_count] = absent_member(wanted.learner_count);
+    }
+    change_wait(&wanted);
+    int leader = trio_leader();
+    struct replica *replica = trio.nodes[leader].replica;
+    CHECK_WITH(wanted.learners[0], absent_member(20), !replica_has_config(replica, &wanted));
+    CHECK_WITH(wanted.rules.unclean_election, true, !replica_has_config(replica, &wanted));
+
+    wanted.voters[3] = wanted.learners[--wanted.learner_count];
+    wanted.voters[4] = absent_member(20);
+    wanted.rules = (struct quorum_rules){5, 3, 3, false};
+    CHECK_INT(replica_reconfigure(replica, &wanted, config_of(leader).offset_end, NULL),
+              PYR_ERR_BUSY);
+
+    const struct quorum_config now = config_of(leader).config;
+    CHECK(replica_id_equal(&now.learners[QUORUM_LEARNERS_MAX - 1], &wanted.voters[3]));
+    CHECK(replica_id_equal(&now.learners[QUORUM_LEARNERS_MAX - 2], &wanted.voters[4]));
+    trio_deinit();
+}
+
+/* Run until the checkpoint of @log would store a configuration. */
+static void await_synced_config(struct partition *log)
+{
+    for (int round = 0; flushed_config_synced(log).count == 0; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        shard_checkpoint_request(log->shard);
+        trio_tick();
+    }
+}
+
+/* The leader cannot append the final configuration, so the joint one stays the newest. */
+TEST(config, is_taken_from_the_checkpoint_during_a_change)
+{
+    static struct replica_repair repair;
+    struct config_history_row row;
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    struct replica *replica = trio.nodes[leader].replica;
+    struct quorum_config wanted = trio.config;
+    wanted.rules = (struct quorum_rules){2, 2, 1, false};
+    wanted.voters[2] = (struct replica_id){0};
+    for (int round = 0; !config_of(leader).is_changing; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+        CHECK_INT(replica_reconfigure(replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+    }
+    CHECK_INT(replica_reserve(replica, 100, &(struct bytes_mut){0}, NULL), PYR_OK);
+    await_synced_config(replica->partition);
+
+    repair.replica = replica;
+    CHECK(OVERRIDE(replica->is_config_unknown, true));
+    repair_list_holders(&repair);
+    CHECK(override_restore(repair.holder_count == REPLICAS));
+    struct config_history_row *newest = &replica->membership.rows[replica->membership.count - 1];
+    CHECK_WITH(newest->offset_end, 1, config_find_skipped(replica, &row) && row.is_joint);
+
+    /* The checkpoint holds another kind of batch. */
+    const union {
+        const uint8_t *synced;
+        uint8_t *data;
+    } batch = {flushed_config_synced(replica->partition).data};
+
+    CHECK(OVERRIDE(batch.data[BATCH_ATTRIBUTES_POSITION + 1], 0) &&
+          OVERRIDE(replica->is_config_unknown, true));
+    repair.holder_count = 0;
+    repair_list_holders(&repair);
+    CHECK_WITH(newest->offset_end, 1,
+               !config_find_skipped(replica, &row) && repair.holder_count == REPLICAS);
+
+    /* The new voters list this disk under another node. */
+    const struct replica_id misplaced = {{9}, replica->options.self.storage};
+    CHECK(OVERRIDE(replica->membership.changes, replica->configured + 1) &&
+          OVERRIDE(replica->configured, replica->configured));
+    CHECK_WITH(newest->next.voters[leader % 2], misplaced,
+               OVERRIDE(replica->peers_max, REPLICAS + 1) &&
+                   config_event(replica).has_node_id_mismatch);
+    replica_unreserve(replica);
+    trio_deinit();
+}
+
+TEST(config, restores_the_quorums_only_if_it_can_append)
+{
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    trio_run(100);
+    struct replica *replica = trio.nodes[leader].replica;
+    struct consensus *consensus = &replica->consensus;
+    bool *const obstacles[] = {&replica->is_stopping, &replica->has_reserved};
+    consensus->forced.excluded[0] = trio.nodes[2].self;
+
+    for (size_t index = 0; index < COUNT_OF(obstacles); index++) {
+        CHECK(OVERRIDE(consensus->forced.excluded_count, 1) &&
+              OVERRIDE(consensus->set.halves[0].voter_count, 2) &&
+              OVERRIDE(*obstacles[index], true));
+        replica_restore_quorums(replica, 0);
+        CHECK(override_restore(consensus_uncounted_voters(consensus) != 0 &&
+                               !config_of(leader).is_changing));
+    }
     trio_deinit();
 }
