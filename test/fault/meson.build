@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Fault injection tests: crashes, I/O errors and corruption, mostly on the simulated disk.
-shard_case = static_library('shard_case', 'replica_case.c', 'replica_sweep.c', 'shard_case.c', c_args: '-ftree-vectorize',
-  dependencies: [partition_dep, sim_dep, fixture_dep])
+shard_case = static_library('shard_case', 'override.c', 'replica_case.c', 'replica_sweep.c', 'shard_case.c',
+  c_args: '-ftree-vectorize', dependencies: [partition_dep, sim_dep, fixture_dep])
 shard_case_dep = declare_dependency(link_with: shard_case,
   dependencies: [partition_dep, sim_dep, case_dep])
 
@@ -19,7 +19,9 @@ test('bypass', executable('test_bypass',
 
 test('replica', executable('test_replica',
   'test_replica.c',
+  'test_replica_guards.c',
   'test_replica_messages.c',
+  'test_replica_observers.c',
   'test_replica_turns.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
@@ -32,6 +34,7 @@ test('replica_validate', executable('test_replica_validate',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_repair', executable('test_replica_repair',
+  'test_replica_loss.c',
   'test_replica_repair.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 

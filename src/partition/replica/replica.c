@@ -51,10 +51,10 @@ static bool is_quiescent(const struct replica *replica)
                consensus->committed >= consensus->follower.leader_commit &&
                consensus->promised_epoch_durable == consensus->promised_epoch;
     }
-    bool is_quiescent =
-        consensus->role == CONSENSUS_LEADER && consensus->leadership.epoch_start >= 0 &&
-        consensus->leadership.successor == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
-        consensus->committed == replica->partition->offset_end;
+    bool is_quiescent = consensus->role == CONSENSUS_LEADER &&
+                        consensus->leadership.successor == QUORUM_NO_MEMBER &&
+                        consensus->set.half_count == 1 &&
+                        consensus->committed == replica->partition->offset_end;
     uint64_t contact_ns[QUORUM_MEMBERS_MAX] = {0};
     for (int32_t peer = 0; is_quiescent && peer < consensus->peer_count; peer++) {
         if (peer != consensus->peer &&
@@ -604,8 +604,7 @@ static void process_events(struct replica *replica)
     relaxed_ack_update(replica, false);
     bool has_event = true;
     replica->is_processing = true;
-    while (has_event && replica->failure.code == PYR_OK &&
-           replica->consensus.role != CONSENSUS_STOPPED) {
+    while (has_event && replica->failure.code == PYR_OK) {
         if (replica_has_deferred(replica)) {
             effects_resume(replica);
         }
@@ -613,7 +612,9 @@ static void process_events(struct replica *replica)
             replica_now_ns(replica) >= effects_deadline_ns(replica)) {
             effects_abandon_append(replica);
         }
-        has_event = replica->failure.code == PYR_OK && report_next(replica);
+        /* A stopped state machine takes no events, but its last effects may still be deferred. */
+        has_event = replica->failure.code == PYR_OK &&
+                    replica->consensus.role != CONSENSUS_STOPPED && report_next(replica);
     }
     replica->is_processing = false;
     if (lost_tail_is_unknown(replica->partition) &&
