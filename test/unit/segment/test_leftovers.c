@@ -83,6 +83,14 @@ TEST(state_file, does_not_count_an_interrupted_write_as_damage)
     gap_case_deinit(&fixture);
 }
 
+static bool repairs_metadata(struct io *io, const struct segment_metadata *metadata)
+{
+    bool is_repaired = false;
+
+    CHECK_INT(segment_log_repair_metadata(io, "/log", metadata, &is_repaired, NULL), PYR_OK);
+    return is_repaired;
+}
+
 TEST(segment_metadata, is_not_repaired_if_it_may_have_a_newer_format)
 {
     const struct segment_metadata metadata = {0};
@@ -90,9 +98,9 @@ TEST(segment_metadata, is_not_repaired_if_it_may_have_a_newer_format)
     log_case_poke(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME, 0, bytes_of_text("version: 1"));
     log_case_poke(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME, 20, (struct bytes){0});
 
-    CHECK(!segment_log_repair_metadata(subject->io, "/log", &metadata));
+    CHECK(!repairs_metadata(subject->io, &metadata));
     fail_next(SIM_STAT, NULL, EIO);
-    CHECK(!segment_log_repair_metadata(subject->io, "/log", &metadata));
+    CHECK(!repairs_metadata(subject->io, &metadata));
     gap_case_deinit(&fixture);
 }
 
