@@ -34,6 +34,7 @@ test('replica_validate', executable('test_replica_validate',
   dependencies: shard_case_dep), kwargs: fault_test)
 
 test('replica_repair', executable('test_replica_repair',
+  'repair_case.c',
   'test_replica_loss.c',
   'test_replica_repair.c',
   dependencies: shard_case_dep), kwargs: fault_test)

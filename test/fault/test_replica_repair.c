@@ -8,6 +8,7 @@
 
 #include "base/checksum.h"
 #include "fault/override.h"
+#include "fault/repair_case.h"
 #include "fault/replica_sweep.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
@@ -20,95 +21,19 @@
 #include "segment/tail.h"
 #include "sim/io/damage.h"
 
-enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
-
-#define FIRST_SEGMENT "00000000000000000000"
-
-/* Start three replicas with segments of @segment_bytes, append to them, and return the leader. */
-static int begin_with(uint64_t segment_bytes)
-{
-    int leader = trio_init_small(segment_bytes);
-    trio_append_many(leader, 0, RECORDS);
-    trio_await_sync();
-    return leader;
-}
-
-static int begin(void)
-{
-    return begin_with(SEGMENT_BYTES);
-}
-
-/* Flip a bit at @position of replica @number's first segment, or truncate the file there. */
-static void corrupt_segment(int number, int64_t position, bool truncates)
-{
-    struct sim_disk *disk = trio.nodes[number].disk;
-    char path[PATH_BYTES_MAX];
-    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, "replica-0/00000000000000000000.log")) {
-            CHECK(truncates ? sim_disk_truncate(disk, path, position)
-                            : sim_disk_flip(disk, path, position, 3));
-            return;
-        }
-    }
-    fail_msg("member %d has no first segment", number);
-}
-
-static void damage(int number)
-{
-    corrupt_segment(number, DAMAGE, false);
-}
-
-/* Read replica @number's first segment from disk. Return the first corrupt offset, or -1. */
-static int64_t damage_find(int number)
-{
-    static uint8_t buffer[READ_BYTES];
-    struct segment_log *log = trio.nodes[number].log->segments;
-    int64_t offset = 0;
-    enum pyr_err err = PYR_OK;
-    struct segment_view view = {0};
-    assert_int_equal(segment_log_view(log, 0, &view, NULL), PYR_OK);
-    while (err == PYR_OK && offset < view.info.end.offset) {
-        struct segment_run run = {0};
-        const struct segment_read want = {.offset = offset,
-                                          .offset_end = view.info.end.offset,
-                                          .bytes_max = 1,
-                                          .buffer = {buffer, sizeof buffer}};
-        err = segment_view_read(&view, &want, &run, NULL);
-        offset = err == PYR_OK ? run.offset_next : offset;
-    }
-    segment_log_view_release(log, &view);
-    CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
-    return err == PYR_OK ? -1 : offset;
-}
-
-/* Run until *@counter reaches @wanted. */
-static void await_count(const uint64_t *counter, uint64_t wanted)
-{
-    for (int round = 0; round < 4 * GROUP_TICKS_MAX && *counter < wanted; round++) {
-        trio_tick();
-    }
-    CHECK_INT(*counter, wanted);
-}
-
-static void await_repair(int number)
-{
-    await_count(&replica_counts(trio.nodes[number].replica)->repairs, 1);
-}
-
 /* SEG-15: repair restores the original bytes, on the leader and on followers. */
 TEST(replica_repair, restores_corrupt_bytes)
 {
-    int leader = begin();
+    int leader = repair_case_begin();
     for (int number = 0; number < REPLICAS; number++) {
-        damage(number);
-        int64_t offset = damage_find(number);
+        repair_case_damage(number);
+        int64_t offset = repair_case_find_damage(number);
         CHECK(offset > 0);
 
         partition_report_damage(trio.nodes[number].log, offset);
-        await_repair(number);
+        repair_case_await_repair(number);
 
-        CHECK_INT(damage_find(number), -1);
+        CHECK_INT(repair_case_find_damage(number), -1);
     }
     trio_check_equal();
     CHECK_INT(trio_leader(), leader);
@@ -126,26 +51,26 @@ TEST(replica_repair, gets_data_from_inline_logs)
     trio_start(0);
     trio_await_sync();
     CHECK(trio.nodes[1].log->is_inline && trio.nodes[2].log->is_inline);
-    corrupt_segment(0, BATCH_HEADER_BYTES, false);
+    repair_case_corrupt(0, BATCH_HEADER_BYTES, false);
 
-    partition_report_damage(trio.nodes[0].log, damage_find(0));
+    partition_report_damage(trio.nodes[0].log, repair_case_find_damage(0));
 
-    await_repair(0);
-    CHECK_INT(damage_find(0), -1);
+    repair_case_await_repair(0);
+    CHECK_INT(repair_case_find_damage(0), -1);
     trio_check_equal();
     trio_deinit();
 }
 
 TEST(replica_repair, source_reports_its_own_damage)
 {
-    (void)begin();
-    damage(0);
-    damage(1);
+    (void)repair_case_begin();
+    repair_case_damage(0);
+    repair_case_damage(1);
 
-    partition_report_damage(trio.nodes[0].log, damage_find(0));
+    partition_report_damage(trio.nodes[0].log, repair_case_find_damage(0));
 
-    await_repair(0);
-    await_repair(1);
+    repair_case_await_repair(0);
+    repair_case_await_repair(1);
     trio_check_equal();
     trio_deinit();
 }
@@ -187,15 +112,15 @@ static void break_sector(int number, uint64_t times)
 
 TEST(replica_repair, bad_sector_found_by_a_read_is_rewritten)
 {
-    (void)begin();
-    damage(0);
+    (void)repair_case_begin();
+    repair_case_damage(0);
     CHECK(sim_disk_break_sector(trio.nodes[1].disk, "/data/replica-0/00000000000000000000.log",
                                 DAMAGE));
 
-    partition_report_damage(trio.nodes[0].log, damage_find(0));
+    partition_report_damage(trio.nodes[0].log, repair_case_find_damage(0));
 
-    await_repair(0);
-    await_repair(1);
+    repair_case_await_repair(0);
+    repair_case_await_repair(1);
     trio_check_equal();
     trio_deinit();
 }
@@ -204,24 +129,24 @@ TEST(replica_repair, bad_sector_found_by_a_read_is_rewritten)
  * makes the node report a problem that no other replica can help with. */
 TEST(replica_repair, bad_sector_found_by_the_scrub_is_retried_while_it_lasts)
 {
-    (void)begin();
+    (void)repair_case_begin();
     struct shard *shard = trio.nodes[0].log->shard;
     const struct replica_counts *counts = replica_counts(trio.nodes[0].replica);
     break_sector(0, UINT64_MAX);
-    damage(1);
-    damage(2);
+    repair_case_damage(1);
+    repair_case_damage(2);
 
     shard->options.scrub_bytes_per_s = 1 << 20;
     shard->options.scrub_interval_ns = UINT64_MAX / 2;
     shard->scrub.due_ns = 0;
 
-    await_count(&counts->repairs_failed, 1);
-    await_count(&counts->repairs_failed, 2);
+    repair_case_await_count(&counts->repairs_failed, 1);
+    repair_case_await_count(&counts->repairs_failed, 2);
     CHECK_INT(counts->repairs, 0);
-    damage(1); /* Flipping the bit again restores it. */
-    await_count(&counts->installs, 1);
+    repair_case_damage(1); /* Flipping the bit again restores it. */
+    repair_case_await_count(&counts->installs, 1);
     sim_faults_clear(trio.nodes[0].fixture.sim);
-    await_repair(2);
+    repair_case_await_repair(2);
     check_same_records();
     trio_deinit();
 }
@@ -246,7 +171,7 @@ static void break_file(int number, const char *name, int64_t position)
 /* Start three replicas, and return a follower whose segments are synced. */
 static int begin_synced(uint64_t segment_bytes)
 {
-    int one = (begin_with(segment_bytes) + 1) % REPLICAS;
+    int one = (repair_case_begin_with(segment_bytes) + 1) % REPLICAS;
     trio_stop(one, false);
     trio_start(one);
     trio_await_sync();
@@ -261,7 +186,7 @@ static void check_healed(int number)
     trio_stop(number, false);
     trio_start(number);
     trio_await_sync();
-    CHECK_INT(damage_find(number), -1);
+    CHECK_INT(repair_case_find_damage(number), -1);
     check_same_records();
     trio_deinit();
 }
@@ -280,7 +205,7 @@ TEST(replica_repair, rewrites_a_bad_sector_without_reading_it)
 
         partition_report_damage(log, 0);
 
-        await_repair(one);
+        repair_case_await_repair(one);
         CHECK_INT(counts->repairs_failed + counts->installs, 0);
         check_healed(one);
     }
@@ -375,7 +300,7 @@ TEST(replica_repair, syncs_an_unreadable_block)
 
     save_segments(one);
 
-    await_repair(one);
+    repair_case_await_repair(one);
     check_healed(one);
 }
 
@@ -387,7 +312,7 @@ TEST(replica_repair, finds_a_bad_sector_before_the_failed_read)
 
     partition_report_damage(trio.nodes[one].log, RECORDS / 2);
 
-    await_repair(one);
+    repair_case_await_repair(one);
     check_healed(one);
 }
 
@@ -399,7 +324,7 @@ TEST(replica_repair, replaces_a_segment_with_an_unreadable_index)
 
     partition_report_damage(trio.nodes[one].log, 0);
 
-    await_repair(one);
+    repair_case_await_repair(one);
     CHECK_INT(replica_counts(trio.nodes[one].replica)->installs, 1);
     check_healed(one);
 }
@@ -480,20 +405,20 @@ TEST(replica_repair, replaces_no_file_on_a_failed_device)
 /* The last range of an idle log has no digest entry after it, but must still be repairable. */
 TEST(replica_repair, repairs_up_to_the_last_block)
 {
-    int one = (begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % REPLICAS;
+    int one = (repair_case_begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % REPLICAS;
     trio_stop(one, false);
     trio_start(one);
     trio_await_sync();
     struct partition *log = trio.nodes[one].log;
-    corrupt_segment(one, (int64_t)align_down(segment_log_end(log->segments).bytes, BLOCK_BYTES) - 1,
-                    false);
-    int64_t offset = damage_find(one);
+    repair_case_corrupt(
+        one, (int64_t)align_down(segment_log_end(log->segments).bytes, BLOCK_BYTES) - 1, false);
+    int64_t offset = repair_case_find_damage(one);
     CHECK(offset > 0);
 
     partition_report_damage(log, offset);
 
-    await_repair(one);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_await_repair(one);
+    CHECK_INT(repair_case_find_damage(one), -1);
     CHECK_INT(replica_counts(log->replica)->repairs_failed, 0);
     trio_check_equal();
     trio_deinit();
@@ -502,20 +427,20 @@ TEST(replica_repair, repairs_up_to_the_last_block)
 /* The last block of an active segment cannot be rewritten, and an idle log never moves past it. */
 TEST(replica_repair, closes_the_segment_to_repair_its_last_block)
 {
-    int one = (begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % REPLICAS;
+    int one = (repair_case_begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % REPLICAS;
     trio_stop(one, false);
     trio_start(one);
     trio_await_sync();
     struct partition *log = trio.nodes[one].log;
     CHECK(segment_log_end(log->segments).bytes % BLOCK_BYTES > 0);
-    corrupt_segment(one, (int64_t)segment_log_end(log->segments).bytes - 1, false);
-    int64_t offset = damage_find(one);
+    repair_case_corrupt(one, (int64_t)segment_log_end(log->segments).bytes - 1, false);
+    int64_t offset = repair_case_find_damage(one);
     CHECK(offset > 0);
 
     partition_report_damage(log, offset);
 
-    await_repair(one);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_await_repair(one);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_check_equal();
     trio_deinit();
 }
@@ -523,18 +448,18 @@ TEST(replica_repair, closes_the_segment_to_repair_its_last_block)
 /* The file is truncated while its node is down. */
 TEST(replica_repair, restores_truncated_file)
 {
-    int one = (begin() + 1) % REPLICAS;
+    int one = (repair_case_begin() + 1) % REPLICAS;
     trio_stop(one, false);
-    corrupt_segment(one, DAMAGE, true);
+    repair_case_corrupt(one, DAMAGE, true);
 
     trio_start(one);
     trio_await_sync();
-    int64_t offset = damage_find(one);
+    int64_t offset = repair_case_find_damage(one);
     CHECK(offset > 0);
     partition_report_damage(trio.nodes[one].log, offset);
-    await_repair(one);
+    repair_case_await_repair(one);
 
-    CHECK_INT(damage_find(one), -1);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_check_equal();
     trio_deinit();
 }
@@ -543,36 +468,36 @@ TEST(replica_repair, restores_truncated_file)
  * itself. */
 TEST(replica_repair, continues_with_next_range)
 {
-    int one = (begin_with(UINT64_C(4) * SEGMENT_BYTES) + 1) % REPLICAS;
+    int one = (repair_case_begin_with(UINT64_C(4) * SEGMENT_BYTES) + 1) % REPLICAS;
     for (int64_t range = 0; range < 3; range++) {
-        corrupt_segment(one, 1 + range * SEGMENT_BYTES, false);
+        repair_case_corrupt(one, 1 + range * SEGMENT_BYTES, false);
     }
 
     partition_report_damage(trio.nodes[one].log, 0);
 
-    await_count(&replica_counts(trio.nodes[one].replica)->repairs, 3);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_await_count(&replica_counts(trio.nodes[one].replica)->repairs, 3);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_deinit();
 }
 
 /* If the disk drops the repair write, the repair counts as failed and is retried later. */
 TEST(replica_repair, reads_back_what_it_wrote)
 {
-    int one = (begin() + 1) % REPLICAS;
+    int one = (repair_case_begin() + 1) % REPLICAS;
     const struct replica_counts *counts = replica_counts(trio.nodes[one].replica);
     const struct sim_fault lost = {.kind = SIM_WRITE,
                                    .name = "00000000000000000000.log",
                                    .nth = 1,
                                    .effect = SIM_LOST};
-    damage(one);
+    repair_case_damage(one);
     sim_fault_add(trio.nodes[one].fixture.sim, &lost);
 
-    partition_report_damage(trio.nodes[one].log, damage_find(one));
+    partition_report_damage(trio.nodes[one].log, repair_case_find_damage(one));
 
-    await_count(&counts->repairs_failed, 1);
+    repair_case_await_count(&counts->repairs_failed, 1);
     CHECK_INT(counts->repairs, 0);
-    await_repair(one);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_await_repair(one);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_deinit();
 }
 
@@ -580,32 +505,32 @@ TEST(replica_repair, reads_back_what_it_wrote)
  * be corrupt on all replicas. */
 TEST(replica_repair, serves_unknown_replica)
 {
-    int leader = begin();
+    int leader = repair_case_begin();
     int one = (leader + 1) % REPLICAS;
     trio_stop(one, false);
     trio.nodes[one].self.storage.value[1] ^= 1;
-    damage(one);
+    repair_case_damage(one);
     trio_start(one);
 
-    partition_report_damage(trio.nodes[one].log, damage_find(one));
+    partition_report_damage(trio.nodes[one].log, repair_case_find_damage(one));
 
-    await_repair(one);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_await_repair(one);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_deinit();
 }
 
 /* A repair response corrupted in transit is not written, and the request is repeated. */
 TEST(replica_repair, rejects_corrupt_response)
 {
-    int one = (begin() + 1) % REPLICAS;
-    damage(one);
+    int one = (repair_case_begin() + 1) % REPLICAS;
+    repair_case_damage(one);
     trio.corrupt_next = 1;
-    partition_report_damage(trio.nodes[one].log, damage_find(one));
-    await_repair(one);
+    partition_report_damage(trio.nodes[one].log, repair_case_find_damage(one));
+    repair_case_await_repair(one);
     CHECK_INT(trio.corrupt_next, 0);
     /* No write was attempted. */
     CHECK_INT(replica_counts(trio.nodes[one].replica)->repairs_failed, 0);
-    CHECK_INT(damage_find(one), -1);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_deinit();
 }
 
@@ -631,17 +556,17 @@ static void lie_about_range(struct peer_msg *msg)
 TEST(replica_repair, survives_a_response_with_a_wrong_range)
 {
     for (lie_kind = 0; lie_kind < 5; lie_kind++) {
-        int one = (begin() + 1) % REPLICAS;
-        damage(one);
+        int one = (repair_case_begin() + 1) % REPLICAS;
+        repair_case_damage(one);
         lies_left = 1;
         trio.tamper = lie_about_range;
 
-        partition_report_damage(trio.nodes[one].log, damage_find(one));
+        partition_report_damage(trio.nodes[one].log, repair_case_find_damage(one));
 
-        await_repair(one);
+        repair_case_await_repair(one);
         CHECK_INT(lies_left, 0);
         CHECK_INT(replica_counts(trio.nodes[one].replica)->repairs_failed, 0);
-        CHECK_INT(damage_find(one), -1);
+        CHECK_INT(repair_case_find_damage(one), -1);
         trio_deinit();
     }
 }
@@ -649,31 +574,31 @@ TEST(replica_repair, survives_a_response_with_a_wrong_range)
 /* Repair is retried until some peer has an intact copy. */
 TEST(replica_repair, retries_until_a_peer_is_intact)
 {
-    int leader = begin();
+    int leader = repair_case_begin();
     int one = (leader + 1) % REPLICAS;
     int other = (leader + 2) % REPLICAS;
     for (int number = 0; number < REPLICAS; number++) {
-        damage(number);
+        repair_case_damage(number);
     }
-    int64_t offset = damage_find(one);
+    int64_t offset = repair_case_find_damage(one);
     partition_report_damage(trio.nodes[one].log, offset);
     trio_run(GROUP_TICKS_MAX / 4);
     CHECK_INT(replica_counts(trio.nodes[one].replica)->repairs, 0);
-    CHECK_INT(damage_find(one), offset);
+    CHECK_INT(repair_case_find_damage(one), offset);
 
-    damage(other); /* Flipping the bit again restores it. */
-    CHECK_INT(damage_find(other), -1);
-    await_repair(one);
-    CHECK_INT(damage_find(one), -1);
+    repair_case_damage(other); /* Flipping the bit again restores it. */
+    CHECK_INT(repair_case_find_damage(other), -1);
+    repair_case_await_repair(one);
+    CHECK_INT(repair_case_find_damage(one), -1);
     trio_deinit();
 }
 
 /* The scan says nothing about the damage while it cannot open the segment. */
 TEST(replica_repair, is_retried_after_a_lack_of_descriptors)
 {
-    struct test_replica *node = &trio.nodes[(begin() + 1) % REPLICAS];
-    damage(node->number);
-    int64_t offset = damage_find(node->number);
+    struct test_replica *node = &trio.nodes[(repair_case_begin() + 1) % REPLICAS];
+    repair_case_damage(node->number);
+    int64_t offset = repair_case_find_damage(node->number);
     trio_stop(node->number, false);
     sim_damage_delete_wal(node->disk);
     trio_start(node->number);
@@ -689,8 +614,8 @@ TEST(replica_repair, is_retried_after_a_lack_of_descriptors)
     CHECK_INT(node->replica->damage, offset);
     sim_faults_clear(node->fixture.sim);
     node->replica->repair_ns = 0;
-    await_repair(node->number);
-    CHECK_INT(damage_find(node->number), -1);
+    repair_case_await_repair(node->number);
+    CHECK_INT(repair_case_find_damage(node->number), -1);
     trio_deinit();
 }
 
@@ -710,7 +635,7 @@ static bool step_check(void *ctx, bool is_first)
 static void check_is_repaired(void *ctx)
 {
     (void)ctx;
-    CHECK_INT(damage_find(0), -1);
+    CHECK_INT(repair_case_find_damage(0), -1);
 }
 
 SLOW_TEST(replica_repair, finds_and_repairs_damage_whichever_allocation_fails)
@@ -718,7 +643,7 @@ SLOW_TEST(replica_repair, finds_and_repairs_damage_whichever_allocation_fails)
     trio_append_many(trio_init_small(SEGMENT_BYTES), 0, 10);
     trio_await_sync();
     trio_stop_all();
-    damage(0);
+    repair_case_damage(0);
     sim_damage_delete_wal(trio.nodes[0].disk);
 
     const struct trio_sweep_result result =
@@ -744,17 +669,17 @@ static void hold_last_refusal(struct peer_msg *msg)
 TEST(replica_repair, ends_if_its_segment_is_deleted)
 {
     struct replica_proposal proposal;
-    struct replica *leader = trio.nodes[begin()].replica;
+    struct replica *leader = trio.nodes[repair_case_begin()].replica;
     struct test_replica *node = &trio.nodes[1];
     for (int number = 0; number < REPLICAS; number++) {
-        damage(number);
+        repair_case_damage(number);
         if (number != 1) {
-            trio.nodes[number].replica->damage = damage_find(number);
+            trio.nodes[number].replica->damage = repair_case_find_damage(number);
             trio.nodes[number].replica->repair_ns = UINT64_MAX;
         }
     }
     trio.tamper = hold_last_refusal;
-    partition_report_damage(node->log, damage_find(1));
+    partition_report_damage(node->log, repair_case_find_damage(1));
     for (int round = 0; held.message.kind == CONSENSUS_MESSAGE_NONE; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
@@ -825,7 +750,7 @@ static void drop_responses(struct peer_msg *msg)
 /* Start a repair of the damage in @replica, and run until its first scan has ended. */
 static struct replica_repair *await_scan(struct replica *replica)
 {
-    replica->damage = damage_find(0);
+    replica->damage = repair_case_find_damage(0);
     replica->repair_ns = 0;
     repair_step(replica);
     while (!replica->repair->is_done) {
@@ -850,8 +775,8 @@ static struct replica_repair *await_request(struct replica *replica)
 /* Start three replicas, and return the first, which is damaged. */
 static struct replica *begin_damaged(void)
 {
-    (void)begin();
-    damage(0);
+    (void)repair_case_begin();
+    repair_case_damage(0);
     return trio.nodes[0].replica;
 }
 
@@ -889,7 +814,7 @@ TEST(replica_repair, ignores_a_late_snapshot_while_it_saves_its_own)
     CHECK(!is_snapshot_taken(replica, 0));
 
     trio.tamper = NULL;
-    await_repair(0);
+    repair_case_await_repair(0);
     trio_deinit();
 }
 
@@ -918,7 +843,7 @@ TEST(replica_repair, takes_only_a_response_that_fits_its_request)
     repair->place.after.offset = repair->next;
     CHECK(!is_snapshot_taken(replica, 0) && !replica->repair);
     trio.tamper = NULL;
-    await_repair(0);
+    repair_case_await_repair(0);
     trio_deinit();
 }
 
@@ -962,7 +887,7 @@ TEST(replica_repair, replaces_a_segment_only_for_a_lasting_fault_and_with_a_peer
     CHECK(is_replaced_after(repair, REPAIR_FINDING, PYR_ERR_NOT_FOUND));
 
     trio.tamper = NULL;
-    await_repair(0);
+    repair_case_await_repair(0);
     check_same_records();
     trio_deinit();
 }
@@ -987,9 +912,9 @@ static void give_up_during_append(struct replica *replica)
 
 TEST(replica_repair, leaves_the_last_block_alone_while_it_may_be_written)
 {
-    (void)begin_with(MIB);
+    (void)repair_case_begin_with(MIB);
     save_segments(0);
-    damage(0);
+    repair_case_damage(0);
     struct replica *replica = trio.nodes[0].replica;
     struct partition *log = replica->partition;
 
