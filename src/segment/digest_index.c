@@ -52,6 +52,14 @@ static enum pyr_err read_block(const struct digest_index *points,
     return PYR_OK;
 }
 
+bool digest_index_is_stale(const struct segment_info *info, const struct digest_entry *entry)
+{
+    if (entry->position == info->end.position) {
+        return entry->digest != info->end.digest;
+    }
+    return entry->position > info->end.position;
+}
+
 /* Decode entry number @slot of the segment's .digest index file from @block, a buffered part of
  * that file. Return false if the entry is corrupt or not in @block. */
 static bool block_entry(const struct digest_index *points,
@@ -67,8 +75,8 @@ static bool block_entry(const struct digest_index *points,
     if (!digest_entry_get(data, &points->info->identity, slot, ret_point)) {
         return false;
     }
-    /* An entry past the end is from before a compaction. Any other index is rebuilt for that. */
-    return !points->is_irreparable || ret_point->position <= points->info->end.position;
+    /* Any other index is rebuilt if it has such an entry. */
+    return !points->is_irreparable || !digest_index_is_stale(points->info, ret_point);
 }
 
 static bool is_before(const struct digest_entry *point, enum segment_key key, int64_t value)

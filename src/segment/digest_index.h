@@ -105,3 +105,7 @@ MUST_CHECK int digest_entry_read(struct io *io,
                                  const struct segment_identity *identity,
                                  uint32_t slot,
                                  struct digest_entry *ret_entry);
+
+/** Return whether @entry is provably from another version of the segment @info: it lies past the
+ * end, or at the end with another hash. */
+bool digest_index_is_stale(const struct segment_info *info, const struct digest_entry *entry);

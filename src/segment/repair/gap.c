@@ -253,6 +253,12 @@ static enum pyr_err interval_seek(struct interval *interval,
 
     const struct digest_index index = index_of_view(interval->view);
     TRY(digest_index_floor(&index, key, offset, &range, reterr));
+    /* Otherwise the read would seem to be at the end, and skip the rest of the segment. */
+    if (range.slot > index.info->history_count &&
+        digest_index_is_stale(index.info, &range.before)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".digest' is out of date",
+                       interval->view->dir, index.info->identity.offset_base);
+    }
     interval->after = range.before;
     interval->slot = range.slot;
     return PYR_OK;

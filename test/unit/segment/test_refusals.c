@@ -438,6 +438,22 @@ TEST(segment_read, pins_no_mapping_for_an_empty_result_and_ignores_a_cursor_past
     gap_case_deinit(&fixture);
 }
 
+/* The index is that of a larger version of the segment. An empty result would skip the rest. */
+TEST(segment_read, does_not_take_a_stale_index_entry_for_the_end)
+{
+    struct segment_run run;
+    gap_case_init(&fixture);
+    struct segment_view view = view_at(0);
+    const struct segment_read want = read_of(view.info.end.offset - 1, view.info.end.offset);
+    view.passes_gaps = true;
+    view.info.end.position = BATCH_HEADER_BYTES;
+
+    CHECK_INT(segment_view_read(&view, &want, &run, NULL), PYR_ERR_CORRUPT);
+
+    segment_log_view_release(subject->log, &view);
+    gap_case_deinit(&fixture);
+}
+
 /* Each run starts with closed files, and the lookup also loads the resident index. */
 TEST(segment_view, finds_a_time_or_reports_a_shortage)
 {
