@@ -283,7 +283,7 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     TRY(err_check_errno(recovery->reterr, errnum, "cannot truncate a segment of '%s'", log->dir));
     rebuild->info.bytes_allocated = bytes;
     report->bytes_truncated += rebuild->bytes_trailing;
-    if (rebuild->bytes_trailing > 0 && report->truncate_reason[0] == '\0') {
+    if (rebuild->bytes_trailing > 0) {
         (void)snprintf(report->truncate_reason, sizeof report->truncate_reason,
                        "offset %" PRId64 ", position %" PRIu32 ": past the checkpointed end",
                        rebuild->info.end.offset, rebuild->info.end.position);

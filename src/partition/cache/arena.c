@@ -344,10 +344,10 @@ void arena_deinit(struct arenas *arenas)
 
 /* -- Prefaulting -- */
 
-/* Return the largest free block with pages that are not yet faulted in. */
+/* Return the largest free block with pages that are not yet faulted in. There must be one. */
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
-    for (uint32_t list = LIST_UNSPLITTABLE; list-- > 0;) {
+    for (uint32_t list = LIST_UNSPLITTABLE - 1;; list--) {
         struct arena_block *block = LIST_FRONT(&arenas->free_lists[list], struct arena_block, link);
         while (block && block_cold_bytes(block) == 0) {
             block = next_free(arenas, block);
@@ -355,8 +355,8 @@ static struct arena_block *cold_find(const struct arenas *arenas)
         if (block) {
             return block;
         }
+        ASSERT(list > 0);
     }
-    return NULL;
 }
 
 struct arena_block *arena_prefault_start(struct arenas *arenas)
@@ -367,7 +367,6 @@ struct arena_block *arena_prefault_start(struct arenas *arenas)
         return NULL;
     }
     struct arena_block *block = cold_find(arenas);
-    ASSERT(block);
     uint32_t cold = block_mask(block) & ~block->arena->touched;
     uint32_t step = MIN(IO_LARGE_PAGE_BYTES / ARENA_UNIT_BYTES, block_units(block));
     uint32_t first = (uint32_t)__builtin_ctz(cold);

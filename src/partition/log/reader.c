@@ -78,9 +78,10 @@ static enum pyr_err read_bounded(struct log_reader *reader,
             err = segment_view_read(view, &want, &reader->run, reterr);
         }
         bytes = reader->run.bytes_needed;
-        if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count || reader->has_fixed_buffer) {
+        if (err != PYR_ERR_TOO_LARGE || reader->has_fixed_buffer) {
             return err;
         }
+        ASSERT(bytes > reader->buffer.count);
         /* The memory budget approved only the initial buffer. If concurrent fetches all enlarged
          * theirs without asking again, they could exhaust the node's memory. */
         if (reader->is_for_client &&
@@ -143,7 +144,7 @@ static void read_job_run(struct io_job *job)
 
     attempt(read, false);
     bool is_damaged = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO;
-    if (is_damaged && read->view.passes_gaps && !read->miss.file && can_miss(read)) {
+    if (is_damaged && read->view.passes_gaps && can_miss(read)) {
         read->may_block = true; /* Only a blocking read can skip damaged batches. */
         attempt(read, false);
     }

@@ -558,10 +558,10 @@ static void abort_unmarked_transactions(struct replica *replica)
                                       .producer_epoch = (int16_t)MIN(row.epoch + 1, INT16_MAX),
                                       .coordinator_epoch = row.txn.coordinator_epoch};
         struct replica_response response;
-        if (replica_append_marker(replica, &marker, row.account, &response, NULL) != PYR_OK ||
-            response.result != REPLICA_APPENDED) {
+        if (replica_append_marker(replica, &marker, row.account, &response, NULL) != PYR_OK) {
             return;
         }
+        ASSERT(response.result == REPLICA_APPENDED); /* Neither epoch is below the producer's. */
         segment_aborts_add(&replica->unreported_aborts, 1, row.txn.first.record);
         row = producers_oldest_open(producers);
     }

@@ -467,10 +467,10 @@ static enum pyr_err catch_up_check(struct replica *replica,
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
         const struct replica_id *voter = &wanted->voters[index];
         int32_t peer = consensus_find_member(consensus, voter);
-        bool is_known = peer != QUORUM_NO_MEMBER;
-        bool is_caught_up = is_known && (peer == consensus->peer ||
-                                         consensus->matches[peer] >= replica->catch_up_end);
-        bool is_voter_now = is_known && peer < consensus->set.member_count;
+        ASSERT(peer != QUORUM_NO_MEMBER); /* learners_admit() has found no voter to add. */
+        bool is_caught_up =
+            peer == consensus->peer || consensus->matches[peer] >= replica->catch_up_end;
+        bool is_voter_now = peer < consensus->set.member_count;
         if (is_caught_up) {
             caught_up++;
         } else if (!is_voter_now) {

@@ -243,7 +243,7 @@ static enum pyr_err apply_batches(struct partition_state *state,
         }
         /* A placeholder also stands for internal entries at earlier offsets. */
         bool is_placeholder = batch_is_control(&iter.header) && iter.header.record_count == 0;
-        if (is_placeholder && state->is_known && state->conditions.offset_end == end) {
+        if (is_placeholder && state->conditions.offset_end == end) {
             state->conditions.internal_count = internal_count;
         }
     }
