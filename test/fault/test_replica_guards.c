@@ -12,6 +12,7 @@
 #include "io/testing.h"
 #include "io/turn.h"
 #include "lib/case.h"
+#include "partition/cleanup/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/log_start.h"
 #include "partition/replica/peer_read.h"
@@ -340,6 +341,24 @@ TEST(replica_guards, send_nothing_for_an_earlier_epoch)
     trio_deinit();
 }
 
+TEST(replica_guards, estimate_no_lag_from_an_empty_segment)
+{
+    begin(RECORDS);
+    int other = (node->number + 1) % REPLICAS;
+    struct replica_effect send = {.members = 1U << other,
+                                  .message = consensus_observer_message(&leader->consensus, 1)};
+    send.message.as.batches.epoch = EPOCH_NONE;
+    replicator_queue(leader, &send);
+
+    CHECK_WITH(node->log->segments->rows[0]->info.end.position, 0, !replicator_send(leader));
+
+    CHECK(!leader->streams[other].read->log.reader.bypasses_page_cache);
+    while (leader->streams[other].read) {
+        trio_tick();
+    }
+    trio_deinit();
+}
+
 TEST(replica_guards, wake_for_the_first_throttled_follower)
 {
     begin(1);
@@ -538,15 +557,54 @@ static bool build_in_background(void)
     return is_done;
 }
 
-TEST(replica_guards, start_a_build_again_if_its_next_batches_are_deleted)
+/* Flush @record_count records without a snapshot, and drop the follower's state. */
+static void begin_without_state(uint64_t record_count)
 {
     trio_init(2, 0);
     trio_stop_snapshots();
-    trio_append_many(trio_await_leader(), 0, RECORDS);
+    trio_append_many(trio_await_leader(), 0, record_count);
     trio_await_flush();
     find_roles();
-    partition_drop_cache(follower->partition);
     partition_state_clear(&follower->state);
+}
+
+/* No checksum covers a batch's offset. */
+TEST(replica_guards, build_no_state_from_a_placeholder_for_earlier_offsets)
+{
+    begin_without_state(1);
+    const struct partition *log = follower->partition;
+    uint8_t *last = log->cached.last->data + log->cached.last->bytes_used;
+    batch_seal((struct bytes_mut){last, BATCH_HEADER_BYTES},
+               &(struct batch_header){.attributes = BATCH_ATTRIBUTE_CONTROL});
+
+    CHECK_WITH(log->cached.last->bytes_used, log->cached.last->bytes_used + BATCH_HEADER_BYTES,
+               replica_state_build(follower));
+
+    CHECK_INT(follower->state.conditions.offset_end, log->offset_end);
+    CHECK_INT(follower->state.conditions.internal_count, log->cached.internal_count);
+    trio_deinit();
+}
+
+TEST(replica_guards, skip_a_gap_whose_segment_has_been_deleted_since_the_read)
+{
+    begin_without_state(1);
+    const struct test_replica *host = follower->options.ctx;
+    struct segment_log *segments = host->log->segments;
+    partition_drop_cache(host->log);
+    segment_log_set_only_copy(segments, true);
+    CHECK(sim_disk_flip(host->disk, "/data/replica-0/00000000000000000000.log", 30, 0));
+    CHECK(!build_in_background() && !build_in_background());
+
+    CHECK_WITH(segments->count, 0, build_in_background());
+
+    CHECK(follower->has_skipped_damage && !segment_damage_has_gaps(segments, 0));
+    trio_deinit();
+}
+
+TEST(replica_guards, start_a_build_again_if_its_next_batches_are_deleted)
+{
+    begin_without_state(RECORDS);
+    partition_drop_cache(follower->partition);
     CHECK(!build_in_background() && !build_in_background()); /* The snapshot, then a segment. */
     uint64_t builds = follower->counts.state_builds;
 
@@ -737,5 +795,72 @@ TEST(replica_guards, report_nothing_to_a_waiting_or_stopped_state_machine)
     CHECK_WITH(follower->consensus.role, CONSENSUS_STOPPED,
                OVERRIDE(follower->membership.changes, follower->configured + 1) &&
                    !config_has_changed(follower));
+    trio_deinit();
+}
+
+/* Only an election that accepts the loss may forget how long the log was. */
+TEST(replica_guards, remember_a_lost_tail_if_a_forced_election_changes_nothing)
+{
+    begin(0);
+    struct consensus *consensus = &follower->consensus;
+    const struct quorum_position lost_end = {consensus->promised_epoch, 99};
+    const struct consensus_force_request order = {.nodes = &node->self.node, .node_count = 1};
+    consensus->leader = QUORUM_NO_MEMBER;
+    consensus->forced.excluded[consensus->forced.excluded_count++] = node->self;
+    consensus->rollback.previous_log_end = follower->partition->previous_log_end = lost_end;
+
+    CHECK_INT(replica_force_reconfigure(follower, &order, &(int64_t){0}, NULL), PYR_OK);
+
+    CHECK_INT(follower->partition->previous_log_end.end, lost_end.end);
+    trio_deinit();
+}
+
+/* Stands for an owner that stops the leader from a callback. */
+static void stop_during_step(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+{
+    (void)ctx;
+    (void)to;
+    (void)msg;
+    CHECK(leader->is_processing);
+    leader->is_stopping = true;
+    io_timer_stop(node->fixture.loop, &leader->timer);
+}
+
+TEST(replica_guards, set_no_timer_if_they_are_stopped_during_a_step)
+{
+    begin(0);
+    leader->options.send = stop_during_step;
+
+    CHECK_INT(append_if(build_batch(PRODUCER, 0), NO, NO), PYR_OK);
+    for (int round = 0; !leader->is_stopping; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+
+    CHECK(!leader->timer.is_started);
+    trio_deinit();
+}
+
+/* A table that is replicated drops the records without a key once its readers have passed them. */
+TEST(replica_guards, compact_again_only_to_drop_enough_keyless_records)
+{
+    begin(RECORDS);
+    struct partition *log = node->log;
+    CHECK_INT(shard_save(log->shard, NULL), PYR_OK);
+    log->options.is_compacted = true;
+    log->options.compaction.delete_retention_ms = PYR_FOREVER;
+    log->cleaned.end = leader->snapshot_offset = log->checkpoint.durable.segment;
+
+    for (int has_keyless = 0; has_keyless < 2; has_keyless++) {
+        partition_drop_keyless(log, has_keyless * log->offset_committed);
+        log->compaction.due_ns = 1;
+        log->shard->cleaner.has_waiting = true;
+        log->shard->cleaner.checkpoints = log->shard->checkpoint.count;
+        log->shard->cleaner.position = log->shard->position_end;
+
+        shard_compaction_step(log->shard, false);
+
+        CHECK_INT(log->compaction.job != NULL, has_keyless);
+    }
     trio_deinit();
 }

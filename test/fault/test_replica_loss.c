@@ -10,6 +10,7 @@
 #include "fault/replica_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "partition/log/loss_scan.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/lost_batch.h"
 #include "record/marker.h"
@@ -217,6 +218,39 @@ TEST(replica_loss, is_dropped_only_once_its_segment_is_committed)
     trio_deinit();
 }
 
+/* Run @replica's node until the rewrite of its accepted loss is requested, and take the request. */
+static struct loss_drop *intercept_drop(struct replica *replica)
+{
+    struct partition *log = replica->partition;
+
+    log->is_compaction_paused = true;
+    for (int round = 0; !log->cleaned.drop; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
+    struct loss_drop *drop = log->cleaned.drop;
+    loss_request_drop(log, NULL);
+    return drop;
+}
+
+/* Turning to a later segment that has been examined already would lead back to this one. */
+TEST(replica_loss, fails_to_drop_if_a_later_segment_has_known_gaps)
+{
+    struct replica *replica = begin_with_loss();
+    struct partition *log = replica->partition;
+    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    struct loss_drop *drop = intercept_drop(replica);
+    drop->report.offset_damaged = log->offset_written - 1;
+    drop->error.code = PYR_ERR_CORRUPT;
+    drop->is_done = true;
+    segment_damage_at(log->segments, drop->report.offset_damaged)->has_gaps = true;
+
+    loss_step(replica);
+
+    CHECK(replica->damage < drop->report.offset_damaged && !loss_is_busy(replica));
+    trio_deinit();
+}
+
 /* Retention may delete a segment between the report of its damage and the handling. */
 TEST(replica_loss, ignores_damage_outside_the_segments)
 {
@@ -271,5 +305,19 @@ TEST(replica_loss, reports_a_lost_batch_once_it_is_written_unless_it_is_deleted)
                OVERRIDE(log->offset_start, 2) && !is_lost_batch_reported(replica));
 
     CHECK_INT(replica->reported_gap_end, 2);
+    trio_deinit();
+}
+
+/* Recovery reads the .log only after its index has been replaced. */
+TEST(replica_loss, opens_with_bad_sectors_in_a_segment_and_its_index)
+{
+    const struct test_replica *node = begin(RECORDS)->options.ctx;
+    trio_stop(node->number, false);
+    CHECK(sim_disk_break_sector(node->disk, FIRST_SEGMENT, 5000));
+    CHECK(sim_disk_break_sector(node->disk, "/data/replica-0/00000000000000000000.digest", 0));
+
+    trio_start(node->number);
+
+    CHECK(node->log->offset_end > RECORDS && node->log->quarantined >= 2);
     trio_deinit();
 }

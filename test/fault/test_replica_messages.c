@@ -456,3 +456,30 @@ TEST(replica_messages, counts_a_quarantine_file_once)
     CHECK_INT(node->log->quarantined, 1);
     trio_deinit();
 }
+
+/* No fsync will complete and schedule the follower. */
+TEST(replica_messages, schedules_a_follower_whose_new_batch_is_already_durable)
+{
+    int leader = begin(1);
+    struct test_replica *node = &trio.nodes[(leader + 1) % REPLICAS];
+    const struct peer_msg msg = message_from(leader, CONSENSUS_APPEND);
+    int32_t epoch = msg.message.epoch;
+
+    for (int is_durable = 0; is_durable < 2; is_durable++) {
+        int64_t end = node->log->offset_end;
+        while (list_is_linked(&node->replica->schedule_link) || node->log->offset_durable < end) {
+            shard_case_tick(&node->fixture);
+            shard_replicas_step(node->fixture.shard);
+        }
+        node->log->offset_durable += is_durable;
+
+        receive_batch(node->number, msg,
+                      (struct consensus_batches){.before = {epoch, end},
+                                                 .epoch = epoch,
+                                                 .offset_end = end + 1});
+
+        CHECK_INT(list_is_linked(&node->replica->schedule_link), is_durable);
+        node->log->offset_durable = end;
+    }
+    trio_deinit();
+}

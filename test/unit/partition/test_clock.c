@@ -161,6 +161,14 @@ TEST(clock_start, recognizes_only_a_segment_that_is_one_clock_record)
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
 
+    /* More bytes follow the record. */
+    replica->flush.tail_bytes++;
+    replica->segments->rows[0]->info.end.position++;
+    clock_start(replica);
+    CHECK_INT(replica->clock.idle_end, 0);
+    replica->flush.tail_bytes--;
+    replica->segments->rows[0]->info.end.position--;
+
     for (int is_intact = 0; is_intact < 2; is_intact++) {
         replica->clock.idle_end = 0;
         replica->flush.tail[7] = !is_intact;

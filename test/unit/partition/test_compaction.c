@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 
+#include "fault/override.h"
 #include "fault/shard_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
@@ -646,5 +647,30 @@ TEST(compaction, keeps_a_requested_drop_until_it_is_done_or_canceled)
     (void)shard_case_idle(&life, 5);
 
     CHECK(!log->compaction.job && !drop.is_done);
+    teardown(&life);
+}
+
+TEST(compaction, starts_only_one_successor_in_a_step)
+{
+    struct shard_fixture life;
+    open_logs(&life, sim_disk_create(), 3, (struct pyr_compaction){0});
+    struct shard_cleaner *cleaner = &life.shard->cleaner;
+    for (size_t index = 0; index < 3; index++) {
+        life.logs[index]->is_compaction_paused = true;
+        (void)put_keys(&life, life.logs[index], 1, 20);
+    }
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    shard_compaction_step(life.shard, true);
+    for (size_t index = 0; index < 3; index++) {
+        life.logs[index]->compaction.due_ns = 1 + index;
+    }
+    cleaner->has_waiting = true;
+
+    /* The budget allows one compaction at a time, and a paused one ends at once. */
+    CHECK(OVERRIDE(life.dir.shards, UINT32_MAX));
+    shard_compaction_step(life.shard, false);
+
+    CHECK(override_restore(life.logs[1]->compaction.due_ns == 0 &&
+                           life.logs[2]->compaction.due_ns > 0));
     teardown(&life);
 }

@@ -239,6 +239,45 @@ TEST(holes, in_the_state_of_a_node_mark_only_its_logs_without_peers)
     end();
 }
 
+/* End a replay that has @found holes, up to the checkpoint, which gets no memory. */
+static struct shard_report finish_replay(struct wal_replay_report found)
+{
+    struct shard_report report = {0};
+
+    life.shard->wal->replay.is_ended = life.shard->is_recovering = true;
+    io_testing_fail_allocation(life.io, 1);
+    CHECK_INT(holes_finish(life.shard, &found, &report, NULL), PYR_ERR_NO_MEMORY);
+    return report;
+}
+
+/* Only batches that recovery has adopted may be dropped to make the checkpoint fit. */
+TEST(holes, keep_the_replayed_batches_of_a_replica_in_a_full_cache)
+{
+    begin("11", "");
+    replica->is_bypass_missing = true;
+    life.shard->cache.bytes_unwritten += UNCOMMITTED_BYTES_MAX;
+
+    (void)finish_replay((struct wal_replay_report){0});
+
+    life.shard->cache.bytes_unwritten -= UNCOMMITTED_BYTES_MAX;
+    CHECK(replica->holes.needs_peers && replica->offset_end == 2);
+    end();
+}
+
+TEST(holes, are_never_harmless_if_the_wal_has_lost_its_end)
+{
+    for (int is_lost = 0; is_lost < 2; is_lost++) {
+        const struct wal_replay_report found = {.unknown_end = is_lost ? UINT64_MAX : 0};
+        begin("", "");
+        replica->holes.is_patched = replica->holes.is_patch_harmless = true;
+
+        const struct shard_report report = finish_replay(found);
+
+        CHECK_INT(report.damage[0] != '\0', is_lost);
+        end();
+    }
+}
+
 /* A later epoch has replaced the batches that the entry refers to. */
 TEST(replay_decide, reads_no_bypassed_batches_of_an_earlier_epoch)
 {

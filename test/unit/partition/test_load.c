@@ -424,6 +424,25 @@ TEST(log_load, ignores_what_lies_past_the_end_of_the_log)
 }
 
 /* A failed creation removes its metadata file, but must not remove that of another log. */
+/* A reset leaves neither records nor a segment. Here only the records have been deleted. */
+TEST(log_load, does_not_take_an_emptied_replica_for_one_that_was_reset)
+{
+    shard_case_open_logs(&store, sim_disk_create(), 1, 0);
+    struct partition *log = shard_case_open_replica(&store);
+    shard_case_follow_clock(log, 1025, 1);
+    CHECK_INT(partition_commit_to(log, 1, NULL), PYR_OK);
+    CHECK_INT(shard_save(store.shard, NULL), PYR_OK);
+    log->offset_start = 1;
+    shard_checkpoint_request(store.shard);
+    shard_case_end(&store);
+
+    shard_case_open_logs(&store, store.disk, 2, 0);
+
+    log = shard_case_open_replica(&store);
+    CHECK(log->offset_start == 1 && log->offset_end == 1 && log->epoch_last == 1025);
+    shard_case_destroy(&store);
+}
+
 TEST(shard_create_log, leaves_an_existing_log_alone)
 {
     const struct partition_options options = {.is_cached = true, .is_replicated = true};

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "io/budget.h"
+#include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
@@ -234,6 +235,77 @@ TEST(log_read, leaves_direct_and_mapped_reads_to_a_job)
         read.view = view;
         segment_log_view_release(life.logs[0]->segments, &read.view);
     }
+    shard_case_destroy(&life);
+}
+
+static size_t copy_mapped(const struct segment_guard *guard,
+                          struct bytes_mut to,
+                          const uint8_t *from)
+{
+    (void)guard;
+    memcpy(to.data, from, to.count);
+    return to.count;
+}
+
+/* Return whether @read succeeds inline, after a blocking read has opened the files. */
+static bool reads_inline(struct log_read *read)
+{
+    read->want.offset_end = INT64_MAX;
+    CHECK_INT(log_reader_read(&read->reader, &read->view, read->want, NULL), PYR_OK);
+
+    const struct io_ops *real_ops = life.io->ops;
+    struct io_ops ops = *real_ops;
+    ops.read_resident = ops.read_at; /* Everything is in the page cache. */
+    life.io->ops = &ops;
+    bool is_done = log_read_try_inline(read);
+    life.io->ops = real_ops;
+    return is_done;
+}
+
+TEST(log_read, reads_a_guarded_mapping_inline)
+{
+    static const struct segment_guard guard = {copy_mapped};
+    struct log_read read = {.reader.buffer_bytes_min = BLOCK_BYTES};
+    shard_case_init(&life, sim_disk_create(), 5);
+    life.mask = 1;
+    life.use_mmap = true;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    shard_case_fill(&life, 0, 1);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, NULL), PYR_OK);
+    read.view.guard = &guard;
+    read.view.use_mmap = true;
+
+    CHECK(reads_inline(&read));
+
+    CHECK(read.view.handle->log_map);
+    log_reader_deinit(&read.reader);
+    segment_log_view_release(life.logs[0]->segments, &read.view);
+    shard_case_destroy(&life);
+}
+
+/* Evicting pages blocks. It is due when a read passes a multiple of 2 MiB. */
+SLOW_TEST(log_read, leaves_an_eviction_to_a_job)
+{
+    const struct partition_options options = {.is_cached = true};
+    struct log_read read = {.reader.buffer_bytes_min = BLOCK_BYTES};
+    shard_case_open_logs(&life, sim_disk_create(), 5, 1);
+    struct partition *log = life.logs[0];
+    partition_update_options(log, &options);
+    while (segment_log_end(log->segments).bytes < 2 * MIB) {
+        shard_case_fill(&life, 0, 50);
+    }
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    read.want.offset = log->offset_end - 1;
+    CHECK_INT(segment_log_view(log->segments, read.want.offset, &read.view, NULL), PYR_OK);
+    read.view.is_active = false; /* The last read of a sealed segment evicts the rest. */
+    CHECK(reads_inline(&read));
+
+    read.want.drops_behind = true;
+
+    CHECK(!reads_inline(&read) && read.err == PYR_OK);
+    log_reader_deinit(&read.reader);
+    segment_log_view_release(log->segments, &read.view);
     shard_case_destroy(&life);
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/ops.h"
 #include "lib/case.h"
 #include "partition/log/wal_cursor.h"
 #include "partition/offline/offline.h"
@@ -458,6 +459,31 @@ TEST(recovery, refuses_bypassed_batches_that_do_not_continue_the_log)
     shard_case_destroy(&life);
 }
 
+/* The batches are misplaced, or missing and not to be taken from quarantine/. */
+TEST(recovery, leaves_bypassed_batches_to_the_peers_of_a_replica)
+{
+    for (int is_missing = 0; is_missing < 2; is_missing++) {
+        struct sim_disk *disk = sim_disk_create();
+        struct shard_fixture life;
+        shard_case_open_logs(&life, disk, 5, 0);
+        life.logs[0] = shard_case_open_replica(&life);
+        CHECK_INT(disk_make(disk, "/data/replica-0/odd", false, &(uint32_t){0}), 0);
+        struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND_INDIRECT, 0);
+        entry.segment.offset_end = 1;
+        if (is_missing) {
+            write_entry_and_crash(&life, &entry);
+        } else {
+            write_reference_and_crash(&life, 0);
+        }
+
+        shard_case_open_logs(&life, disk, 6, 0);
+
+        const struct partition *replica = shard_case_open_replica(&life);
+        CHECK(replica->quarantined == 1 && replica->offset_end == 0 && replica->holes.needs_peers);
+        shard_case_destroy(&life);
+    }
+}
+
 /* Write a checkpoint that lists log 0 twice, and crash. Its body is cut after @bytes_max. */
 static void write_checkpoint_and_crash(struct shard_fixture *life, size_t bytes_max)
 {
@@ -505,8 +531,24 @@ TEST(recovery, refuses_a_checkpoint_that_lists_a_log_twice_or_is_truncated)
     }
 }
 
-/* The checkpoint has no copy of the last block of the segment that replaces the deleted one. */
-TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
+static const struct io_ops *real_ops;
+static struct sim_disk *truncated_disk;
+static uint64_t reads_left; /* Until the one that finds its file truncated. */
+
+static int read_truncated(struct io *io,
+                          struct io_file *file,
+                          struct bytes_mut span,
+                          int64_t position,
+                          size_t *ret_count)
+{
+    if (span.count < BLOCK_BYTES && position == 0 && --reads_left == 0) {
+        (void)sim_disk_truncate(truncated_disk, "/data/orders-0/00000000000000000000.log", 1);
+    }
+    return real_ops->read_at(io, file, span, position, ret_count);
+}
+
+/* Fail each open, or cut each read short, until that hits the last block of a lost segment. */
+static void fail_read_of_last_block(bool is_short)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
@@ -522,18 +564,34 @@ TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
         CHECK(nth < 100);
         shard_case_init(&life, sim_disk_crash(disk, SIM_CRASH_ALL, 0), 5);
         life.mask = 1;
-        sim_fault_add(
-            life.sim,
-            &(struct sim_fault){.kind = SIM_OPEN, .name = ".log", .nth = nth, .error = EMFILE});
+        real_ops = life.io->ops;
+        struct io_ops ops = *real_ops;
+        if (is_short) {
+            ops.read_at = read_truncated;
+            truncated_disk = life.disk;
+            reads_left = nth;
+        } else {
+            sim_fault_add(life.sim,
+                          &(struct sim_fault){SIM_OPEN, ".log", .nth = nth, .error = EMFILE});
+        }
+        life.io->ops = &ops;
 
         enum pyr_err err = shard_case_open(&life);
 
-        CHECK(err == PYR_OK || err_is_shortage(err));
+        life.io->ops = real_ops;
+        CHECK(err == PYR_OK || err_is_shortage(err) || is_short);
         is_reached = err != PYR_OK && strstr(life.error.message, "cannot read the end of");
         shard_case_destroy(&life);
         CHECK_INT(life.allocations_live, 0);
     }
     sim_disk_destroy(disk);
+}
+
+/* The checkpoint has no copy of the last block of the segment that replaces the deleted one. */
+TEST(recovery, fails_if_it_cannot_read_the_last_block_of_a_lost_segment)
+{
+    fail_read_of_last_block(false);
+    fail_read_of_last_block(true);
 }
 
 /* The entry that named a log may have been in the hole, but no entry has the number 0. */

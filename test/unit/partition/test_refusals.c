@@ -6,8 +6,10 @@
 #include <errno.h>
 
 #include "base/time_units.h"
+#include "fault/override.h"
 #include "fault/shard_case.h"
 #include "io/testing.h"
+#include "io/turn.h"
 #include "lib/case.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/progress_file.h"
@@ -149,6 +151,24 @@ TEST(log_delete, waits_for_the_progress_file)
     end();
 }
 
+TEST(log_delete, is_not_taken_for_a_restore_in_progress)
+{
+    struct io_turn turn;
+    begin();
+    for (int round = 0; !shard->moves; round++) {
+        CHECK(round < 100);
+        shard_case_tick(&life);
+        io_turn_begin(&turn, life.loop);
+        CHECK_INT(shard_partition_delete(shard, "orders-0", NULL), PYR_ERR_BUSY);
+        (void)io_turn_swap(NULL);
+    }
+
+    CHECK_INT(shard_partition_restore(shard, "orders-0", NULL, NULL), PYR_ERR_NOT_FOUND);
+
+    CHECK_INT(shard_case_delete(&life, "orders-0"), PYR_OK);
+    end();
+}
+
 TEST(replica_log, refuses_a_negative_epoch_and_batches_past_the_declared_end)
 {
     begin();
@@ -267,6 +287,19 @@ TEST(abort_search, passes_the_empty_chunk_of_an_unfinished_append)
     end();
 }
 
+TEST(cache_chunk, is_not_scanned_past_its_last_batch)
+{
+    struct cache_cursor cursor = {0};
+    begin();
+    struct cache_chunk *chunk = replica->cached.last;
+
+    CHECK_WITH(chunk->offset_end, 3, cache_chunk_batch_start(chunk, 2, &cursor) == 1);
+    CHECK_WITH(chunk->internal_end, 3,
+               OVERRIDE(replica->offset_end, 3) && partition_record_offset(replica, 2).value == 1);
+
+    end();
+}
+
 TEST(flush_roll_now, waits_for_a_preallocation_and_for_memory)
 {
     begin();
@@ -300,6 +333,65 @@ TEST(flush_sync_now, does_not_take_a_truncated_segment_for_synced)
         CHECK_INT(shard_health(shard, NULL) == PYR_OK, is_node);
         end();
     }
+}
+
+/* Only a segment that is not sealed has its last block in memory. */
+TEST(flush_sync_now, reads_the_last_block_of_a_sealed_segment_from_its_file)
+{
+    const char *const path = "/data/orders-0/00000000000000000000.log";
+
+    for (int is_truncated = 0; is_truncated < 2; is_truncated++) {
+        begin();
+        CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+        CHECK_INT(segment_log_close_at(plain->segments, 0), 10);
+        CHECK_INT(flush_sync_now(shard, plain, NULL), PYR_OK);
+        plain->offset_synced = 0;
+        plain->segments->mirror.is_on = shard->files.recreates_files = true;
+        CHECK(is_truncated ? sim_disk_truncate(life.disk, path, 10)
+                           : sim_disk_break_sector(life.disk, path, 0));
+
+        CHECK(flush_sync_now(shard, plain, NULL) != PYR_OK);
+
+        CHECK_INT(plain->offset_synced, 0);
+        CHECK_INT(shard_health(shard, NULL) == PYR_OK, is_truncated);
+        end();
+    }
+}
+
+/* The kernel may have reported a writeback error to the write instead of the fsync. */
+TEST(flush, takes_the_result_of_a_sync_only_after_that_of_a_write)
+{
+    begin();
+    CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+    struct work *work = shard_work_free(shard);
+    CHECK(flush_plan_sync(plain, work));
+    work_start(work, shard);
+
+    for (int is_written = 0; is_written < 2; is_written++) {
+        plain->works[WORK_APPEND] = !is_written;
+        shard_case_run(&life, 20);
+        CHECK_INT(plain->offset_synced, is_written ? 10 : 0);
+    }
+    end();
+}
+
+TEST(flush, fails_the_shard_after_a_paced_write_has_failed)
+{
+    begin();
+    sim_fault_add(life.sim, &(struct sim_fault){SIM_WRITE, "000.log", .times = UINT64_MAX});
+    struct work *work = shard_work_free(shard);
+    CHECK(flush_plan_append(plain, work));
+    work_start(work, shard);
+
+    while (work->state == WORK_STATE_RUNNING) {
+        work->is_paced = true;
+        io_loop_wait(life.loop, IO_TIME_NEVER);
+        (void)io_loop_dispatch(life.loop);
+    }
+    shard_flush_step(shard);
+
+    CHECK_INT(shard_health(shard, NULL), PYR_ERR_FAILED);
+    end();
 }
 
 TEST(shard_save, reports_a_full_disk_and_a_lasting_shortage)
@@ -441,6 +533,29 @@ TEST(jobs, wait_for_a_free_slot)
     shard_case_destroy(&life);
 }
 
+/* Let the slot before that of @work hold a job that has finished at once. */
+static void finish_previous_slot(struct shard *owner, struct work *work)
+{
+    if (work > owner->works) {
+        work_assign(work - 1, WORK_CLEAR, NULL);
+        work[-1].apply = finish_previous_slot;
+        work[-1].state = WORK_STATE_FINISHED;
+    }
+}
+
+TEST(jobs, that_finish_during_a_step_are_applied_in_the_next)
+{
+    begin();
+    finish_previous_slot(shard, &shard->works[2]);
+
+    shard_flush_step(shard);
+    CHECK_INT(shard->works[0].state, WORK_STATE_FINISHED);
+    shard_flush_step(shard);
+
+    CHECK_INT(shard->works[0].state, WORK_STATE_FREE);
+    end();
+}
+
 TEST(jobs, are_not_scheduled_in_a_shortage_or_while_the_shard_stops)
 {
     begin();
@@ -457,6 +572,23 @@ TEST(jobs, are_not_scheduled_in_a_shortage_or_while_the_shard_stops)
     CHECK(!shard->scrub.timer.is_started && !shard->wal_load.timer.is_started);
     shard->is_stopping = false;
     shard->wal_load.file_bytes = 0;
+    end();
+}
+
+TEST(lost_files, start_over_if_the_directory_is_deleted_during_a_pass)
+{
+    begin();
+    CHECK_INT(shard_save(shard, NULL), PYR_OK);
+    CHECK_INT(disk_rename(life.disk, "/data/orders-0", "/aside"), 0);
+    shard->files.recreates_files = shard->is_recreating = true;
+    plain->segments->recreation = (struct segment_recreation){.is_due = true, .has_dir = true};
+
+    for (int round = 0; segment_recreate_is_due(plain->segments); round++) {
+        CHECK(round < 100);
+        shard_case_tick(&life);
+    }
+
+    CHECK(plain->has_recreated_files && shard_case_check(&life, 0, false));
     end();
 }
 
@@ -487,6 +619,8 @@ TEST(loss_scan, needs_a_segment_that_is_not_being_written)
     plain->segments->recreation.is_due = true;
     CHECK_INT(loss_scan_begin(plain, 0, &scan, NULL), PYR_ERR_BUSY);
     plain->segments->recreation.is_due = false;
+    CHECK_WITH(plain->segments->bypass.pinned_end, 1,
+               loss_scan_begin(plain, 0, &scan, NULL) == PYR_ERR_BUSY);
     CHECK_INT(loss_scan_begin(plain, 0, &scan, NULL), PYR_OK);
     CHECK_INT(loss_scan_run(&scan, 0, NULL), PYR_OK);
 

@@ -159,3 +159,24 @@ TEST(segment_forged, entry_of_the_active_segment_is_harmless)
 {
     try_forgeries(2);
 }
+
+/* The second epoch starts after the gap, but its record offset seems to lie before the gap. */
+TEST(segment_forged, start_of_an_epoch_before_an_earlier_gap_fails_the_drop)
+{
+    enum { SECOND = 66, NEW_EPOCH = 126 };
+
+    gap_case_init_empty(&fixture);
+    CHECK_INT(log_case_append(&fixture.log, NEW_EPOCH / BATCH_RECORDS), PYR_OK);
+    fixture.log.epoch++;
+    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, SECOND), 3500, 0));
+    const struct segment_loss loss = gap_case_survey(&fixture);
+    const struct segment_info *info = &fixture.log.log->rows[1]->info;
+    forge_entry(&info->identity, info->entry_count - 2, (struct forgery){INTERNAL, 50});
+
+    enum segment_compact_step step = gap_case_drop(&fixture, loss);
+
+    CHECK(step == SEGMENT_COMPACT_FAILED && fixture.log.error.code == PYR_ERR_CORRUPT);
+    gap_case_deinit(&fixture);
+}

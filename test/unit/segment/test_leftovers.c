@@ -8,11 +8,14 @@
 #include "base/endian.h"
 #include "gap_case.h"
 #include "io/expiry_clock.h"
+#include "io/ops.h"
 #include "lib/case.h"
+#include "record/control.h"
 #include "segment/repair/fill_file.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/mirror_file.h"
 #include "segment/repair/rebuild_index.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/repair/salvage.h"
 #include "segment/repair/verify.h"
@@ -388,6 +391,146 @@ TEST(segment_tail, restores_nothing_from_a_short_backup_or_without_both_files)
     gap_case_deinit(&fixture);
 }
 
+static const struct io_ops *real_ops;
+
+static int truncate_after_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
+{
+    TRY_ERRNO(real_ops->bytes(io, file, ret_bytes));
+    CHECK(sim_disk_truncate(fixture.disk, gap_case_path(&fixture, THIRD), BLOCK_BYTES + 1));
+    return 0;
+}
+
+TEST(segment_tail, restores_a_block_that_is_cut_off_while_it_is_compared)
+{
+    bool has_changed = false;
+    gap_case_init(&fixture);
+    const struct segment_identity identity = {subject->options.log, THIRD};
+    real_ops = subject->io->ops;
+    struct io_ops ops = *real_ops;
+    ops.bytes = truncate_after_bytes;
+
+    subject->io->ops = &ops;
+    CHECK_INT(segment_tail_restore(subject->io, "/log", &identity, subject->log->tail_sequence,
+                                   &has_changed, NULL),
+              PYR_OK);
+    subject->io->ops = real_ops;
+
+    CHECK(has_changed);
+    CHECK_INT(gap_case_survey(&fixture).record_count, 0);
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_rebuild, refuses_a_log_that_ends_before_its_trusted_index)
+{
+    gap_case_init(&fixture);
+    struct segment_rebuild rebuild = {
+        .io = subject->io,
+        .dir = "/log",
+        .info = segment_info_after(&subject->options.log, &subject->log->rows[0]->info.start, 0),
+        .offset_trusted = SECOND,
+        .offset_end = BATCH_RECORDS};
+    CHECK(sim_disk_truncate(fixture.disk, gap_case_path(&fixture, 0), 1000));
+
+    CHECK_INT(segment_rebuild(&rebuild, NULL), PYR_ERR_CORRUPT);
+
+    gap_case_deinit(&fixture);
+}
+
+/* Compact the log up to @keyless_end, and then put the previous index of the first segment back. */
+static void compact_and_revert_index(int64_t keyless_end)
+{
+    const struct segment_compact_options options = {.is_forced = true, .keyless_end = keyless_end};
+    size_t count = 0;
+    uint8_t *index = log_case_load(subject->io, digest_path(0), &count);
+
+    CHECK_INT(gap_case_compact(&fixture, options), SEGMENT_COMPACT_DONE);
+    log_case_poke(subject->io, digest_path(0), 0, (struct bytes){0});
+    log_case_poke(subject->io, digest_path(0), 0, (struct bytes){index, count});
+    free(index);
+    gap_case_checkpoint(&fixture);
+}
+
+TEST(segment_check_stale, accepts_a_log_that_has_grown_by_a_merge)
+{
+    bool is_stale = true;
+    gap_case_init(&fixture);
+    CHECK_INT(gap_case_compact(
+                  &fixture, (struct segment_compact_options){.is_forced = true, .keyless_end = 1}),
+              SEGMENT_COMPACT_DONE);
+    segment_log_configure(subject->log, 4 * (int64_t)SEGMENT_BYTES, 0, false);
+    compact_and_revert_index(2);
+
+    CHECK_INT(segment_check_stale(subject->log, &fixture.point, &subject->log->rows[0]->info.start,
+                                  &is_stale, NULL),
+              PYR_OK);
+
+    CHECK(!is_stale);
+    gap_case_deinit(&fixture);
+}
+
+/* The smaller .log lacks its last batch, or overlaps the next segment. */
+TEST(segment_reconstruct_sealed, keeps_a_valid_index_unless_the_log_has_just_its_offsets)
+{
+    for (int is_short = 0; is_short < 2; is_short++) {
+        int64_t offset_end = is_short ? SECOND : SECOND - BATCH_RECORDS;
+        gap_case_init(&fixture);
+        const struct segment_info original = subject->log->rows[0]->info;
+        compact_and_revert_index(1);
+        int64_t cut_bytes = is_short ? original.end.position / (SECOND / BATCH_RECORDS) : 0;
+        CHECK(sim_disk_truncate(fixture.disk, gap_case_path(&fixture, 0),
+                                subject->log->rows[0]->info.end.position - cut_bytes));
+        struct segment_info info;
+
+        CHECK_INT(segment_reconstruct_sealed(subject->log, &fixture.point, &original.start,
+                                             &offset_end, NULL),
+                  PYR_OK);
+
+        CHECK_INT(segment_probe_digest(subject->io, "/log", &original.identity, SEGMENT_SUFFIX_NONE,
+                                       &info, NULL),
+                  PYR_OK);
+        CHECK(!info.is_cleaned && offset_end == SECOND);
+        gap_case_deinit(&fixture);
+    }
+}
+
+TEST(segment_gap, is_not_found_in_the_removed_offsets_after_a_lost_batch)
+{
+    uint8_t data[BATCH_HEADER_BYTES];
+    struct segment_view view;
+    struct segment_gap gap;
+    gap_case_init_empty(&fixture);
+    batch_build_lost(&(struct batch_lost){.offset_count = 1}, data);
+    CHECK_INT(log_case_append_batch(subject, (struct bytes_mut){data, sizeof data}), PYR_OK);
+    CHECK_INT(segment_log_view(subject->log, 0, &view, NULL), PYR_OK);
+    view.info.is_cleaned = true;
+    view.info.end.offset = 2;
+
+    for (int64_t offset = 0; offset < 2; offset++) {
+        CHECK_INT(segment_gap_find_next(&view, offset, &gap, NULL), PYR_OK);
+        CHECK(gap.offset == 2 * offset && gap.offset_end == offset + 1);
+    }
+
+    segment_log_view_release(subject->log, &view);
+    gap_case_deinit(&fixture);
+}
+
+/* A misdirected write has put a control batch into an interval that has no internal entries. */
+TEST(segment_gap, does_not_end_at_a_batch_that_would_shift_the_record_offsets)
+{
+    uint8_t memory[CONTROL_BATCH_BYTES_MAX];
+    const struct bytes_mut batch = control_build((struct bytes_mut){memory, sizeof memory},
+                                                 &(struct control){.type = CONTROL_TOKEN}, 0);
+    gap_case_init(&fixture);
+    batch_set_offset_and_epoch(batch, 1, subject->epoch);
+
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 0, 0));
+    CHECK(sim_disk_poke(fixture.disk, gap_case_path(&fixture, 0), 100,
+                        (struct bytes){batch.data, batch.count}));
+
+    CHECK_INT(gap_case_survey(&fixture).record_count, BATCH_RECORDS);
+    gap_case_deinit(&fixture);
+}
+
 /* SEG-20 */
 TEST(mirror_file, refuses_an_index_of_another_format_or_without_an_end)
 {
@@ -442,6 +585,21 @@ TEST(segment_salvage, works_without_direct_io)
     CHECK_INT(segment_salvage(subject->io, "/log", THIRD, &is_replaced, NULL), PYR_OK);
 
     CHECK(is_replaced);
+    gap_case_deinit(&fixture);
+}
+
+TEST(segment_salvage, replaces_nothing_if_a_path_is_too_long)
+{
+    static char dir[PATH_BYTES_MAX];
+    bool is_replaced = true;
+    gap_case_init(&fixture);
+    CHECK(sim_disk_break_sector(fixture.disk, digest_path(0), 0));
+    memset(dir, '/', sizeof dir - 10);
+    memcpy(dir + sizeof dir - 10, "log", sizeof "log");
+
+    CHECK_INT(segment_salvage(subject->io, dir, THIRD, &is_replaced, NULL), PYR_OK);
+
+    CHECK(!is_replaced);
     gap_case_deinit(&fixture);
 }
 

@@ -6,12 +6,14 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/endian.h"
 #include "base/strbuf.h"
 #include "io/ops.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "record/builder.h"
 #include "segment/internal.h"
 #include "segment/repair/reassemble.h"
 #include "segment/repair/rebuild_index.h"
@@ -38,6 +40,7 @@ static struct {
     enum pass pass;
     enum pass short_pass;   /* The pass that lacks the last batch. */
     enum pass changed_pass; /* The pass in which the last batch has another checksum. */
+    enum pass hollow_pass;  /* The pass in which the last batch is a placeholder. */
 } fixture;
 
 static void setup(void)
@@ -99,6 +102,15 @@ static enum pyr_err copies_next(void *ctx, struct intact_batch *ret_batch, struc
     if (is_last && fixture.pass == fixture.changed_pass) {
         fixture.file[fixture.file_bytes - iter->data.count + BATCH_CRC_POSITION] ^= 1;
     }
+    if (is_last && fixture.pass == fixture.hollow_pass) {
+        uint8_t *data = fixture.file + fixture.file_bytes - iter->data.count;
+        struct batch_header header = iter->header;
+        uint32_t crc = get_be32(data + BATCH_CRC_POSITION);
+        header.attributes = BATCH_ATTRIBUTE_CONTROL;
+        header.record_count = 0;
+        batch_seal((struct bytes_mut){data, iter->data.count}, &header);
+        put_be32(data + BATCH_CRC_POSITION, crc);
+    }
     *ret_batch = (struct intact_batch){.data = iter->data,
                                        .offset = iter->header.base_offset,
                                        .offset_end = batch_offset_end(&iter->header),
@@ -139,6 +151,10 @@ TEST(segment_reassemble, refuses_a_source_that_changes_after_the_dry_run)
 {
     setup();
     fixture.changed_pass = PASS_WRITE;
+    expect_refusal_in(PASS_WRITE);
+
+    setup();
+    fixture.hollow_pass = PASS_WRITE;
     expect_refusal_in(PASS_WRITE);
 }
 
@@ -198,12 +214,13 @@ TEST(segment_reassemble, keeps_copies_between_gaps_only_with_a_possible_internal
 
 /* -- The scan for intact batches -- */
 
-/* A batch of one offset and no records. */
+/* A batch of one offset. */
 struct scanned_batch {
     int64_t offset;
     int32_t epoch; /* 0 ends a list. */
     bool is_placeholder;
     bool is_damaged;
+    bool has_record;
 };
 
 /* Write the @batches as the .log at @base. */
@@ -212,16 +229,23 @@ static void write_batches(int64_t base, const struct scanned_batch *batches)
     const char *path = log_case_path(&fixture.log, base, SEGMENT_KIND_LOG);
 
     log_case_poke(fixture.log.io, path, 0, (struct bytes){0});
-    for (int64_t index = 0; batches[index].epoch != 0; index++) {
-        uint8_t data[BATCH_HEADER_BYTES];
-        const struct batch_header header = {
-            .base_offset = batches[index].offset,
-            .epoch = batches[index].epoch,
-            .attributes = batches[index].is_placeholder ? BATCH_ATTRIBUTE_CONTROL : 0};
-        batch_seal((struct bytes_mut){data, sizeof data}, &header);
-        data[BATCH_CRC_POSITION] ^= batches[index].is_damaged;
-        log_case_poke(fixture.log.io, path, index * BATCH_HEADER_BYTES,
-                      (struct bytes){data, sizeof data});
+    for (int64_t position = 0; batches->epoch != 0; batches++) {
+        uint8_t memory[200];
+        struct bytes_mut data = {memory, BATCH_HEADER_BYTES};
+        if (batches->has_record) {
+            struct builder builder;
+            builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+            CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+            data = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+        } else {
+            batch_seal(data, &(struct batch_header){.attributes = batches->is_placeholder
+                                                                      ? BATCH_ATTRIBUTE_CONTROL
+                                                                      : 0});
+        }
+        batch_set_offset_and_epoch(data, batches->offset, batches->epoch);
+        memory[BATCH_CRC_POSITION] ^= batches->is_damaged;
+        log_case_poke(fixture.log.io, path, position, (struct bytes){memory, data.count});
+        position += (int64_t)data.count;
     }
 }
 
@@ -332,6 +356,45 @@ TEST(segment_reassemble, ends_at_a_later_file_only_if_the_epoch_continues_there)
         reassemble_files(
             (struct scanned_batch[]){{.offset = 20, .epoch = 3}, {.offset = 21, .epoch = 2}, {0}}),
         -1);
+    CHECK_INT(
+        reassemble_files((struct scanned_batch[]){{.offset = 20, .epoch = 2, .has_record = true},
+                                                  {.offset = 21, .epoch = 2, .has_record = true},
+                                                  {0}}),
+        22);
+}
+
+/* SEG-21. One of the lost offsets around the batches was an internal entry. The start of an epoch
+ * says on which side, unless compaction may have removed the epoch's first batch. */
+TEST(segment_reassemble, places_a_batch_by_its_epoch_only_if_it_was_not_compacted)
+{
+    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_epoch epochs[] = {{.epoch = 2}, {.epoch = 3, .offset_start = 24}};
+    static const int64_t base = 20;
+
+    for (int is_compacted = 0; is_compacted < 2; is_compacted++) {
+        struct segment_reassembled segment;
+        setup();
+        struct segment_remains remains = {.outline = fixture.outline,
+                                          .bases = &base,
+                                          .base_count = 1,
+                                          .copies = &copies,
+                                          .compacted_end = is_compacted ? 30 : 0};
+        remains.outline.start = (struct digest_entry){.offset = base, .epoch = 2};
+        remains.outline.end = (struct digest_entry){.offset = 30, .epoch = 3, .internal_count = 1};
+        remains.outline.epochs = epochs;
+        remains.outline.epoch_count = COUNT_OF(epochs);
+        write_batches(base, (struct scanned_batch[]){{.offset = 20, .epoch = 2, .has_record = true},
+                                                     {.offset = 22, .epoch = 2, .is_damaged = true},
+                                                     {.offset = 24, .epoch = 3, .has_record = true},
+                                                     {.offset = 25, .epoch = 3, .has_record = true},
+                                                     {0}});
+
+        CHECK_INT(segment_reassemble(&remains, &segment, NULL), PYR_OK);
+
+        /* Three lost batches and the first one remain in any case. */
+        CHECK_INT(segment.info.end.position > 5 * BATCH_HEADER_BYTES, !is_compacted);
+        teardown();
+    }
 }
 
 /* -- The index -- */
