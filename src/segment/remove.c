@@ -121,17 +121,16 @@ static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *r
 
 /* -- Quarantine -- */
 
-enum pyr_err segment_quarantine_as(struct io *io,
-                                   const char *dir,
-                                   const char *name_now,
-                                   const char *name,
-                                   struct pyr_error *reterr)
+enum pyr_err segment_quarantine(struct io *io,
+                                const char *dir,
+                                const char *name,
+                                struct pyr_error *reterr)
 {
     ASSERT(name[0] != '\0');
 
     char from[PATH_BYTES_MAX];
     char quarantine_dir[PATH_BYTES_MAX];
-    if (!segment_path_try_join(from, dir, name_now) ||
+    if (!segment_path_try_join(from, dir, name) ||
         !segment_path_try_join(quarantine_dir, dir, SEGMENT_QUARANTINE_NAME)) {
         return too_long(dir, reterr);
     }
@@ -156,14 +155,6 @@ enum pyr_err segment_quarantine_as(struct io *io,
     return err_set(reterr, PYR_ERR_EXISTS,
                    "'%s' already holds too many numbered copies of '%s'; remove some",
                    quarantine_dir, name);
-}
-
-enum pyr_err segment_quarantine(struct io *io,
-                                const char *dir,
-                                const char *name,
-                                struct pyr_error *reterr)
-{
-    return segment_quarantine_as(io, dir, name, name, reterr);
 }
 
 /* -- The swap -- */

@@ -39,13 +39,6 @@ MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
                                            const char *name,
                                            struct pyr_error *reterr);
 
-/** Like segment_quarantine(), for a file that is called @name_now in @dir. */
-MUST_CHECK enum pyr_err segment_quarantine_as(struct io *io,
-                                              const char *dir,
-                                              const char *name_now,
-                                              const char *name,
-                                              struct pyr_error *reterr);
-
 /** Durably replace the segments in [@offset_base, @offset_end) with the synced *.cleaned files.
  * After an error, only recovery can finish or undo the swap. The caller therefore lists @dir into
  * @entries first, which can fail for lack of memory or file descriptors. */

@@ -124,43 +124,29 @@ static int salvage_write_copy(struct salvage *salvage, const char *name, struct 
     return salvage_read_nothing(salvage) ? EIO : io_sync(salvage->io, copy);
 }
 
-/* Copy the file @name to @path_new, or leave no file there. */
-static int salvage_create_copy(struct salvage *salvage, const char *name, const char *path_new)
-{
-    struct io *io = salvage->io;
-    struct io_file *copy = NULL;
-
-    int errnum = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &copy);
-    if (errnum == 0) {
-        errnum = salvage_write_copy(salvage, name, copy);
-    }
-    io_close(io, copy);
-    if (errnum != 0) {
-        (void)!io_remove(io, path_new);
-    }
-    return errnum;
-}
-
-/* Copies are written under the name of a preallocated segment, which recovery deletes. The original
- * is not moved to quarantine/, because a crash could then leave no file under its name. */
+/* The copy is written under the name of a preallocated segment, which recovery deletes. A crash
+ * between the two renames leaves the file missing, which recovery also treats as corruption. */
 static bool salvage_replace(struct salvage *salvage, const char *name)
 {
     struct io *io = salvage->io;
+    struct io_file *copy = NULL;
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
 
     segment_path_join(path, salvage->dir, name);
     segment_path_join(path_new, salvage->dir, SEGMENT_PREPARED_FILE_NAME);
-    if (!salvage_check(salvage, salvage_create_copy(salvage, name, path_new)) ||
-        !salvage_check(salvage, io_rename(io, path_new, path)) ||
-        !salvage_check(salvage, io_sync_dir(io, salvage->dir))) {
+    int errnum = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &copy);
+    if (errnum == 0) {
+        errnum = salvage_write_copy(salvage, name, copy);
+    }
+    io_close(io, copy);
+    if (!salvage_check(salvage, errnum)) {
+        (void)!io_remove(io, path_new);
         return false;
     }
-    /* The log must open even if there is no space for the second copy. */
-    if (salvage_create_copy(salvage, name, path_new) == 0) {
-        (void)!segment_quarantine_as(io, salvage->dir, SEGMENT_PREPARED_FILE_NAME, name, NULL);
-    }
-    return true;
+    return segment_quarantine(io, salvage->dir, name, NULL) == PYR_OK &&
+           salvage_check(salvage, io_rename(io, path_new, path)) &&
+           salvage_check(salvage, io_sync_dir(io, salvage->dir));
 }
 
 /* Replace each sealed .log among @entries that has bad sectors. Return whether there was one. */

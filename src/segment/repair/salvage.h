@@ -4,8 +4,8 @@
  *
  * The file is replaced with a copy that has zeros in place of the unreadable blocks. That is
  * ordinary corruption, which recovery and repair correct from the checkpoint, from the other files
- * or from other replicas. One atomic rename replaces the file, so a crash loses no readable block.
- * If possible, a second copy goes to quarantine/, where it shows the operator the damage.
+ * or from other replicas. The original moves to quarantine/. Nothing is destroyed that way, and the
+ * file system does not give the bad sectors to another file.
  *
  * Recovery reads a sealed .log only if its index is damaged. These files are large, so they are
  * searched only if all the others are readable.

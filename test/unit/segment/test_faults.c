@@ -450,11 +450,12 @@ SLOW_TEST(segment_faults, of_a_swap_that_has_lost_its_index)
                                    .lost_count = 1, .is_mirrored = true});
 }
 
+/* If its second rename fails, a .log is left only in quarantine/. */
 SLOW_TEST(segment_faults, of_a_salvage)
 {
     sweep_faults((struct scenario){break_index_sector, restart_with_salvage, .is_mirrored = true});
     sweep_faults((struct scenario){break_sector_without_index, restart_with_salvage,
-                                   .lost_count = 12, .is_mirrored = true});
+                                   .lost_count = 12, .is_mirrored = true, .is_fragile = true});
 }
 
 SLOW_TEST(segment_faults, while_copies_are_restored)

@@ -603,24 +603,6 @@ TEST(segment_salvage, replaces_nothing_if_a_path_is_too_long)
     gap_case_deinit(&fixture);
 }
 
-/* Without its .log, a sole replica would also lose the intact batches of the segment. */
-TEST(segment_salvage, leaves_the_file_in_place_whichever_rename_fails)
-{
-    for (uint64_t nth = 1; nth <= 3; nth++) {
-        bool is_replaced = false;
-        gap_case_init(&fixture);
-        CHECK(sim_disk_break_sector(fixture.disk, gap_case_path(&fixture, 0), 0));
-        sim_fault_add(fixture.sim, &(struct sim_fault){SIM_RENAME, .nth = nth});
-
-        CHECK_INT(segment_salvage(subject->io, "/log", THIRD, &is_replaced, NULL), PYR_OK);
-
-        CHECK(exists(gap_case_path(&fixture, 0)));
-        CHECK_INT(is_replaced, nth > 1);
-        CHECK_INT(exists("/log/quarantine/00000000000000000000.log"), nth > 2);
-        gap_case_deinit(&fixture);
-    }
-}
-
 /* Starting over cannot help if the directory's parent is gone too. */
 TEST(segment_recreate, fails_the_log_if_it_cannot_create_the_directory)
 {
