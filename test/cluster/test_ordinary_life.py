@@ -156,8 +156,13 @@ class OrdinaryLife(unittest.TestCase):
 
             harness.wait_for("a produce is refused", is_refused)
             # The first refusals can end by themselves, and are then reported only as failing requests.
-            harness.wait_for("a disk stays full", lambda: is_refused() and "has been full" in cluster.type("why").stdout)
-        self.assertRegex(" ".join(cluster.type("why").stdout.split()), r"disk.* largest topics: flood \(\d+ MiB\), ")
+            # The other workloads keep freeing space, so a second report could differ.
+            def report_of_full_disk():
+                report = cluster.type("why").stdout if is_refused() else ""
+                return "has been full" in report and report
+
+            report = harness.wait_for("a disk stays full", report_of_full_disk)
+        self.assertRegex(" ".join(report.split()), r"disk.* largest topics: flood \(\d+ MiB\), ")
         self.assertRegex(workloads.command(cluster, "topic list"), r"flood +\d+ MiB +3 ")
         self.assertTrue(all(node.is_ready() for node in cluster.nodes.values()))
         with rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "during the flood"}) as consumer:
