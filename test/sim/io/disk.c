@@ -574,13 +574,19 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
     record_event(disk, "%s %u", is_lost ? "lost sync" : "sync", number);
 }
 
+/* A file that is truncated to @bytes no longer has the blocks beyond, or a bad sector in them. */
+static void release_bad_block(struct node *node, int64_t bytes)
+{
+    if (bytes <= node->bad_block_end - BLOCK_BYTES) {
+        node->bad_block_end = 0;
+    }
+}
+
 void disk_set_bytes(struct sim_disk *disk, uint32_t number, int64_t bytes)
 {
     struct node *node = node_own(disk, number);
 
-    if (bytes <= node->bad_block_end - BLOCK_BYTES) {
-        node->bad_block_end = 0;
-    }
+    release_bad_block(node, bytes);
     if (content_bytes(node->cached) != bytes) {
         content_set_bytes(&node->cached, bytes);
         pending_push(&node->pending,
@@ -702,6 +708,7 @@ bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes)
         return false;
     }
     struct node *node = node_own(disk, number);
+    release_bad_block(node, bytes);
     content_set_bytes(&node->durable, bytes);
     content_set_bytes(&node->cached, bytes);
     return true;

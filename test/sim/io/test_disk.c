@@ -477,6 +477,25 @@ TEST(sim_fault, only_a_write_of_the_whole_block_heals_a_bad_sector)
     fixture_destroy(&fixture);
 }
 
+TEST(sim_fault, a_file_that_loses_its_end_loses_the_bad_sector_there)
+{
+    static uint8_t data[2 * BLOCK_BYTES];
+    struct fixture fixture = fixture_create();
+    struct io *io = fixture.io;
+    size_t count = 0;
+    CHECK_INT(io_write_whole(io, fixture.file, (struct bytes){data, sizeof data}, 0, true), 0);
+    CHECK(sim_disk_break_sector(fixture.disk, "/a", BLOCK_BYTES));
+    const struct bytes_mut byte = {data, 1};
+
+    CHECK(sim_disk_truncate(fixture.disk, "/a", BLOCK_BYTES + 1));
+    CHECK_INT(io_read_whole(io, fixture.file, byte, BLOCK_BYTES, &count), EIO);
+
+    CHECK(sim_disk_truncate(fixture.disk, "/a", BLOCK_BYTES));
+    CHECK_INT(io_read_whole(io, fixture.file, byte, BLOCK_BYTES, &count), 0);
+    CHECK_INT(count, 0);
+    fixture_destroy(&fixture);
+}
+
 TEST(io_read_around_damage, passes_a_bad_block_with_any_error_or_stops_there)
 {
     enum { FILE_BYTES = (3 * BLOCK_BYTES) + 100, START = 10, ERROR_KINDS = 5 };
