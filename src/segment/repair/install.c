@@ -440,6 +440,11 @@ enum pyr_err segment_install_write(struct segment_install *install,
                                    int64_t internal_count,
                                    int64_t offset_next)
 {
+    if (install->gap_offset >= 0 && batches.count > 0) {
+        /* SEG-24: the peer that reported the gap may have guessed too many internal entries. */
+        int64_t count_max = MAX(internal_count, install->writer.info->end.internal_count);
+        install->gap_end.internal_count = MIN(install->gap_end.internal_count, count_max);
+    }
     TRY(gap_write(install));
     while (batches.count > 0) {
         TRY(batch_write(install, &batches, &internal_count));
@@ -466,12 +471,14 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
     }
     install->gap_end = *end;
 
-    int64_t segment_end = boundary_get(&install->manifest, install->sealed_count + 1).offset;
-    if (end->offset > segment_end) {
+    const struct digest_entry segment_end =
+        boundary_get(&install->manifest, install->sealed_count + 1);
+    if (end->offset > segment_end.offset) {
         return PYR_ERR_CORRUPT;
     }
-    if (end->offset == segment_end) {
-        return segment_install_write(install, (struct bytes){0}, 0, segment_end);
+    if (end->offset == segment_end.offset) {
+        install->gap_end = segment_end; /* SEG-24: unlike that of @end, its count is no guess. */
+        return segment_install_write(install, (struct bytes){0}, 0, segment_end.offset);
     }
     return PYR_OK;
 }

@@ -98,7 +98,8 @@ MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               int64_t offset_next);
 
 /** Like segment_install_write(), for the batches from @offset to @end, which no replica has. Lost
- * batches take their place. Only the offset and the internal count of @end are used. */
+ * batches take their place. Only the offset and the internal count of @end are used. That count may
+ * be a peer's guess, so the next batch or the end of the segment corrects it. */
 MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
                                                   int64_t offset,
                                                   const struct digest_entry *end);

@@ -54,40 +54,35 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     gap_case_deinit(&fixture);
 }
 
-/* Copy the first segment, which is said to have 6 internal entries, from peers that have nothing
- * before @offset and lack all from there on. They report the @count gaps that have the @ends. Check
- * that the copy consists of the @expected batches. */
-static void check_copied_gap(int64_t offset,
-                             const struct digest_entry *ends,
-                             size_t count,
-                             const char *expected)
+/* Start to copy the first segment, which is said to have 6 internal entries. Return its end. */
+static int64_t begin_copy(struct gap_case *fixture, struct segment_install *install)
 {
     struct segment_manifest manifest;
-    struct segment_install install;
-    struct gap_case fixture;
-    gap_case_init(&fixture);
-    struct segment_log *log = fixture.log.log;
+    gap_case_init(fixture);
+    struct segment_log *log = fixture->log.log;
     struct digest_entry *end = &log->rows[0]->info.end;
     end->internal_count = 6;
     const struct bytes_mut data =
         segment_manifest_encode(log, 0, (struct record_offset){0}, end->offset, (struct bytes){0});
     end->internal_count = 0;
     CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
-    CHECK(segment_install_init(&install, log, &manifest));
+    CHECK(segment_install_init(install, log, &manifest));
+    io_free(fixture->log.io, data.data);
+    return end->offset;
+}
 
-    for (size_t index = 0; index < count; index++) {
-        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
-        offset = ends[index].offset;
-    }
-    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
-
+/* Check that the copy consists of the @expected batches, and end the case. */
+static void finish_copy(struct gap_case *fixture,
+                        struct segment_install *install,
+                        const char *expected)
+{
     char path[PATH_BYTES_MAX];
     char found[128];
     struct strbuf text = strbuf_of(found, sizeof found);
     size_t bytes = 0;
     (void)snprintf(path, sizeof path, "%s.cleaned",
-                   log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG));
-    uint8_t *file = log_case_load(fixture.log.io, path, &bytes);
+                   log_case_path(&fixture->log, 0, SEGMENT_KIND_LOG));
+    uint8_t *file = log_case_load(fixture->log.io, path, &bytes);
     for (struct batch_iter iter = {.rest = {file, bytes}}; batch_iter_try_next(&iter);) {
         strbuf_format(&text, "[%s%s %" PRId64 "-%" PRId64 "]",
                       batch_is_lost(&iter.header) ? "lost " : "",
@@ -96,10 +91,29 @@ static void check_copied_gap(int64_t offset,
     }
     CHECK_TEXT(found, expected);
     free(file);
-    segment_install_discard(&install);
-    segment_install_deinit(&install);
-    io_free(fixture.log.io, data.data);
-    gap_case_deinit(&fixture);
+    segment_install_discard(install);
+    segment_install_deinit(install);
+    gap_case_deinit(fixture);
+}
+
+/* Copy the first segment from peers that have nothing before @offset and lack all from there on.
+ * They report the @count gaps that have the @ends. */
+static void check_copied_gap(int64_t offset,
+                             const struct digest_entry *ends,
+                             size_t count,
+                             const char *expected)
+{
+    struct segment_install install;
+    struct gap_case fixture;
+    (void)begin_copy(&fixture, &install);
+
+    for (size_t index = 0; index < count; index++) {
+        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
+        offset = ends[index].offset;
+    }
+    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
+
+    finish_copy(&fixture, &install, expected);
 }
 
 /* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
@@ -126,6 +140,49 @@ TEST(segment_gap, a_copy_joins_adjacent_gaps)
                                         {.offset = 9, .internal_count = 1}};
 
     check_copied_gap(0, ends, 2, "[lost internal 0-1][lost records 1-9]");
+}
+
+/* SEG-24. A peer's gap is longer than this segment, and it has guessed that all of the segment's
+ * offsets were internal entries. */
+TEST(segment_gap, the_end_of_its_segment_corrects_a_guess)
+{
+    struct segment_install install;
+    struct gap_case fixture;
+    char expected[64];
+    int64_t end = begin_copy(&fixture, &install);
+    const struct digest_entry guess = {.offset = end, .internal_count = end};
+
+    CHECK_INT(segment_install_write_gap(&install, 0, &guess), PYR_OK);
+
+    (void)snprintf(expected, sizeof expected, "[lost internal 0-6][lost records 6-%" PRId64 "]",
+                   end);
+    finish_copy(&fixture, &install, expected);
+}
+
+/* SEG-24. One peer has guessed that the gap has no records, and another supplies the next batch. */
+TEST(segment_gap, the_next_batch_corrects_a_guess)
+{
+    const struct digest_entry guess = {.offset = BATCH_RECORDS, .internal_count = BATCH_RECORDS};
+    struct segment_install install;
+    struct gap_case fixture;
+    char expected[96];
+    size_t bytes = 0;
+    (void)begin_copy(&fixture, &install);
+    uint8_t *file =
+        log_case_load(fixture.log.io, log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG), &bytes);
+    struct batch_iter iter = {.rest = {file, bytes}};
+    CHECK(batch_iter_next(&iter));
+    CHECK(batch_iter_next(&iter));
+    int64_t end = batch_offset_end(&iter.header);
+
+    CHECK_INT(segment_install_write_gap(&install, 0, &guess), PYR_OK);
+    CHECK_INT(segment_install_write(&install, iter.data, 1, end), PYR_OK);
+
+    free(file);
+    (void)snprintf(expected, sizeof expected,
+                   "[lost internal 0-1][lost records 1-%d][records %d-%" PRId64 "]", BATCH_RECORDS,
+                   BATCH_RECORDS, end);
+    finish_copy(&fixture, &install, expected);
 }
 
 /* A manifest comes from a peer, which may have computed its checksum over nonsense. */
