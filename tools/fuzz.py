@@ -43,8 +43,11 @@ def name_of(program):
     return program.name.removeprefix("fuzz_")
 
 
-def fuzz(program, seconds, seed, corpus=None):
-    """Run @program, starting from the inputs in test/fuzz/corpus and in @corpus. New inputs go to @corpus, if given."""
+def fuzz(program, seconds, seed, corpus=None, input_count=-1):
+    """Run @program, starting from the inputs in test/fuzz/corpus and in @corpus. New inputs go to @corpus, if given.
+
+    It stops after @seconds, or after @input_count inputs unless that is -1.
+    """
     with tempfile.TemporaryDirectory() as scratch:
         corpus = corpus or Path(scratch, "corpus")
         for directory in (FOUND, corpus):
@@ -54,6 +57,7 @@ def fuzz(program, seconds, seed, corpus=None):
                 program,
                 f"-seed={seed}",
                 f"-max_total_time={seconds}",
+                f"-runs={input_count}",
                 "-timeout=60",
                 "-rss_limit_mb=2048",
                 "-print_final_stats=1",
@@ -77,6 +81,17 @@ def fuzz(program, seconds, seed, corpus=None):
     return Result(problem if done.returncode != 0 else "", Path(saved[-1]) if saved else None, int(count[1]) if count else 0)
 
 
+def fuzz_enough(program, seed):
+    """Run @program for SECONDS. If it has not tried enough inputs by then, give it up to ten times as long."""
+    count_min = len(list(SEEDS.glob(f"{name_of(program)}/*"))) + NEW_INPUTS_MIN
+    result = fuzz(program, SECONDS, seed)
+    if not result.problem and result.input_count < count_min:
+        result = fuzz(program, 10 * SECONDS, seed, input_count=count_min)
+    if not result.problem and result.input_count < count_min:
+        return result._replace(problem=f"the fuzzer tried only {result.input_count} of {count_min} inputs in {10 * SECONDS} s")
+    return result
+
+
 def main(arguments):
     chosen = [Path(argument).resolve() for argument in arguments]
     print(f"1..{len(chosen)}")
@@ -84,12 +99,9 @@ def main(arguments):
     print(f"# seed {seed}")
     has_failed = False
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        results = pool.map(lambda program: fuzz(program, SECONDS, seed), chosen)
+        results = pool.map(lambda program: fuzz_enough(program, seed), chosen)
         for number, (program, result) in enumerate(zip(chosen, results), 1):
             problem = result.problem
-            corpus_count = len(list(SEEDS.glob(f"{name_of(program)}/*")))
-            if not problem and result.input_count < corpus_count + NEW_INPUTS_MIN:
-                problem = f"the fuzzer tried only {result.input_count} inputs in {SECONDS} s, with a corpus of {corpus_count}"
             for line in problem.splitlines():
                 print(f"# {line}")
             print(f"{'not ' if problem else ''}ok {number} - {program.name}, {result.input_count} inputs", flush=True)
