@@ -155,6 +155,7 @@ class OrdinaryLife(unittest.TestCase):
                 return any(report.error for report in producer.flush())
 
             harness.wait_for("a produce is refused", is_refused)
+
             # The first refusals can end by themselves, and are then reported only as failing requests.
             # The other workloads keep freeing space, so a second report could differ.
             def report_of_full_disk():
