@@ -816,3 +816,25 @@ TEST(bypass, recovery_makes_the_last_blocks_durable)
     sim_disk_destroy(image);
     shard_case_destroy(&rig.fixture);
 }
+
+/* A failed sync forgets its blocks, although reads still see them. The next sync succeeds without
+ * writing them. */
+TEST(bypass, recovery_writes_the_blocks_of_a_failed_sync_again)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare_idle(&rig, disk, false);
+    int64_t offset = rig.log->offset_end + LARGE;
+    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_SYNC, .name = SEGMENT_PATH});
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_ERR_FAILED);
+    shard_case_end(&rig.fixture);
+
+    CHECK_INT(rig_open(&rig, disk, false, 2), PYR_OK);
+
+    CHECK_INT(rig.log->offset_committed, offset);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
+    CHECK_INT(offline_end(image), offset);
+    sim_disk_destroy(image);
+    shard_case_destroy(&rig.fixture);
+}

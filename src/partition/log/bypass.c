@@ -182,20 +182,44 @@ enum pyr_err bypass_read(struct io *io,
     return err;
 }
 
-enum pyr_err bypass_sync(const struct partition *partition,
-                         int64_t segment_base,
-                         struct pyr_error *reterr)
+/* Write the whole blocks of @ref in @file back unchanged, and sync them. Returns an errno value. */
+static int rewrite_blocks(struct io *io, struct io_file *file, const struct wal_segment_ref *ref)
+{
+    int64_t position = ref->position + (int64_t)segment_bypass_head(ref->position);
+    size_t count = segment_bypass_blocks(ref->position, ref->count);
+    uint8_t *data = io_alloc(io, count, 1);
+    if (!data) {
+        return ENOMEM;
+    }
+
+    int errnum = io_read_whole(io, file, (struct bytes_mut){data, count}, position, &count);
+    if (errnum == 0) {
+        errnum = io_write_whole(io, file, (struct bytes){data, count}, position, false);
+    } else if (io_error_is_damage(errnum)) {
+        errnum = 0; /* Replay has already counted these batches as missing. */
+    }
+    io_free(io, data);
+    return errnum == 0 ? io_sync(io, file) : errnum;
+}
+
+enum pyr_err bypass_make_durable(const struct partition *partition,
+                                 const struct wal_entry *entry,
+                                 struct pyr_error *reterr)
 {
     struct io *io = partition->shard->io;
     char dir[PATH_BYTES_MAX] = "";
     char path[PATH_BYTES_MAX] = "";
     struct io_file *file = NULL;
+    if (!is_well_formed(entry)) {
+        return PYR_OK;
+    }
+
     dir_path(partition->shard->dir, partition->name, dir);
-    segment_log_path(path, dir, segment_base);
+    segment_log_path(path, dir, entry->segment.segment_base);
     int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (errnum == 0) {
-        errnum = io_sync(io, file);
+        errnum = rewrite_blocks(io, file, &entry->segment);
         io_close(io, file);
     }
-    return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "sync '%s'", path);
+    return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "write '%s'", path);
 }

@@ -67,7 +67,9 @@ MUST_CHECK enum pyr_err bypass_read(struct io *io,
                                     struct bypass_read *ret_read,
                                     struct pyr_error *reterr);
 
-/** Fsync the segment of @partition whose base offset is @segment_base, if it exists. Blocks. */
-MUST_CHECK enum pyr_err bypass_sync(const struct partition *partition,
-                                    int64_t segment_base,
-                                    struct pyr_error *reterr);
+/** Make the blocks that @entry refers to durable, as far as they exist. This writes them again,
+ * because reads still see the blocks of a failed sync, but the next sync skips them. Does not read
+ * the payload of @entry. Blocks. */
+MUST_CHECK enum pyr_err bypass_make_durable(const struct partition *partition,
+                                            const struct wal_entry *entry,
+                                            struct pyr_error *reterr);

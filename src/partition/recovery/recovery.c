@@ -585,12 +585,12 @@ static enum pyr_err recover_wal(struct shard *shard,
                                 struct pyr_error *reterr)
 {
     const struct wal_replay_entry *entry = NULL;
-    struct wal_entry indirect = {0};
+    struct wal_entry last = {0};
     TRY(wal_replay_next(shard->wal, &entry, reterr));
     while (entry) {
         shard->position_end = entry->position_end;
-        if (entry->entry.kind == WAL_ENTRY_APPEND_INDIRECT) {
-            indirect = entry->entry;
+        if (!entry->is_repeat && entry->entry.kind != WAL_ENTRY_SUMMARY) {
+            last = entry->entry;
         }
         enum pyr_err err = recover_entry(shard, entry, report, reterr);
         if (err == PYR_ERR_CORRUPT) {
@@ -601,11 +601,11 @@ static enum pyr_err recover_wal(struct shard *shard,
         TRY(err);
         TRY(wal_replay_next(shard->wal, &entry, reterr));
     }
-    /* Sync the segment of the last batch that bypassed the WAL. The process may have died after it
-     * wrote that batch, but before the batch was durable. */
-    const struct partition *last = logs_find(shard, &indirect.log);
-    if (last) {
-        TRY(bypass_sync(last, indirect.segment.segment_base, reterr));
+    /* If the last entry's batches bypassed the WAL, no later entry proves that they are durable
+     * (WAL-10). The process may have died before their sync, or because it failed. */
+    const struct partition *last_log = logs_find(shard, &last.log);
+    if (last_log && last.kind == WAL_ENTRY_APPEND_INDIRECT) {
+        TRY(bypass_make_durable(last_log, &last, reterr));
     }
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
