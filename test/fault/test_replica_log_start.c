@@ -495,6 +495,26 @@ TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
     trio_deinit();
 }
 
+/* An open replica cannot ask for a peer's snapshot. Without a state, it could not lead. */
+TEST(replica_log_start, rebuilds_without_a_snapshot_that_is_damaged_while_open)
+{
+    int leader = begin(RECORDS);
+    int one = (leader + 1) % REPLICAS;
+    delete_before(leader, node_of(leader)->log->offset_committed);
+    segments_wait();
+    struct replica *replica = node_of(one)->replica;
+    flip(one, "replica-0/replica.state");
+    flip(one, "replica-0/replica.state.copy");
+
+    partition_state_clear(&replica->state);
+    replica_schedule(replica);
+    trio_run(1000);
+
+    CHECK(replica->state.is_known);
+    CHECK_INT(replica_counts(replica)->states_lost, 1);
+    trio_deinit();
+}
+
 /*
  * A replica that cannot read its configuration must keep its log, because it may be one of only two
  * with a committed record.

@@ -186,6 +186,10 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     if (data.data) {
         err = partition_state_decode(&replica->state, data, &partition->id,
                                      &replica->consensus.epochs, partition->offset_committed);
+    } else if (replica->membership.is_known && replica_replay_start(replica) > 0) {
+        /* Only a replica that is opening can ask its peers, so the file would never come back. */
+        replica->forgoes_snapshot = true;
+        replica->snapshot_offset = 0;
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
         /* Batches that follow the snapshot have been deleted or compacted, so they cannot be
