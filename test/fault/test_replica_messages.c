@@ -157,6 +157,10 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
     request.message.as.repair =
         (struct consensus_repair){.offset = first.offset, .offset_end = second.offset_end};
+    /* A requester that has forgotten the batch's epoch would otherwise wait forever. */
+    CHECK(exchange(leader, &request)->message.as.repair.is_missing);
+
+    request.message.as.repair.boundary.epoch = first.epoch;
     uint32_t count = trio.msg_count;
     CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, NULL), PYR_OK);
     CHECK_INT(trio.msg_count, count);

@@ -99,16 +99,23 @@ static void start_or_delay_read(struct replica *replica, struct peer_read *read)
     }
 }
 
-/* Return whether the batch that @wanted starts with was committed in another epoch than that of the
- * local, uncommitted one. The leader cannot replace the local batch while its own is damaged. */
-static bool has_other_batch(const struct replica *replica, const struct consensus_repair *wanted)
+/* Return whether the local batch at the start of @request is uncommitted, and not of the epoch in
+ * which the requester's was committed. The leader cannot replace the local batch while its own is
+ * damaged, and cannot confirm it either once it has forgotten that epoch. */
+static bool has_other_batch(const struct replica *replica, const struct consensus_message *request)
 {
     const struct epoch_table *epochs = &replica->consensus.epochs;
+    const struct consensus_repair *wanted = &request->as.repair;
 
-    bool is_uncommitted = wanted->offset >= replica->partition->offset_committed &&
-                          wanted->offset < epochs->offset_end;
-    return is_uncommitted && epoch_is_valid(wanted->boundary.epoch) &&
-           epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
+    if (wanted->offset < replica->partition->offset_committed ||
+        wanted->offset >= epochs->offset_end) {
+        return false;
+    }
+    if (!epoch_is_valid(wanted->boundary.epoch)) {
+        /* Without its configuration, the requester may not know that the batch is committed. */
+        return request->config_end != QUORUM_END_UNKNOWN;
+    }
+    return epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
 }
 
 /* Respond to @request that this replica has none of the requested data. */
@@ -155,7 +162,8 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    bool lacks_batch = wanted->offset >= partition->offset_end || has_other_batch(replica, wanted);
+    bool lacks_batch =
+        wanted->offset >= partition->offset_end || has_other_batch(replica, &msg->message);
     if (lacks_batch || (wants_snapshot && !replica->build)) {
         send_missing(replica, msg);
         return;
