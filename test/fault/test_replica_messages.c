@@ -157,10 +157,6 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
     request.message.as.repair =
         (struct consensus_repair){.offset = first.offset, .offset_end = second.offset_end};
-    /* A requester that has forgotten the batch's epoch would otherwise wait forever. */
-    CHECK(exchange(leader, &request)->message.as.repair.is_missing);
-
-    request.message.as.repair.boundary.epoch = first.epoch;
     uint32_t count = trio.msg_count;
     CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, NULL), PYR_OK);
     CHECK_INT(trio.msg_count, count);
@@ -176,6 +172,25 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     chunk->data[chunk->bytes_used - 1] ^= 1;
     CHECK(exchange(leader, &request)->message.as.repair.is_missing);
     chunk->data[chunk->bytes_used - 1] ^= 1;
+    trio_deinit();
+}
+
+/* The requester has forgotten the batch's epoch, so nobody can ever confirm the local batch. */
+TEST(replica_messages, reports_an_uncommitted_batch_of_an_unknown_epoch_as_missing)
+{
+    struct replica_proposal batch;
+    int leader = begin(1);
+    int follower = (leader + 1) % REPLICAS;
+    CHECK_INT(trio_append(leader, 1, &batch), PYR_OK);
+    while (trio.nodes[follower].log->offset_end < batch.offset_end) {
+        trio_tick();
+    }
+    CHECK_INT(trio.nodes[follower].log->offset_committed, batch.offset);
+    struct peer_msg request = message_from(leader, CONSENSUS_REPAIR);
+    request.message.as.repair =
+        (struct consensus_repair){.offset = batch.offset, .offset_end = batch.offset_end};
+
+    CHECK(exchange(follower, &request)->message.as.repair.is_missing);
     trio_deinit();
 }
 
