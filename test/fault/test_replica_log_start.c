@@ -515,6 +515,28 @@ TEST(replica_log_start, rebuilds_without_a_snapshot_that_is_damaged_while_open)
     trio_deinit();
 }
 
+/* A trim to a record that is not cached stores a raw start before that record. The state converts
+ * offsets for aborted transactions and for conditional appends. */
+TEST(replica_log_start, counts_internal_entries_without_a_snapshot_after_a_trim)
+{
+    int64_t count = 0;
+    int leader = begin(RECORDS);
+    struct replica *replica = node_of(leader)->replica;
+    CHECK_INT(replica_delete_segments(replica, 5, (struct record_offset){5}, &count, NULL), PYR_OK);
+    trio_run(1000);
+    int64_t internal_count = replica->state.conditions.internal_count;
+    flip(leader, "replica-0/replica.state");
+    flip(leader, "replica-0/replica.state.copy");
+
+    partition_state_clear(&replica->state);
+    replica_schedule(replica);
+    trio_run(1000);
+
+    CHECK_INT(replica_counts(replica)->states_lost, 1);
+    CHECK_INT(replica->state.conditions.internal_count, internal_count);
+    trio_deinit();
+}
+
 /*
  * A replica that cannot read its configuration must keep its log, because it may be one of only two
  * with a committed record.

@@ -161,6 +161,8 @@ static void start_from_checkpoint(struct replica *replica)
     struct partition_state *state = &replica->state;
 
     partition_state_start(state, partition->offset_start, partition->offset_committed);
+    /* This is only a lower bound, because the raw start can lie before the first record
+     * (partition_raw_floor()). apply_batches() corrects it. */
     state->conditions.internal_count = partition->offset_start - partition->record_start.value;
     state->conditions.record_start = partition->record_start;
     state->tier.committed = partition->tier_mark;
@@ -232,6 +234,7 @@ static enum pyr_err apply_batches(struct partition_state *state,
 {
     ASSERT(state->is_known);
 
+    state->conditions.internal_count = MAX(state->conditions.internal_count, internal_count);
     for (struct batch_iter iter = {.rest = run}; state->is_known && batch_iter_next(&iter);) {
         int64_t base = iter.header.base_offset;
         int64_t end = batch_offset_end(&iter.header);
@@ -329,7 +332,8 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 
     struct bytes batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
     while (batches.count > 0) {
-        TRY(apply_batches(&replica->state, batches, replica->state.conditions.internal_count));
+        int64_t internal_count = offset - partition_record_offset(partition, offset).value;
+        TRY(apply_batches(&replica->state, batches, internal_count));
         offset = cursor.offset;
         batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
     }
