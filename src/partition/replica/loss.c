@@ -726,10 +726,12 @@ static void accepted_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
     const struct producers *producers = &replica->state.producers;
-    int64_t unmeasured_offset = replica_damage(replica).unmeasured_offset;
+    const struct segment_damage_summary other = replica_damage(replica);
 
-    if (producers->gap_end > 0 && unmeasured_offset >= 0) { /* LOS-5 */
-        turn_to_damage(replica, unmeasured_offset);
+    if (replica->state_failure == PYR_ERR_CORRUPT && other.check_offset >= 0) {
+        turn_to_damage(replica, other.check_offset); /* The state cannot be built past it. */
+    } else if (producers->gap_end > 0 && other.unmeasured_offset >= 0) { /* LOS-5 */
+        turn_to_damage(replica, other.unmeasured_offset);
     } else if (!loss_is_accepted(replica) && replica_loss_holds_transactions(replica)) {
         turn_to_gap(replica, producers->gap_end - 1);
     } else if (replica_may_drop_loss(replica) && prepare_drop(replica)) {
