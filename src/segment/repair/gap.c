@@ -353,6 +353,10 @@ static struct segment_gap interval_gap(const struct interval *interval)
     uint32_t abort_count = interval->after.abort_count - interval->before.abort_count;
     uint32_t intact_count = count_aborts(interval, interval->before, start->position) +
                             count_aborts(interval, *end, interval->after.position);
+    if (interval->after.abort_count < interval->before.abort_count) {
+        /* The first entry is from before a compaction, so the gap may have an abort marker. */
+        abort_count = intact_count + 1;
+    }
 
     struct segment_gap gap = {
         .offset = start->offset,
