@@ -10,7 +10,7 @@ scenarios = {
   'lost_disks': ['node/test_lost_disks.c'],
   'large_batches': ['node/test_large_batches.c'],
   'healing': ['node/test_healing.c'],
-  'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c', 'node/test_repeated_damage.c'],
+  'loss': ['node/loss_fixture.c', 'node/loss_workload.c', 'node/test_loss.c', 'node/test_loss_transactions.c', 'node/test_repeated_damage.c'],
   'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_lost_partition.c', 'node/test_lost_wal.c', 'node/test_mirror.c',
     'node/shared_loss_fixture.c', 'node/test_shared_loss.c', 'node/test_shared_loss_new_disk.c', 'node/test_wal_dir.c'],
   'many_partitions': ['node/test_many_partitions.c'],
