@@ -207,6 +207,7 @@ void segment_digest_header_put(uint8_t *data, const struct segment_digest_header
     memcpy(data + 16, header->identity.log.value, LOG_ID_BYTES);
     put_le64(data + 32, (uint64_t)header->identity.offset_base);
     put_le32(data + 40, header->history_count);
+    put_le32(data + 44, header->generation);
     put_le32(data + HEADER_CRC_AT,
              checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CRC_AT}));
 }
@@ -232,6 +233,7 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
         .identity = *identity,
         .is_cleaned = (get_le16(data + 10) & DIGEST_FLAG_CLEANED) != 0,
         .history_count = get_le32(data + 40),
+        .generation = get_le32(data + 44),
     };
     return PYR_OK;
 }

@@ -167,6 +167,7 @@ struct segment_digest_header {
     /* Compacted segments only: how many entries at the start of the segment's sparse index (the
      * .digest file) were kept from before compaction. */
     uint32_t history_count;
+    uint32_t generation; /* See versions.h. */
 };
 
 /* What a batch contributes to the digest, a running hash of all batches in the log: its CRC and the

@@ -39,6 +39,14 @@ struct segment_recreation {
     int64_t offset;   /* The segments that start below this offset are done. */
 };
 
+/* The current versions of the rewritten segments; see segment/versions.h. */
+struct segment_versions {
+    struct segment_version_row *rows; /* In no order. */
+    size_t count;
+    size_t capacity;
+    uint32_t generation; /* The highest one that the log has used. */
+};
+
 struct segment_log {
     struct io *io;
     struct file_cache *files;
@@ -68,6 +76,7 @@ struct segment_log {
     struct segment_bypass bypass;
     struct segment_mirror mirror;
     struct segment_recreation recreation;
+    struct segment_versions versions;
 
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -132,7 +141,7 @@ struct segment_epoch *segment_log_copy_epochs(const struct segment_log *log);
 void segment_log_drop(struct segment_log *log, size_t first, size_t end);
 
 /** Replace the segments [@first, @end) with @segment, which covers the same offsets. Takes
- * ownership. */
+ * ownership. Capacity for its version must be reserved (versions.h). */
 void segment_log_replace(struct segment_log *log,
                          size_t first,
                          size_t end,

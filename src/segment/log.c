@@ -10,6 +10,7 @@
 #include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/tail.h"
+#include "segment/versions.h"
 
 /* -- The list -- */
 
@@ -118,6 +119,8 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
     if (end == log->count) {
         segment_bypass_clear(log);
     }
+    segment_versions_forget(log, log->rows[first]->info.start.offset,
+                            log->rows[end - 1]->info.end.offset);
     for (size_t index = first; index < end; index++) {
         struct segment *segment = log->rows[index];
         ASSERT(!segment->is_claimed);
@@ -146,6 +149,7 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     log->rows[first] = segment;
     log->count++;
     log->cleaned_end = MAX(log->cleaned_end, segment->info.end.offset);
+    segment_versions_note(log, &segment->info);
 }
 
 void segment_log_add_epoch(struct segment_log *log, struct segment_epoch row)
@@ -255,6 +259,7 @@ void segment_log_free(struct segment_log *log)
     segment_bypass_clear(log);
     io_free(log->io, log->rows);
     io_free(log->io, log->epochs);
+    io_free(log->io, log->versions.rows);
     io_free(log->io, log->pre_reset);
     io_free(log->io, log->dir);
     io_free(log->io, log);

@@ -109,6 +109,7 @@ struct recovery_point {
     size_t epoch_count;
     const struct segment_copies *copies; /* Required with `boundaries`. */
     int64_t cleaned_to;                  /* Compaction has processed the offsets below this one. */
+    struct bytes versions;               /* From segment_log_versions(). */
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
      * (segment/bypass.h). The caller calls segment_log_trim() afterward. */
     bool keeps_tail;

@@ -47,6 +47,7 @@ segment_lib = static_library('segment',
   'state_file.c',
   'sync.c',
   'tail.c',
+  'versions.c',
   'write_buffer.c',
   'writer.c',
   include_directories: includes, dependencies: [base_dep, record_dep, io_dep], kwargs: module)

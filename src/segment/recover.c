@@ -29,6 +29,7 @@
 #include "segment/repair/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/tail.h"
+#include "segment/versions.h"
 #include "segment/writer.h"
 
 /* -- Recovery state -- */
@@ -69,7 +70,8 @@ static enum pyr_err add_segment(struct recovery *recovery,
                                 enum segment_state state)
 {
     struct segment_log *log = recovery->log;
-    if (segment_log_reserve(log, 1) != PYR_OK) {
+    if (segment_log_reserve(log, 1) != PYR_OK ||
+        segment_versions_reserve(log, info->is_cleaned ? 1 : 0) != PYR_OK) {
         return no_memory(recovery);
     }
     struct segment *segment = segment_create(log->io, info, state);
@@ -77,6 +79,7 @@ static enum pyr_err add_segment(struct recovery *recovery,
         return no_memory(recovery);
     }
     segment_log_push(log, segment);
+    segment_versions_note(log, info);
     recovery->end = segment_log_end_entry(log);
     recovery->report->segments++;
     if (segment_is_lost(info)) {
@@ -528,6 +531,31 @@ static enum pyr_err set_aside_before(struct recovery *recovery, int64_t offset_e
     return PYR_OK;
 }
 
+/* Move the segments that are from before a rewrite to quarantine/, and take them off the list. They
+ * then count as missing (SEG-25). */
+static enum pyr_err set_aside_stale(struct recovery *recovery)
+{
+    const struct segment_log *log = recovery->log;
+    struct segment_bases *bases = &recovery->bases;
+    size_t kept = recovery->next;
+
+    for (size_t index = recovery->next; index < bases->count; index++) {
+        int64_t base = bases->rows[index];
+        bool is_stale = false;
+        if (base < recovery->recovery_point->offset_end) {
+            TRY(segment_versions_check(log, base, &is_stale, recovery->reterr));
+        }
+        if (is_stale) {
+            recovery->report->quarantine_total++;
+            TRY(segment_set_aside(log->io, log->dir, base, recovery->reterr));
+        } else {
+            bases->rows[kept++] = base;
+        }
+    }
+    bases->count = kept;
+    return PYR_OK;
+}
+
 /* Write a new segment at @offset, where the old one is missing or cannot be opened. */
 static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
 {
@@ -582,12 +610,6 @@ static enum pyr_err recover_one_segment(struct recovery *recovery, int64_t base)
         offset_end = MIN(recovery->bases.rows[recovery->next], offset_end);
     }
     TRY(start_of(recovery, base, &start));
-    bool is_stale = false;
-    TRY(segment_check_stale(recovery->log, point, &start, &is_stale, recovery->reterr));
-    if (is_stale) { /* The caller then finds the segment missing. */
-        recovery->next--;
-        return set_aside_before(recovery, base + 1);
-    }
     TRY(segment_reconstruct_sealed(recovery->log, point, &start, &offset_end, recovery->reterr));
     return recover_sealed(recovery, base, offset_end);
 }
@@ -600,6 +622,7 @@ static enum pyr_err recover_with_gaps(struct recovery *recovery)
     const struct segment_bases *bases = &recovery->bases;
     int64_t base_end = point->offset_end + point->has_empty_segment;
 
+    TRY(set_aside_stale(recovery));
     for (;;) {
         bool is_first = recovery->log->count == 0;
         bool has_file = recovery->next < bases->count && bases->rows[recovery->next] < base_end;
@@ -737,12 +760,17 @@ static struct segment_log *make_log(const struct segment_log_options *options,
 static enum pyr_err recover(struct recovery *recovery)
 {
     struct segment_log *log = recovery->log;
+    if (segment_versions_load(log, recovery->recovery_point->versions) != PYR_OK) {
+        return no_memory(recovery);
+    }
     TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
                             recovery->reterr));
     TRY(drop_below_start(recovery));
     TRY(replaces_segments(recovery->recovery_point) ? recover_with_gaps(recovery)
                                                     : recover_segments(recovery));
     TRY(check_ends(recovery));
+    int64_t first = log->count > 0 ? log->rows[0]->info.start.offset : INT64_MAX;
+    segment_versions_forget(log, 0, first);
     TRY(drop_beyond(recovery));
     return segment_recover_epochs(log, recovery->recovery_point, recovery->report,
                                   recovery->reterr);

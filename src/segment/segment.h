@@ -42,6 +42,7 @@ enum segment_state {
 struct segment_info {
     struct segment_identity identity;
     bool is_cleaned;
+    uint32_t generation; /* Which rewrite of the log has produced this segment (versions.h). */
     /* The log's offset, epoch and running hash just before the segment's first batch. */
     struct digest_entry start;
     /* The log's offset and running hash just after the segment's last batch. `end.position` is the

@@ -328,6 +328,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
         .identity = info->identity,
         .is_cleaned = info->is_cleaned,
         .history_count = info->history_count,
+        .generation = info->generation,
     };
 
     ASSERT(info->entry_count == info->history_count + 1);

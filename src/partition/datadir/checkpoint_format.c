@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "record/batch.h"
 #include "record/control.h"
 
 enum {
@@ -47,6 +48,11 @@ enum {
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
 
+/* Precedes the segments' versions. Version 0.4.0 takes them for a part of the configuration field,
+ * and ignores them, because no batch has the offset -1 and the length -1. */
+static const uint8_t versions_mark[12] = {0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF,
+                                          0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF};
+
 size_t checkpoint_header_bytes(void)
 {
     return STATE_HEADER_BYTES;
@@ -77,13 +83,21 @@ static size_t tier_mark_bytes(const struct log_state *state)
     return state->tier_mark.phase > 0 ? CONTROL_TIER_BYTES : 0;
 }
 
+/* Return the size of the configuration batch and of the segments' versions that follow it. */
+static size_t config_field_bytes(const struct log_state *state)
+{
+    size_t mark_bytes = state->versions.count > 0 ? sizeof versions_mark : 0;
+
+    return state->config_batch.count + mark_bytes + state->versions.count;
+}
+
 size_t checkpoint_entry_bytes(const struct log_state *state)
 {
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     size_t bytes = ROW_FIXED_BYTES + history_bytes(state) + tier_mark_bytes(state) + name_bytes +
                    state->tail.count + ROW_END_BYTES + state->peer_acks.count +
-                   state->config_batch.count + state->cached_bytes;
+                   config_field_bytes(state) + state->cached_bytes;
     if (has_kept_ends(state)) {
         bytes += ROW_KEPT_ENDS_BYTES;
     }
@@ -118,7 +132,7 @@ static uint32_t row_flags(const struct log_state *state)
            (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
            (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
            (has_marker_spans(state) ? ROW_FLAG_MARKERS : 0) |
-           (state->config_batch.count > 0 ? ROW_FLAG_CONFIG : 0) |
+           (config_field_bytes(state) > 0 ? ROW_FLAG_CONFIG : 0) |
            (state->is_only_copy ? ROW_FLAG_ONLY_COPY : 0) |
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
@@ -171,6 +185,18 @@ static void history_put(uint8_t *cursor, const struct log_state *state)
         put_le64(cursor + ROW_BOUNDARY_BYTES, (uint64_t)state->damage_offset);
         put_le64(cursor + ROW_BOUNDARY_BYTES + 8, (uint64_t)state->timestamp_max);
         put_le64(cursor + ROW_BOUNDARY_BYTES + 16, (uint64_t)state->loss_ms);
+    }
+}
+
+static void config_field_put(uint8_t *cursor, const struct log_state *state)
+{
+    if (state->config_batch.count > 0) {
+        memcpy(cursor, state->config_batch.data, state->config_batch.count);
+        cursor += state->config_batch.count;
+    }
+    if (state->versions.count > 0) {
+        memcpy(cursor, versions_mark, sizeof versions_mark);
+        memcpy(cursor + sizeof versions_mark, state->versions.data, state->versions.count);
     }
 }
 
@@ -228,10 +254,8 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
     }
     cursor += state->peer_acks.count;
-    if (state->config_batch.count > 0) {
-        memcpy(cursor, state->config_batch.data, state->config_batch.count);
-    }
-    ASSERT(cursor + state->config_batch.count + state->cached_bytes == data + bytes);
+    config_field_put(cursor, state);
+    ASSERT(cursor + config_field_bytes(state) + state->cached_bytes == data + bytes);
     return bytes;
 }
 
@@ -311,6 +335,20 @@ struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint3
                                   .internal_count = (int64_t)get_le64(row + ROW_EPOCH_BYTES)};
 }
 
+static void config_field_get(struct bytes field, struct log_state *state)
+{
+    struct batch_iter iter = {.rest = field};
+
+    (void)batch_iter_try_next(&iter);
+    bool has_versions = iter.rest.count > sizeof versions_mark &&
+                        memcmp(iter.rest.data, versions_mark, sizeof versions_mark) == 0;
+    state->config_batch = field;
+    if (has_versions) {
+        state->config_batch.count -= iter.rest.count;
+        state->versions = bytes_after(iter.rest, sizeof versions_mark);
+    }
+}
+
 /* Decode @end, the part of a checkpoint entry from the flags field on; see checkpoint_format.h. */
 static bool row_end_get(struct bytes end, struct log_state *state)
 {
@@ -356,7 +394,7 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     state->record_start.value = (int64_t)get_le64(end.data + 32);
     state->internal_count = (int64_t)get_le64(end.data + 40);
     state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
-    state->config_batch = (struct bytes){state->peer_acks.data + peer_acks_bytes, config_bytes};
+    config_field_get((struct bytes){state->peer_acks.data + peer_acks_bytes, config_bytes}, state);
     state->cached = (struct bytes){state->config_batch.data + config_bytes, cached_bytes};
     bool is_purge_valid =
         state->purged_marker_span >= 0 && state->purged_to >= state->purged_marker_span;

@@ -44,6 +44,8 @@
  *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
  *    .      the positions that peers have acknowledged
  *    .      only with flag 64: the newest configuration batch before the recovery point
+ *    .      only with flag 64: 12 bytes of 0xFF, then the versions of the rewritten segments
+ *           (segment/versions.h). Flag 64 means that there is one of these two fields, or both
  *    .      the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
@@ -140,6 +142,7 @@ struct log_state {
     /* The newest membership configuration batch before `offset_end`, if there is one; see
      * partition/shard/flushed_config.h. Borrowed. */
     struct bytes config_batch;
+    struct bytes versions; /* From segment_log_versions(). Borrowed. */
     /* Where the log ended before it lost its last batches; see partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,

@@ -259,6 +259,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .segment_base = state->segment_base,
         .copies = &copies,
         .cleaned_to = state->cleaned_to,
+        .versions = state->versions,
         .has_no_dir = partition->is_inline,
         .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
         .digest = state->digest,
@@ -405,6 +406,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     }
     state->offset_start = MAX(manifest.offset_start, state->offset_start);
     state->record_start = record_offset_max(manifest.record_start, state->record_start);
+    state->versions = (struct bytes){0}; /* They describe the segments that were replaced. */
     state->is_replicated = true;
     state->cleaned_to = manifest.cleaned_to;
     state->purged_to = manifest.purged_to;

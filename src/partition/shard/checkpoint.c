@@ -21,6 +21,7 @@
 #include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
 #include "partition/state/state.h"
+#include "segment/versions.h"
 
 /* Return the size of the cached batches that cannot be flushed yet. A checkpoint that starts now
  * stores no more than these. */
@@ -465,6 +466,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
                             partition->checkpoint.relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
         .config_batch = flushed_config_synced(partition), /* MBS-3 */
+        .versions = segment_log_versions(partition->segments),
         .previous_log_end = entry_previous_end(partition, &end),
         .cached_bytes = copy_cached_batches(partition, NULL)};
     memcpy(state->name, partition->name, sizeof state->name);

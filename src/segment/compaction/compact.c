@@ -19,6 +19,7 @@
 #include "segment/compaction/compact_internal.h"
 #include "segment/internal.h"
 #include "segment/read.h"
+#include "segment/versions.h"
 
 /* Return the sealed segment that holds @offset, or NULL if there is none or it ends past the
  * compaction's offset_limit. */
@@ -184,8 +185,9 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     if (is_waiting) {
         return SEGMENT_COMPACT_WAIT; /* SEG-3 */
     }
+    group->info.generation = ++compact->log->versions.generation;
     group->output = segment_create(compact->io, &group->info, SEGMENT_STATE_CLEANED);
-    if (!group->output) {
+    if (!group->output || segment_versions_reserve(compact->log, 1) != PYR_OK) {
         compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "out of memory for a segment");
         return SEGMENT_COMPACT_FAILED;
     }

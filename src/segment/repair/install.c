@@ -13,6 +13,7 @@
 #include "segment/repair/mirror.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
+#include "segment/versions.h"
 
 enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };
 
@@ -204,13 +205,14 @@ bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_man
 /* -- Staging -- */
 
 bool segment_install_init(struct segment_install *install,
-                          const struct segment_log *log,
+                          struct segment_log *log,
                           const struct segment_manifest *manifest)
 {
     *install = (struct segment_install){
         .io = log->io,
         .dir = log->dir,
         .log = log->log,
+        .generation = ++log->versions.generation,
         .encoded = io_alloc(log->io, manifest->data.count + TRAILER_BYTES, 1),
         .manifest = *manifest,
         .gap_offset = -1,
@@ -292,6 +294,7 @@ static enum pyr_err segment_begin(struct segment_install *install)
     }
     struct segment_info info = segment_info_after(&install->log, &start, start.clock_ms);
     info.is_cleaned = true;
+    info.generation = install->generation;
     info.history_digest = end.digest;
     info.history_count = epoch_end - epoch_first + 1;
     info.entry_count = info.history_count + 1;
@@ -602,6 +605,7 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
                                ? manifest->epoch_count - (uint32_t)log->epoch_count
                                : 0;
     if (segment_log_reserve(log, manifest->segment_count) != PYR_OK ||
+        segment_versions_reserve(log, manifest->segment_count) != PYR_OK ||
         (epochs_more > 0 && segment_log_reserve_epochs(log, epochs_more) != PYR_OK)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for segments of '%s'", log->dir);
     }
@@ -629,6 +633,7 @@ void segment_install_apply(struct segment_install *install,
         log->rows[index] = install->segments[index];
         log->rows[index]->serial = ++log->serial_last;
         install->segments[index] = NULL;
+        segment_versions_note(log, &log->rows[index]->info);
     }
     log->rewritten_serial = log->serial_last; /* The copy may lack markers of the old segments. */
     if (replaces_all) {

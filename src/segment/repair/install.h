@@ -70,6 +70,7 @@ struct segment_install {
     struct io *io;
     const char *dir; /* Owned by the log. */
     struct log_id log;
+    uint32_t generation; /* That of the new segments (segment/versions.h). */
     uint8_t *encoded;
     struct segment_manifest manifest;
     struct segment **segments;
@@ -82,7 +83,7 @@ struct segment_install {
 /** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
  * of memory. Either way, the caller must call segment_install_deinit. */
 MUST_CHECK bool segment_install_init(struct segment_install *install,
-                                     const struct segment_log *log,
+                                     struct segment_log *log,
                                      const struct segment_manifest *manifest);
 
 /** Free the memory of @install. An all-zero @install is allowed. */

@@ -138,6 +138,7 @@ static int mirror_read_header(struct mirror_reader *reader, struct segment_info 
     }
     info->is_cleaned = header.is_cleaned;
     info->history_count = header.history_count;
+    info->generation = header.generation;
     return 0;
 }
 

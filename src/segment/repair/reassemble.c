@@ -9,6 +9,7 @@
 #include "record/batch.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
+#include "segment/versions.h"
 #include "segment/writer.h"
 
 /* -- What is left -- */
@@ -42,6 +43,8 @@ enum pyr_err segment_remains_find(const struct segment_log *log,
             break;
         }
     }
+    outline->generation =
+        segment_versions_generation(log, outline->start.offset, outline->end.offset);
     remains->base_count = count;
     remains->copies = point->copies;
     remains->compacted_end = MAX(point->boundaries[BOUNDARY_UNCOMPACTED].offset, point->cleaned_to);
@@ -505,6 +508,7 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
     ASSERT(outline.end.offset > outline.start.offset);
 
     assembly.result.info = segment_info_after(&outline.log, &outline.start, outline.start.clock_ms);
+    assembly.result.info.generation = outline.generation;
     enum pyr_err err = count_missing(&assembly, reterr);
     if (err == PYR_OK) {
         err = plan_assembly(&assembly, &outline, reterr);

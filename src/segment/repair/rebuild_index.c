@@ -644,6 +644,7 @@ static enum pyr_err scan_whole_log(struct walk *walk,
     struct segment_info *info = &rebuild->info;
 
     TRY(walk_open(walk, reterr));
+    rebuild->file_bytes = walk->log_bytes;
     while (info->end.position < walk->log_bytes) {
         struct segment_batch batch = {0};
         struct bytes data = {0};
@@ -659,11 +660,6 @@ static enum pyr_err scan_whole_log(struct walk *walk,
         const struct batch_header header = batch_header_of(data);
         if (!batch_is_lost(&header)) {
             rebuild->has_holes |= batch.offset_end - info->end.offset != batch.record_count;
-        }
-        bool is_transactional = batch_is_transactional(&header) && !batch_is_control(&header);
-        if (is_transactional && !rebuild->has_transactions) {
-            rebuild->has_transactions = true;
-            rebuild->transactional_offset = header.base_offset;
         }
         int64_t clock_ms = segment_clock_after(data, MAX(info->end.clock_ms, rebuild->clock_ms));
         if (writer) {
@@ -735,6 +731,7 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
     }
     info->is_cleaned = header.is_cleaned;
     info->history_count = header.history_count;
+    info->generation = header.generation;
     info->end = info->start;
     info->entry_count = first + 1;
     uint32_t last = slots - 1;

@@ -41,10 +41,8 @@ struct segment_rebuild {
     uint32_t rebuilt; /* Out: index files that were missing or wrong. */
     /* Out, from segment_scan(): some offsets have no record, as after a compaction. */
     bool has_holes;
-    /* Out, from segment_scan(): whether a data batch is transactional, and the first such one. */
-    bool has_transactions;
-    int64_t transactional_offset;
-    char why[96]; /* Out: why the scan stopped early, or empty. */
+    int64_t file_bytes; /* Out, from segment_scan(): the size of the .log. */
+    char why[96];       /* Out: why the scan stopped early, or empty. */
 };
 
 /**

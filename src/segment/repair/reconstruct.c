@@ -11,6 +11,7 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 #include "segment/repair/rebuild_index.h"
+#include "segment/versions.h"
 #include "segment/writer.h"
 
 struct segment_outline segment_outline_of(struct io *io,
@@ -29,6 +30,7 @@ struct segment_outline segment_outline_of(struct io *io,
 
     outline.end.digest = info->history_digest;
     outline.is_compacted = segment_is_compacted(info);
+    outline.generation = info->generation;
     return outline;
 }
 
@@ -175,6 +177,7 @@ static struct segment_rebuild scan_of(const struct segment_outline *outline)
         .info = segment_info_after(&outline->log, &outline->start, outline->start.clock_ms)};
 
     scan.info.is_cleaned = true;
+    scan.info.generation = outline->generation;
     return scan;
 }
 
@@ -282,6 +285,7 @@ enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
 
     limit_to_one_segment(&lost);
     info.start.kind |= DIGEST_ENTRY_LOST;
+    info.generation = lost.generation;
     info.history_digest = lost.end.digest;
     info.end = (struct digest_entry){
         .offset = lost.end.offset,
@@ -417,51 +421,6 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
     return segment_reconstruct_index(outline, &info, reterr);
 }
 
-/* Return whether the checkpoint @point shows that compaction has processed @offset. A copy from
- * other replicas counts its first uncompacted offset too (compaction_marks_accept). */
-static bool was_compacted(const struct recovery_point *point, int64_t offset)
-{
-    return offset + 1 < point->cleaned_to;
-}
-
-enum pyr_err segment_check_stale(const struct segment_log *log,
-                                 const struct recovery_point *point,
-                                 const struct digest_entry *start,
-                                 bool *ret_is_stale,
-                                 struct pyr_error *reterr)
-{
-    const struct segment_identity identity = {log->log, start->offset};
-    enum segment_status status;
-    struct segment_info seen;
-
-    *ret_is_stale = false;
-    if (!point->is_only_copy) {
-        return PYR_OK;
-    }
-    TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
-    /* Only the index tells of a compaction that has dropped a gap. */
-    bool is_compacted = was_compacted(point, start->offset) || segment_is_compacted(&seen);
-    if (status == SEGMENT_STATUS_GOOD || !is_compacted) {
-        return PYR_OK;
-    }
-    struct segment_rebuild scan = scan_of(&(
-        struct segment_outline){.io = log->io, .dir = log->dir, .log = log->log, .start = *start});
-    enum pyr_err err = segment_scan(&scan, NULL, reterr);
-    TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
-
-    /* Compaction shrinks a file, unless it merges segments. If the batches go on past the end that
-     * the index has, the index is therefore the older file. */
-    const struct digest_entry *found = &scan.info.end;
-    bool has_compacted_index = seen.is_cleaned && (seen.end.kind & DIGEST_ENTRY_END);
-    bool exceeds_index = has_compacted_index && found->position > seen.end.position &&
-                         found->offset <= seen.end.offset;
-    /* Compaction drops a transactional batch, or clears its flag. */
-    bool has_unsettled_batch =
-        scan.has_transactions && was_compacted(point, scan.transactional_offset);
-    *ret_is_stale = exceeds_index || has_unsettled_batch;
-    return PYR_OK;
-}
-
 enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
                                         const struct recovery_point *point,
                                         const struct digest_entry *start,
@@ -510,6 +469,7 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
         outline.end.offset = found->offset; /* Compaction may have merged later segments into it. */
     }
     outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes;
+    outline.generation = segment_versions_generation(log, start->offset, outline.end.offset);
     TRY(reconstruct_scanned(log, point, &outline, &scan, reterr));
     if (outline.end.offset > start->offset) {
         *offset_end = outline.end.offset;

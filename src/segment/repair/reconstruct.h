@@ -31,7 +31,8 @@ struct segment_outline {
     struct digest_entry end;            /* With the running hash from before any compaction. */
     const struct segment_epoch *epochs; /* The newest ones of the whole log. */
     size_t epoch_count;
-    bool is_compacted; /* See segment_is_compacted(). */
+    bool is_compacted;   /* See segment_is_compacted(). */
+    uint32_t generation; /* See segment/versions.h. */
 };
 
 /** Return the outline of the segment @info of an open log, which has @epochs. */
@@ -115,14 +116,6 @@ MUST_CHECK enum pyr_err segment_find_boundary(const struct segment_log *log,
                                               int64_t offset,
                                               struct digest_entry *ret_boundary,
                                               struct pyr_error *reterr);
-
-/** Find out whether the .log of the sealed segment that begins at @start is provably from before a
- * compaction. Its batches could then bring back deleted keys and aborted records. */
-MUST_CHECK enum pyr_err segment_check_stale(const struct segment_log *log,
-                                            const struct recovery_point *point,
-                                            const struct digest_entry *start,
-                                            bool *ret_is_stale,
-                                            struct pyr_error *reterr);
 
 /**
  * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is

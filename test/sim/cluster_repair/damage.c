@@ -30,6 +30,7 @@ static const char *const harm_names[HARMS] = {
 
 struct strike {
     enum harm harm;
+    bool includes_index; /* With STALENESS of a .log: put back its .digest too. */
     struct wound wound;
 };
 
@@ -120,6 +121,7 @@ static void draw_harm(struct run *run, struct strike *strike)
     if (strike->harm == STALENESS && fnmatch("/data/*-*/[0-9]*", wound->path, FNM_PATHNAME) != 0) {
         strike->harm = FLIP;
     }
+    strike->includes_index = strike->harm == STALENESS && is_segment && wound->position % 2 == 0;
     enum sim_txn_log log = copies_log_of(wound->path);
     bool is_compacted = log == SIM_TXN_COMPACTED || log == SIM_TXN_TABLE;
     wound->undoes_compaction =
@@ -182,7 +184,7 @@ static bool may_look_torn(struct run *run, const struct strike *strike)
 }
 
 /* Return whether @strike would leave a single node with a .log from before a compaction, and
- * without the index that shows it. The reference names that as a limit. */
+ * without the index that shows it. Only a start notices that, so the node must be down. */
 static bool may_hide_stale_log(const struct run *run, const struct strike *strike)
 {
     const struct wound *wound = &strike->wound;
@@ -301,7 +303,7 @@ static void try_strike(struct run *run, const struct strike *strike)
     bool is_up = cluster_sim_is_up(run->cluster, wound->node);
 
     if (wound->position >= bytes || !spares_own_state(run, strike) || may_look_torn(run, strike) ||
-        may_hide_stale_log(run, strike)) {
+        (is_up && may_hide_stale_log(run, strike))) {
         return;
     }
     run_trace(run, "DAMAGE node %d (%s): %s %s, bytes %" PRId64 " to %" PRId64 " of %" PRId64,
@@ -336,6 +338,20 @@ void damage_cut_wal(struct run *run, int32_t number)
     copies_audit(run);
 }
 
+/* Put back the earlier .digest beside the .log of @strike, if its node is down. */
+static void put_back_index(struct run *run, struct strike strike)
+{
+    struct wound *wound = &strike.wound;
+    char *suffix = strrchr(wound->path, '.');
+
+    memcpy(suffix, ".digest", sizeof ".digest");
+    wound->undoes_compaction = false;
+    wound->position = find_first_change(run, wound);
+    if (!cluster_sim_is_up(run->cluster, wound->node)) {
+        try_strike(run, &strike);
+    }
+}
+
 void damage_inflict(struct run *run, int32_t number)
 {
     struct strike strike = {.wound.node = number};
@@ -353,8 +369,12 @@ void damage_inflict(struct run *run, int32_t number)
         if (strike.harm == STALENESS) {
             strike.wound.position = find_first_change(run, &strike.wound);
         }
-        if (turn == 0 || run_chance(run, 85)) {
-            try_strike(run, &strike);
+        if (turn > 0 && !run_chance(run, 85)) {
+            continue;
+        }
+        try_strike(run, &strike);
+        if (strike.includes_index) {
+            put_back_index(run, strike);
         }
     }
     copies_audit(run);

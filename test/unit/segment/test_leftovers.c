@@ -21,6 +21,7 @@
 #include "segment/repair/verify.h"
 #include "segment/state_file.h"
 #include "segment/tail.h"
+#include "segment/versions.h"
 
 /* The base offsets of the second and third segment of gap_case_init(). */
 enum { SECOND = 66, THIRD = 132 };
@@ -290,7 +291,7 @@ TEST(segment_recover, refuses_a_swap_whose_output_has_no_offsets)
     const char *path = "/log/00000000000000000000.digest.cleaned";
     uint8_t data[DIGEST_ENTRY_BYTES];
     gap_case_init(&fixture);
-    const struct segment_digest_header header = {{subject->options.log, 0}, true, 1};
+    const struct segment_digest_header header = {{subject->options.log, 0}, true, 1, 0};
     segment_digest_header_put(data, &header);
     log_case_poke(subject->io, path, 0, (struct bytes){data, SEGMENT_DIGEST_HEADER_BYTES});
     for (uint32_t slot = 0; slot < COUNT_OF(kinds); slot++) {
@@ -450,7 +451,7 @@ static void compact_and_revert_index(int64_t keyless_end)
     gap_case_checkpoint(&fixture);
 }
 
-TEST(segment_check_stale, accepts_a_log_that_has_grown_by_a_merge)
+TEST(segment_versions_check, accepts_a_log_that_has_grown_by_a_merge)
 {
     bool is_stale = true;
     gap_case_init(&fixture);
@@ -460,9 +461,7 @@ TEST(segment_check_stale, accepts_a_log_that_has_grown_by_a_merge)
     segment_log_configure(subject->log, 4 * (int64_t)SEGMENT_BYTES, 0, false);
     compact_and_revert_index(2);
 
-    CHECK_INT(segment_check_stale(subject->log, &fixture.point, &subject->log->rows[0]->info.start,
-                                  &is_stale, NULL),
-              PYR_OK);
+    CHECK_INT(segment_versions_check(subject->log, 0, &is_stale, NULL), PYR_OK);
 
     CHECK(!is_stale);
     gap_case_deinit(&fixture);

@@ -147,7 +147,8 @@ TEST(repeated_damage, a_compacted_log_without_its_index_has_a_gap_exactly_if_rec
         }
         fixture_resume(&fixture);
 
-        CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
+        /* A file that ends early could be from before compaction merged it with the next. */
+        CHECK_INT(fetch_error_at(&fixture, 0), loss == LOSES_END ? PYR_ERR_CORRUPT : PYR_OK);
         CHECK_INT(fetch_error_at(&fixture, 12), loss == LOSES_END ? PYR_ERR_CORRUPT : PYR_OK);
         CHECK_INT(fetch_error_at(&fixture, SEGMENT_RECORDS + 10),
                   loss == LOSES_NEXT_SEGMENT ? PYR_ERR_CORRUPT : PYR_OK);
@@ -168,6 +169,100 @@ TEST(repeated_damage, a_log_from_before_a_compaction_does_not_bring_back_its_rec
 
     CHECK_INT(fetch_error_at(&fixture, SEGMENT_RECORDS - 2), PYR_ERR_CORRUPT);
     CHECK_INT(fixture_accept_loss(&fixture), SEGMENT_RECORDS);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+/* Replace the files of the segment at @paths with those of the disk @earlier. */
+static void put_back_segment(struct fixture *fixture,
+                             struct sim_disk *earlier,
+                             const struct segment_paths *paths,
+                             bool has_index)
+{
+    fixture_put_back(fixture, paths->log, sim_damage_read(earlier, paths->log));
+    if (has_index) {
+        fixture_put_back(fixture, paths->digest, sim_damage_read(earlier, paths->digest));
+    } else {
+        fixture_inflict(fixture, paths->digest, DAMAGE_DELETED, 0);
+    }
+}
+
+/* SEG-25. The earlier segment is the original or a compacted one. */
+TEST(repeated_damage, a_whole_segment_from_before_a_compaction_does_not_bring_back_its_records)
+{
+    for (int turn = 0; turn < 4; turn++) {
+        bool has_index = turn % 2 == 0;
+        struct fixture fixture;
+        if (turn < 2) {
+            fixture_start(
+                &fixture, "keys",
+                (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+            fixture_produce(&fixture, SEGMENT_RECORDS + 1);
+        } else {
+            free(start_with_compacted_end(&fixture).data);
+        }
+        fixture_stop(&fixture);
+        struct sim_disk *earlier = sim_disk_copy(disk_of(&fixture));
+        fixture_resume(&fixture);
+        fixture_produce(&fixture, 2 * KEYS);
+        fixture_compact(&fixture, fixture.end - SEGMENT_RECORDS);
+        const struct segment_paths first = find_paths(&fixture, 0);
+        fixture_stop(&fixture);
+
+        put_back_segment(&fixture, earlier, &first, has_index);
+        fixture_resume(&fixture);
+
+        CHECK_INT(fetch_error_at(&fixture, 0), PYR_ERR_CORRUPT);
+        CHECK(fixture_accept_loss(&fixture) >= SEGMENT_RECORDS);
+        sim_disk_destroy(earlier);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* SEG-25. The lost segment in between must not make the node forget the versions. */
+TEST(repeated_damage, only_the_current_files_of_a_lost_segment_can_be_put_back)
+{
+    for (int is_current = 0; is_current < 2; is_current++) {
+        struct fixture fixture;
+        free(start_with_compacted_end(&fixture).data);
+        struct sim_disk *old = sim_disk_copy(disk_of(&fixture));
+        fixture_produce(&fixture, 2 * KEYS);
+        fixture_compact(&fixture, fixture.end - SEGMENT_RECORDS);
+        const struct segment_paths first = find_paths(&fixture, 0);
+        fixture_stop(&fixture);
+        struct sim_disk *current = sim_disk_copy(disk_of(&fixture));
+        sim_damage_delete_segment(disk_of(&fixture), first.log);
+        fixture_resume(&fixture);
+        CHECK_INT(fetch_error_at(&fixture, 0), PYR_ERR_CORRUPT);
+        fixture_stop(&fixture);
+
+        put_back_segment(&fixture, is_current ? current : old, &first, true);
+        fixture_resume(&fixture);
+
+        CHECK_INT(fetch_error_at(&fixture, 0), is_current ? PYR_OK : PYR_ERR_CORRUPT);
+        CHECK_INT(fixture_accept_loss(&fixture) == 0, is_current);
+        sim_disk_destroy(old);
+        sim_disk_destroy(current);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* SEG-25 */
+TEST(repeated_damage, a_segment_from_before_an_accepted_loss_is_not_used)
+{
+    struct fixture fixture;
+    start_with_records(&fixture, RECORDS);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    struct sim_disk *earlier = sim_disk_copy(disk_of(&fixture));
+    fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, 5000);
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    fixture_stop(&fixture);
+
+    put_back_segment(&fixture, earlier, &first, true);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
+    sim_disk_destroy(earlier);
     cluster_sim_destroy(fixture.cluster);
 }
 
