@@ -2,7 +2,7 @@
 # The checks that the scripts in this directory run, and the tests of those scripts.
 foreach name : ['abi', 'bench', 'commit_check', 'hunt', 'long', 'model', 'run', 'setup', 'suite', 'tidy']
   test('tools_' + name, python, args: [python_runner, name], depends: program_fail_always,
-    protocol: 'tap', suite: ['tools', 'slow'])
+    protocol: 'tap', suite: [name in ['hunt', 'suite'] ? 'analysis' : 'tools', 'slow'])
 endforeach
 
 test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap',

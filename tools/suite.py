@@ -51,7 +51,7 @@ MODES = {
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
         "coverage": Part("release", "full", "coverage", "the check that the tests reach 85% of the storage engine's branches"),
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
-        "analysis": Part("release", "full", "analysis", "the static analyzers, and the linters that are too slow for the gate"),
+        "analysis": Part("release", "full", "analysis", "the static analyzers, and the other checks that are too slow for the gate"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
         "manual": Part("release", "full", "manual", "the documentation site, its links and its search"),
         "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),

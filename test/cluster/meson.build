@@ -8,7 +8,6 @@ test('table_api', executable('test_table_api', 'test_table_api.c', dependencies:
 # Each Python module, with the cases that the default suite runs: a few cheap ones for the main features. CI runs the others too,
 # except those that harness.nightly or harness.margin marks.
 modules = {
-  'attach': [],
   'auth': ['WithTls.test_certificate', 'WithTls.test_kcat'],
   'backup': ['Backup.test_damage', 'Backup.test_point_in_time'],
   'bad_sectors': [],
@@ -17,15 +16,10 @@ modules = {
   'confirm': ['Confirm.test_question', 'Confirm.test_reset'],
   'connect': [],
   'data_loss': [],
-  'deployment': [],
   'diagnostics': ['Diagnostics.test_top'],
   'disk_budget': [],
-  'disk_errors': [],
-  'disk_replace': [],
-  'doctor': [],
   'event_loop': [],
   'failover': ['Failover.test_leader'],
-  'fill_compacted': [],
   'group_members': [],
   'group_tools': ['Tools.test_consumer', 'Tools.test_share'],
   'health': [],
@@ -46,8 +40,6 @@ modules = {
   'network': ['SmallNode.test_requests_behind_unread_responses'],
   'object_store': [],
   'offsets': [],
-  'owners': [],
-  'profiler': [],
   'protocol': [],
   'requests': [],
   'share_groups': ['Queues.test_crash'],
@@ -69,8 +61,11 @@ modules = {
   'wal_dir': [],
   'whole_transactions': [],
 }
+# Only the nightly run has time for these.
+nightly_modules = ['attach', 'config_effects', 'deployment', 'disk_errors', 'disk_replace', 'doctor', 'fill_compacted', 'owners', 'profiler']
 if dep_rdkafka.found()
-  modules += {'forward': ['Forward.test_records'], 'migrate': [], 'schema_copies': []}
+  nightly_modules += 'migrate'
+  modules += {'forward': ['Forward.test_records'], 'schema_copies': []}
 endif
 if dep_sqlite.found()
   modules += {
@@ -81,7 +76,7 @@ if dep_sqlite.found()
   }
 endif
 
-takes_long = ['data_loss', 'disk_errors', 'forward', 'membership', 'txn_tools'] # These start first, so that none runs alone at the end.
+takes_long = ['data_loss', 'forward', 'membership', 'txn_tools'] # These start first, so that none runs alone at the end.
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
 is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'schema_copies', 'sql', 'tls'] # These call harness.seed().
 # event_loop.c notices calls of these functions.
@@ -90,8 +85,8 @@ foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', '
   sleep_wrappers += '-Wl,--wrap=' + name
 endforeach
 # These use harness.nightly.
-has_nightly_cases = ['connect', 'data_loss', 'diagnostics', 'disk_replace', 'fill_compacted', 'forward', 'group_tools',
-  'health', 'http_api', 'membership', 'migrate', 'schema_copies', 'schemas', 'slow_disks', 'txn_tools']
+has_nightly_cases = ['connect', 'data_loss', 'diagnostics', 'forward', 'group_tools',
+  'health', 'http_api', 'membership', 'schema_copies', 'schemas', 'slow_disks', 'txn_tools']
 helpers = {
   'event_loop': [example_programs.get('service', []),
     executable('event_loop', 'event_loop.c', dependencies: [embed_dep, fixture_dep, slow_resolver_dep], link_args: sleep_wrappers)],
@@ -108,8 +103,10 @@ foreach name, cases : modules
       (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test + (name in takes_long ? {'priority': 2} : {}))
 endforeach
 
-test('config_effects', python, args: [python_runner, 'config_effects'], depends: programs, env: in_memory,
-  suite: ['nightly', 'slow'], kwargs: cluster_test)
+foreach name : nightly_modules
+  test(name, python, args: [python_runner, name], depends: programs, env: name in needs_real_disk ? {} : in_memory,
+    suite: ['nightly', 'slow'], kwargs: cluster_test)
+endforeach
 
 # It checks that no timer expires, so no other cluster runs beside it.
 test('ordinary_life', python, args: [python_runner, 'ordinary_life'], depends: programs, env: in_memory,

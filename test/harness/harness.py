@@ -82,7 +82,7 @@ def seed(fixed):
 
 
 def nightly(target):
-    """Mark a case or class that is too slow for CI. meson.build must list its module in has_nightly_cases."""
+    """Mark a case or class that is too slow for CI. meson.build must list its module in has_nightly_cases or nightly_modules."""
     target.is_nightly = True
     return target
 

@@ -19,4 +19,4 @@ test('python', python, args: [python_runner, 'python'], depends: [pyralog_static
 # The test compiles this program for the baseline of the API. It is a target only so that the linters check it.
 executable('old_program', 'old_program.c', dependencies: pyralog_dep, build_by_default: false)
 test('growth', python, args: [python_runner, 'growth'], depends: [pyralog_shared, programs],
-  suite: ['cluster', 'slow'], kwargs: cluster_test)
+  suite: ['nightly', 'slow'], kwargs: cluster_test)
