@@ -171,8 +171,9 @@ struct consensus_repair {
     /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log.
      * For an empty range, the responder has no snapshot past `offset`. */
     bool is_missing;
-    uint32_t checksum;  /* For a copy: CRC32C of the payload. */
-    int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
+    bool has_bad_sector; /* With `is_missing`: a read has failed, and may succeed later. */
+    uint32_t checksum;   /* For a copy: CRC32C of the payload. */
+    int64_t cleaned_to;  /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
     int64_t marker_span;
     uint64_t rewrite_id; /* Changes whenever the responder rewrites a segment. */

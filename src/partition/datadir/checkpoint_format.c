@@ -38,6 +38,8 @@ enum {
      * which the log is corrupt, the highest timestamp, and the time when corrupt records were last
      * dropped. */
     ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 24,
+    EXTENSION_HEADER_BYTES = 16,
+    EXTENSION_FLAG_TRANSACTIONS = 1,
 };
 
 /* Flags that say which optional fields a checkpoint entry has. They are stored in the top bits of
@@ -48,10 +50,10 @@ enum {
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
 
-/* Precedes the segments' versions. Version 0.4.0 takes them for a part of the configuration field,
- * and ignores them, because no batch has the offset -1 and the length -1. */
-static const uint8_t versions_mark[12] = {0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF,
-                                          0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF};
+/* Starts an entry's extension. Version 0.4.0 takes that for a part of the configuration field, and
+ * ignores it, because no batch has the offset -1 and the length -1. */
+static const uint8_t extension_mark[12] = {0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF,
+                                           0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF};
 
 size_t checkpoint_header_bytes(void)
 {
@@ -83,12 +85,17 @@ static size_t tier_mark_bytes(const struct log_state *state)
     return state->tier_mark.phase > 0 ? CONTROL_TIER_BYTES : 0;
 }
 
-/* Return the size of the configuration batch and of the segments' versions that follow it. */
+static bool has_extension(const struct log_state *state)
+{
+    return state->versions.count > 0 || state->had_transactions;
+}
+
+/* Return the size of the configuration batch and of the extension that follows it. */
 static size_t config_field_bytes(const struct log_state *state)
 {
-    size_t mark_bytes = state->versions.count > 0 ? sizeof versions_mark : 0;
+    size_t header_bytes = has_extension(state) ? EXTENSION_HEADER_BYTES : 0;
 
-    return state->config_batch.count + mark_bytes + state->versions.count;
+    return state->config_batch.count + header_bytes + state->versions.count;
 }
 
 size_t checkpoint_entry_bytes(const struct log_state *state)
@@ -194,9 +201,13 @@ static void config_field_put(uint8_t *cursor, const struct log_state *state)
         memcpy(cursor, state->config_batch.data, state->config_batch.count);
         cursor += state->config_batch.count;
     }
+    if (has_extension(state)) {
+        memcpy(cursor, extension_mark, sizeof extension_mark);
+        put_le32(cursor + sizeof extension_mark,
+                 state->had_transactions ? EXTENSION_FLAG_TRANSACTIONS : 0);
+    }
     if (state->versions.count > 0) {
-        memcpy(cursor, versions_mark, sizeof versions_mark);
-        memcpy(cursor + sizeof versions_mark, state->versions.data, state->versions.count);
+        memcpy(cursor + EXTENSION_HEADER_BYTES, state->versions.data, state->versions.count);
     }
 }
 
@@ -340,12 +351,14 @@ static void config_field_get(struct bytes field, struct log_state *state)
     struct batch_iter iter = {.rest = field};
 
     (void)batch_iter_try_next(&iter);
-    bool has_versions = iter.rest.count > sizeof versions_mark &&
-                        memcmp(iter.rest.data, versions_mark, sizeof versions_mark) == 0;
+    bool is_extended = iter.rest.count >= EXTENSION_HEADER_BYTES &&
+                       memcmp(iter.rest.data, extension_mark, sizeof extension_mark) == 0;
     state->config_batch = field;
-    if (has_versions) {
+    if (is_extended) {
+        uint32_t flags = get_le32(iter.rest.data + sizeof extension_mark);
         state->config_batch.count -= iter.rest.count;
-        state->versions = bytes_after(iter.rest, sizeof versions_mark);
+        state->had_transactions = (flags & EXTENSION_FLAG_TRANSACTIONS) != 0;
+        state->versions = bytes_after(iter.rest, EXTENSION_HEADER_BYTES);
     }
 }
 

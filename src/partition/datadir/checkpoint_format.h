@@ -44,8 +44,9 @@
  *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
  *    .      the positions that peers have acknowledged
  *    .      only with flag 64: the newest configuration batch before the recovery point
- *    .      only with flag 64: 12 bytes of 0xFF, then the versions of the rewritten segments
- *           (segment/versions.h). Flag 64 means that there is one of these two fields, or both
+ *    .      only with flag 64: the extension, which version 0.4.0 ignores. It has 12 bytes of 0xFF,
+ *           flags (4; 1 if the log has had transactions), and the versions of the rewritten
+ *           segments (segment/versions.h). Flag 64 stands for either of these two fields, or both
  *    .      the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
@@ -143,6 +144,7 @@ struct log_state {
      * partition/shard/flushed_config.h. Borrowed. */
     struct bytes config_batch;
     struct bytes versions; /* From segment_log_versions(). Borrowed. */
+    bool had_transactions;
     /* Where the log ended before it lost its last batches; see partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,

@@ -135,6 +135,8 @@ struct damage_queue {
     enum log_check check;
     enum gap_check gaps;
     uint32_t gap_segment_count;
+    /* A node that lacks some of the damaged batches because its disk has failed a read, or 0. */
+    struct node_id bad_sector_node;
 };
 
 struct replica {

@@ -43,6 +43,9 @@
  *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
  *          is required and the log shows no transactions. A sector can become readable at any time,
  *          so this lasts until the batches are repaired, given up or deleted.
+ *   LOS-6  in a log with transactions, such batches are not given up while a replica lacks them
+ *          because of a bad sector. If it became readable before every replica has dropped it, the
+ *          markers that were written meanwhile would not cover its batches.
  */
 #include <inttypes.h>
 
@@ -329,6 +332,25 @@ struct record_offset replica_loss_compacted_end(const struct replica *replica)
     return loss_compacted_end(replica->partition, replica->loss->offset);
 }
 
+/* Check that no bad sector can bring back a transaction that the state lacks (LOS-6). */
+static enum pyr_err check_bad_sectors(const struct replica *replica, struct pyr_error *reterr)
+{
+    const struct node_id node = replica->damage_queue.bad_sector_node;
+    bool has_transactions =
+        replica->partition->had_transactions || replica_may_have_transactions(replica);
+
+    if (node.value == 0 || !has_transactions || !loss_may_return(replica) ||
+        !replica_may_drop_loss(replica) || MUTANT(bad_sector_is_given_up)) {
+        return PYR_OK;
+    }
+    return err_set(
+        reterr, PYR_ERR_CORRUPT,
+        "cannot give up the damaged records of log '%s': bad sectors of node %d may hide "
+        "an open transaction; stop that node, copy its disk with ddrescue, and restart "
+        "this node too",
+        replica->partition->name, node.value);
+}
+
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
 {
     const struct replica_loss *loss = replica->loss;
@@ -354,7 +376,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (loss->state == LOSS_FOUND && has_other_work) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being checked for more damage", name);
     }
-    return PYR_OK;
+    return loss->state == LOSS_FOUND ? check_bad_sectors(replica, reterr) : PYR_OK;
 }
 
 enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr)

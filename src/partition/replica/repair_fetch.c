@@ -307,6 +307,9 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
 
 void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 {
+    if (msg->message.as.repair.has_bad_sector) {
+        replica->damage_queue.bad_sector_node = msg->envelope.from.node; /* LOS-6 */
+    }
     switch (repair_subject(&msg->message.as.repair)) {
     case REPAIR_SUBJECT_RANGE:
     case REPAIR_SUBJECT_SNAPSHOT:

@@ -283,6 +283,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
          * rebuild. */
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;
+        response->has_bad_sector = read->log.view.has_bad_sector;
         response->boundary = (struct consensus_boundary){.offset = run->gap_end,
                                                          .internal_count = run->internal_count};
         repair_respond(replica, &read->to, &msg.message, (struct bytes){0});

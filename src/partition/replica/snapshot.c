@@ -64,6 +64,7 @@ struct state_build {
     struct segment_read want;
     /* The range of unreadable batches that the last read ran into, or all zeros. */
     struct segment_gap gap;
+    bool has_bad_sector; /* That read has met one. */
     /* What the build has skipped in the segment of its latest gap, and that segment's base. */
     struct segment_loss skipped;
     int64_t skipped_base;
@@ -264,8 +265,9 @@ static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
     build->gap = (struct segment_gap){0};
     enum pyr_err err = log_reader_read(&build->reader, &build->view, build->want, reterr);
     if (err == PYR_ERR_CORRUPT && build->view.passes_gaps) {
-        return segment_gap_find(&build->view, build->want.offset, &build->gap, reterr);
+        err = segment_gap_find(&build->view, build->want.offset, &build->gap, reterr);
     }
+    build->has_bad_sector = build->view.has_bad_sector;
     return err;
 }
 
@@ -392,6 +394,9 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
     check_gap_is_measured(replica, gap);
     if (!gap->is_from_wal) {
         replica->has_skipped_damage = true;
+    }
+    if (replica->build->has_bad_sector) {
+        replica->damage_queue.bad_sector_node = replica->options.self.node; /* LOS-6 */
     }
     /* If a file is truncated, its last block can still come back from memory. */
     segment_recreate_request(replica->partition->segments);
@@ -805,6 +810,9 @@ void replica_state_step(struct replica *replica)
     if (is_due) {
         forgo_missed_snapshot(replica);
         (void)replica_state_build(replica);
+    }
+    if (replica->state.is_known && replica->state.producers.header.txns.is_used) {
+        replica->partition->had_transactions = true;
     }
     if (save_is_due(replica, save_bytes(replica))) {
         save_start(replica);

@@ -36,7 +36,7 @@ struct interval {
 
 /* Allocate *@ret_data, and fill it with the .log from @position to @position_end. What is missing
  * or unreadable becomes zeros. */
-static enum pyr_err load_range(const struct segment_view *view,
+static enum pyr_err load_range(struct segment_view *view,
                                uint32_t position,
                                uint32_t position_end,
                                struct bytes_mut *ret_data,
@@ -53,6 +53,7 @@ static enum pyr_err load_range(const struct segment_view *view,
     int errnum = data.data ? io_read_whole(io, view->handle->log, data, position, &count) : ENOMEM;
     if (io_error_is_damage(errnum)) {
         struct io_file *file = NULL;
+        view->has_bad_sector = true;
         errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
         if (errnum == 0 || errnum == EINVAL) {
             errnum = io_read_around_damage(file ? file : view->handle->log, data, position,
@@ -234,12 +235,13 @@ static void find_next_gap(struct interval *interval)
 
 /* -- Intervals -- */
 
-static struct digest_index index_of_view(const struct segment_view *view)
+static struct digest_index index_of_view(struct segment_view *view)
 {
     return (struct digest_index){.io = view->io,
                                  .digest = view->handle->digest,
                                  .info = &view->info,
-                                 .is_irreparable = view->has_gaps};
+                                 .is_irreparable = view->has_gaps,
+                                 .has_bad_sector = &view->has_bad_sector};
 }
 
 /* Make @interval the empty one that ends just before the record or the raw @offset. */
@@ -272,7 +274,7 @@ static bool interval_is_last(const struct interval *interval)
 /* Replace @interval with the next one. The caller must free its `data`. */
 static enum pyr_err interval_load_next(struct interval *interval, struct pyr_error *reterr)
 {
-    const struct segment_view *view = interval->view;
+    struct segment_view *view = interval->view;
     const struct digest_index index = index_of_view(view);
     ASSERT(!interval_is_last(interval));
 

@@ -4,11 +4,13 @@
  */
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "admin/inspect/verify.h"
 #include "node/internal.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster_repair/internal.h"
+#include "sim/io/damage.h"
 
 enum { RECOVERY_SECONDS_MAX = 180, ACCEPT_ATTEMPTS_MAX = 20 };
 
@@ -138,47 +140,25 @@ static bool check_files(struct run *run, int32_t number, struct pyr_error *reter
 
 /* -- Recovery -- */
 
-/* Return the position of the bad sector of @path, or -1. */
-static int64_t find_bad_sector(struct sim_disk *disk, const char *path)
+/* Copy the disk of the stopped node @number with ddrescue, which writes zeros for the bad sectors.
+ * Keep the copy if at least @count_min of those were in directories that @message names. */
+static void rescue_disk(struct run *run, int32_t number, const char *message, uint32_t count_min)
 {
-    uint32_t file = 0;
-    int errnum = disk_find(disk, path, &file);
-    ASSERT(errnum == 0);
-
-    for (int64_t position = 0; position < disk_bytes(disk, file); position += BLOCK_BYTES) {
-        if (disk_reads_bad_sector(disk, file, false, position, 1)) {
-            return position;
-        }
-    }
-    return -1;
-}
-
-/* The guide: a node does not start if several files of a partition are unreadable. Copy its disk
- * with ddrescue, which writes zeros for the bad sectors. */
-static void rescue_disk(struct run *run, int32_t number)
-{
-    static const uint8_t zeros[BLOCK_BYTES];
     struct sim_disk *disk = sim_disk_copy(cluster_sim_disk(run->cluster, number));
-    const char *refusal = run->states[number].refusal.message;
     uint32_t named_count = 0;
     char path[PATH_BYTES_MAX];
 
     for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
-        int64_t bytes =
-            sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        int64_t position = find_bad_sector(disk, path);
-        if (position < 0) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (!sim_damage_rescue(disk, path)) {
             continue;
         }
-        sim_disk_heal_sector(disk, path);
-        (void)sim_disk_poke(disk, path, position,
-                            (struct bytes){zeros, (size_t)MIN(bytes - position, BLOCK_BYTES)});
         *strrchr(path, '/') = '\0';
-        if (strstr(refusal, strrchr(path, '/') + 1)) {
+        if (strstr(message, strrchr(path, '/') + 1)) {
             named_count++;
         }
     }
-    if (named_count >= 2) {
+    if (named_count >= count_min) {
         run_trace(run, "RESCUE the disk of node %d", number + 1);
         RUN_COUNT(run, disk_rescues);
         cluster_sim_disk_restore(run->cluster, number, disk);
@@ -186,11 +166,27 @@ static void rescue_disk(struct run *run, int32_t number)
     sim_disk_destroy(disk);
 }
 
+/* Follow the advice in the @problem of node @number, if it names a disk to copy (LOS-6). */
+static void rescue_named_disk(struct run *run, int32_t number, const char *problem)
+{
+    static const char advice[] = "bad sectors of node ";
+    const char *found = strstr(problem, advice);
+    if (!found) {
+        return;
+    }
+    int32_t named = (int32_t)strtol(found + strlen(advice), NULL, 10) - 1;
+
+    faults_take_down(run, named, false);
+    rescue_disk(run, named, problem, 1);
+    faults_take_down(run, number, false);
+}
+
 static bool check_service(struct run *run, struct pyr_error *reterr)
 {
     for (int32_t number = 0; number < run->nodes; number++) {
         if (!faults_start(run, number)) {
-            rescue_disk(run, number);
+            /* The guide: a node does not start if several files of a partition are unreadable. */
+            rescue_disk(run, number, run->states[number].refusal.message, 2);
         }
     }
     bool has_aborted = clients_abort_all(run);
@@ -200,10 +196,15 @@ static bool check_service(struct run *run, struct pyr_error *reterr)
             cluster_sim_run(run->cluster, 200 * NS_PER_MS);
         }
     }
+    bool is_healthy = true;
     for (int32_t number = 0; number < run->nodes; number++) {
         if (!check_node(run, number, reterr)) {
-            return false;
+            rescue_named_disk(run, number, reterr->message);
+            is_healthy = false;
         }
+    }
+    if (!is_healthy) {
+        return false;
     }
     if (!has_aborted) {
         return complain(reterr, "a producer cannot restart");

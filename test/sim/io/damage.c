@@ -136,3 +136,31 @@ void sim_damage_delete_parent(struct sim_disk *disk, const char *path)
     sim_damage_delete(disk, dir);
     ASSERT(disk_find(disk, dir, &(uint32_t){0}) == ENOENT);
 }
+
+/* Return the position of the bad sector of @file, or -1. */
+static int64_t find_bad_sector(struct sim_disk *disk, uint32_t file)
+{
+    for (int64_t position = 0; position < disk_bytes(disk, file); position += BLOCK_BYTES) {
+        if (disk_reads_bad_sector(disk, file, false, position, 1)) {
+            return position;
+        }
+    }
+    return -1;
+}
+
+bool sim_damage_rescue(struct sim_disk *disk, const char *path)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    uint32_t file = 0;
+    int errnum = disk_find(disk, path, &file);
+    ASSERT(errnum == 0);
+
+    int64_t position = find_bad_sector(disk, file);
+    if (position < 0) {
+        return false;
+    }
+    size_t count = (size_t)MIN(disk_bytes(disk, file) - position, BLOCK_BYTES);
+    sim_disk_heal_sector(disk, path);
+    (void)sim_disk_poke(disk, path, position, (struct bytes){zeros, count});
+    return true;
+}

@@ -46,3 +46,6 @@ void sim_damage_delete_segment(struct sim_disk *disk, const char *path);
 
 /** Delete the directory of the log that has the file @path. */
 void sim_damage_delete_parent(struct sim_disk *disk, const char *path);
+
+/** Replace the bad sector of @path with zeros, as ddrescue does. Return whether there was one. */
+bool sim_damage_rescue(struct sim_disk *disk, const char *path);

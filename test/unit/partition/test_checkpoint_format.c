@@ -5,6 +5,7 @@
 #include "base/endian.h"
 #include "lib/case.h"
 #include "partition/datadir/checkpoint_format.h"
+#include "record/batch.h"
 
 enum { BODY_BYTES = 1024 };
 
@@ -102,6 +103,32 @@ TEST(checkpoint_entry, stores_what_lost_files_would_take_with_them)
     CHECK_INT(got.damage_offset, 12);
     CHECK_INT(got.loss_ms, 13);
     CHECK_INT(got.tier_mark.end, 5);
+}
+
+/* Version 0.4.0 takes the first batch of the configuration field, if it begins with one. */
+TEST(checkpoint_entry, hides_its_extension_behind_the_configuration)
+{
+    uint8_t batch[BATCH_HEADER_BYTES];
+    batch_build_lost(&(struct batch_lost){.offset_count = 1}, batch);
+
+    for (size_t config_bytes = 0; config_bytes <= sizeof batch; config_bytes += sizeof batch) {
+        uint8_t body[BODY_BYTES];
+        struct log_state put = state_sample();
+        struct log_state got;
+        size_t position = checkpoint_header_bytes();
+        put.config_batch = (struct bytes){batch, config_bytes};
+        put.versions = bytes_of_text("the versions of two segments, forty-eight bytes.");
+        put.had_transactions = true;
+        const struct bytes encoded = {body, body_build(body, &put)};
+
+        CHECK_INT(checkpoint_entry_decode(encoded, &position, &got, NULL), PYR_OK);
+
+        CHECK(bytes_equal(got.config_batch, put.config_batch));
+        CHECK(bytes_equal(got.versions, put.versions) && got.had_transactions);
+        struct batch_iter old = {
+            .rest = {got.config_batch.data, (size_t)(got.cached.data - got.config_batch.data)}};
+        CHECK_INT(batch_iter_try_next(&old), config_bytes > 0);
+    }
 }
 
 /* The spans take no space in a log without markers. */

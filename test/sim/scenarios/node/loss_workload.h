@@ -49,8 +49,8 @@ void run_writers(struct workload *load, int steps, uint64_t abort_percent);
  * at which a fetch has failed, or -1. */
 int64_t read_committed(struct workload *load, int64_t offset, int32_t bytes_max);
 
-/** Read the whole log, and return how many committed records it lacks. Those that were written after
- * the loss was accepted must all be there. */
+/** Read the whole log, and return how many committed records it lacks. Those that were written
+ * after the loss was accepted must all be there. */
 uint32_t count_missing(struct workload *load);
 
 /** Start a node with a topic that has @settings, and the writers. */

@@ -69,6 +69,9 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
 
         for (size_t index = 0; index <= turn % 2; index++) {
             damage_anywhere(&load, paths[index]);
+            if (!has_snapshot) { /* LOS-6 */
+                (void)sim_damage_rescue(cluster_sim_disk(load.fixture.cluster, 0), paths[index]);
+            }
         }
         if (!is_running) {
             fixture_resume(&load.fixture);
@@ -213,6 +216,51 @@ TEST(loss, a_transaction_stays_aborted_if_its_reported_gap_is_readable_again)
     for (enum interlude interlude = 0; interlude < INTERLUDE_COUNT; interlude++) {
         check_returning_batch(interlude, false);
         check_returning_batch(interlude, true);
+    }
+}
+
+/* Abort a transaction whose only batch is on a bad sector of @path, without a snapshot. */
+static void hide_open_transaction(struct workload *load, char path[PATH_BYTES_MAX])
+{
+    struct fixture *fixture = &load->fixture;
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
+                                        .as.accept_loss.log = fixture->log};
+
+    write_record(load, &load->writers[0]);
+    fixture->end++;
+    int64_t position = find_batch(load, BATCH_DATA, path);
+    fixture_produce(fixture, 2 * SEGMENT_RECORDS);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_SECTOR, position);
+    fixture_resume(fixture);
+    end_transaction(load, &load->writers[0], false);
+    fixture_run_s(fixture, 5);
+
+    CHECK_INT(fixture_ask(fixture, accept).as.outcome.error, PYR_ERR_CORRUPT);
+    CHECK(strstr(fixture->message, "copy its disk with ddrescue"));
+}
+
+/* LOS-6. Only the checkpoint knows that this log has had a transaction. */
+TEST(loss, a_bad_sector_that_may_hide_a_transaction_is_not_given_up)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_rescued = 0; is_rescued < 2; is_rescued++) {
+        workload_start(&load, 1);
+        hide_open_transaction(&load, path);
+
+        fixture_stop(&load.fixture);
+        if (is_rescued) {
+            CHECK(sim_damage_rescue(cluster_sim_disk(load.fixture.cluster, 0), path));
+        } else {
+            sim_disk_heal_sector(cluster_sim_disk(load.fixture.cluster, 0), path);
+        }
+        fixture_resume(&load.fixture);
+
+        CHECK_INT(fixture_accept_loss(&load.fixture) > 0, is_rescued);
+        workload_finish(&load, 0);
     }
 }
 

@@ -202,3 +202,28 @@ TEST(shared_loss, a_node_that_is_being_removed_supplies_the_record_if_its_old_di
     sim_disk_destroy(old_disk);
     cluster_sim_destroy(scene.cluster);
 }
+
+/* LOS-6 */
+TEST(shared_loss, a_bad_sector_of_a_follower_blocks_accepting_the_loss)
+{
+    static const char path[] = "/data/" ASK_TOPIC "-0/00000000000000000000.log";
+
+    enum { ON_SECOND_BLOCK = 6 };
+    struct scene scene;
+    scene_start(&scene, NODES);
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.log = scene.log};
+    flip_record(&scene, 0, ON_SECOND_BLOCK);
+    flip_record(&scene, 1, ON_SECOND_BLOCK);
+    flip_in_files(&scene, REPLACED, ON_SECOND_BLOCK, ".wal");
+    CHECK(sim_disk_break_sector(cluster_sim_disk(scene.cluster, REPLACED), path, BLOCK_BYTES));
+    restart_without_snapshots(&scene);
+    wait_s(&scene, 30);
+    make_leader(&scene, 0);
+    replica_on(&scene, 0)->partition->had_transactions = true;
+    wait_s(&scene, 30);
+
+    CHECK_INT(ask_leader(&scene, accept).as.outcome.error, PYR_ERR_CORRUPT);
+    CHECK(strstr(scene.message, "bad sectors of node 3"));
+
+    cluster_sim_destroy(scene.cluster);
+}
