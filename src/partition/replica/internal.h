@@ -862,6 +862,9 @@ bool loss_is_measured(const struct replica *replica, int64_t offset);
  * may run meanwhile. */
 bool loss_is_busy(const struct replica *replica);
 
+/** Like loss_is_busy(), but false until the measurement has begun to read the segment. */
+bool loss_uses_files(const struct replica *replica);
+
 /** Take the next step in handling damage that no replica can repair, if there is any: count the
  * lost records, or rewrite their segment. */
 void loss_step(struct replica *replica);

@@ -6,7 +6,7 @@
  * skip it (segment/repair/gap.h). repair.c keeps checking whether they are readable again. Handling
  * the lost records goes through these states:
  *
- *   CLOSING    the damaged segment is closed to appends
+ *   CLOSING    the damaged segment is closed to appends, and its index is checked
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
  *   EVICTING   the local log is trimmed past the damaged records that the object store has
  *   FOUND      the node reports the loss, until it is accepted or restored from a backup
@@ -720,6 +720,11 @@ bool loss_is_busy(const struct replica *replica)
     return replica->loss && replica->loss->state != LOSS_FOUND;
 }
 
+bool loss_uses_files(const struct replica *replica)
+{
+    return loss_is_busy(replica) && replica->loss->state != LOSS_CLOSING;
+}
+
 bool replica_may_drop_loss(const struct replica *replica)
 {
     return replica->consensus.role == CONSENSUS_LEADER ||
@@ -785,7 +790,8 @@ void loss_step(struct replica *replica)
     if (loss->state == LOSS_STORING) {
         finish_storing(loss);
     }
-    if (loss->state == LOSS_CLOSING) {
+    /* With a wrong index, intact batches would seem lost. */
+    if (loss->state == LOSS_CLOSING && !mirror_is_checking(replica)) {
         enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, NULL);
         ASSERT(err == PYR_OK || err == PYR_ERR_BUSY); /* The segment exists, as it has gaps. */
         if (err == PYR_OK) {

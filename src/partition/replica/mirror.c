@@ -66,7 +66,7 @@ void mirror_step(struct replica *replica)
         return;
     }
     mirror->next_ns = replica_now_ns(replica) + MIRROR_PAUSE_NS;
-    if (replica->repair || loss_is_busy(replica) || replica->install || partition->is_deleting) {
+    if (replica->repair || loss_uses_files(replica) || replica->install || partition->is_deleting) {
         return;
     }
     struct mirror_check *check =
@@ -87,6 +87,12 @@ uint64_t mirror_due_ns(const struct replica *replica)
     bool is_due = !replica->mirror.check && segment_mirror_is_due(replica->partition->segments);
 
     return is_due ? replica->mirror.next_ns : UINT64_MAX;
+}
+
+bool mirror_is_checking(const struct replica *replica)
+{
+    return replica->mirror.check ||
+           mirror_due_ns(replica) <= replica_now_ns(replica) + MIRROR_PAUSE_NS;
 }
 
 bool mirror_delays_repair(struct replica *replica)

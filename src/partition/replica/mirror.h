@@ -34,6 +34,9 @@ void mirror_step(struct replica *replica);
  * UINT64_MAX. */
 uint64_t mirror_due_ns(const struct replica *replica);
 
+/** Return whether a check of the segment files runs or is about to. A retry does not count. */
+bool mirror_is_checking(const struct replica *replica);
+
 /** Return whether the repair of replica->damage must wait until the segment has been compared with
  * its second local copy, which may fix the damage. If so, the caller must ask again later. If that
  * comparison keeps failing, the repair waits forever, so that no records are given up while a copy

@@ -606,6 +606,36 @@ TEST(repeated_damage, an_index_from_before_segments_were_merged_costs_no_records
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* The loss must not be measured, and accepted, before the index has been rebuilt. */
+TEST(repeated_damage, an_older_index_under_a_running_node_costs_no_records)
+{
+    const struct wire_config_change change = {.name = ask_text("storage.accept_loss"),
+                                              .value = ask_text("true")};
+    struct wire_message alter = {.kind = WIRE_CONFIG_ALTER,
+                                 .as.config_alter = {.request = {{2}},
+                                                     .timeout_ms = 5000,
+                                                     .configs = &change,
+                                                     .config_count = 1}};
+    struct fixture fixture;
+    free(start_with_compacted_end(&fixture).data);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    const struct bytes_mut original = sim_damage_read(disk_of(&fixture), first.digest);
+    fixture.key_shift = KEYS - 15;
+    fixture_produce(&fixture, SEGMENT_RECORDS + 1);
+    fixture_compact(&fixture, INT64_C(3) * SEGMENT_RECORDS);
+    fixture_stop(&fixture);
+    fixture_resume(&fixture);
+    CHECK_INT(ask_topic_change(fixture.cluster, 1, &alter), PYR_OK);
+
+    fixture_put_back(&fixture, first.digest, original);
+    (void)fetch_error_at(&fixture, 0);
+    fixture_run_s(&fixture, 30);
+
+    CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
+    CHECK_INT(replica_counts(fixture_partition(&fixture)->replica)->losses, 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 TEST(repeated_damage, an_index_from_before_a_gap_was_dropped_costs_no_records)
 {
     struct fixture fixture;
