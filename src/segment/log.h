@@ -129,6 +129,7 @@ struct segment_report {
     uint64_t quarantined;      /* Unrecognized files moved to quarantine/. */
     char quarantined_name[64]; /* Name of the first quarantined file. */
     uint64_t quarantine_total; /* Total files in quarantine/. */
+    uint32_t stale_count; /* Segments that went there because they were outdated (versions.h). */
     char truncate_reason[160]; /* Reason for the truncation; empty if none. */
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
     int64_t offset_damaged;    /* Offset of damaged batches that recovery left in place, or -1. */

@@ -546,6 +546,7 @@ static enum pyr_err set_aside_stale(struct recovery *recovery)
             TRY(segment_versions_check(log, base, &is_stale, recovery->reterr));
         }
         if (is_stale) {
+            recovery->report->stale_count++;
             recovery->report->quarantine_total++;
             TRY(segment_set_aside(log->io, log->dir, base, recovery->reterr));
         } else {

@@ -23,12 +23,12 @@ struct segment_version_row {
     uint8_t data[VERSION_BYTES];
 };
 
-static struct version version_get(const struct segment_version_row *row)
+static struct version version_get(const uint8_t *data)
 {
-    return (struct version){.offset = (int64_t)get_le64(row->data),
-                            .offset_end = (int64_t)get_le64(row->data + 8),
-                            .bytes = get_le32(row->data + 16),
-                            .generation = get_le32(row->data + 20)};
+    return (struct version){.offset = (int64_t)get_le64(data),
+                            .offset_end = (int64_t)get_le64(data + 8),
+                            .bytes = get_le32(data + 16),
+                            .generation = get_le32(data + 20)};
 }
 
 static void version_put(struct segment_version_row *row, struct version version)
@@ -79,7 +79,7 @@ enum pyr_err segment_versions_load(struct segment_log *log, struct bytes encoded
     for (size_t index = 0; index < count; index++) {
         struct segment_version_row *row = &versions->rows[versions->count++];
         memcpy(row->data, encoded.data + (index * VERSION_BYTES), VERSION_BYTES);
-        versions->generation = MAX(version_get(row).generation, versions->generation);
+        versions->generation = MAX(version_get(row->data).generation, versions->generation);
     }
     return PYR_OK;
 }
@@ -90,7 +90,7 @@ void segment_versions_forget(struct segment_log *log, int64_t offset, int64_t of
     size_t kept = 0;
 
     for (size_t index = 0; index < versions->count; index++) {
-        if (!version_overlaps(version_get(&versions->rows[index]), offset, offset_end)) {
+        if (!version_overlaps(version_get(versions->rows[index].data), offset, offset_end)) {
             versions->rows[kept++] = versions->rows[index];
         }
     }
@@ -112,16 +112,17 @@ void segment_versions_note(struct segment_log *log, const struct segment_info *i
     }
 }
 
-/* Get the newest version that has any of the offsets from @offset to @offset_end, if one does. */
-static bool find_newest(const struct segment_log *log,
+/* Get the newest version in @list that has any of the offsets from @offset to @offset_end. Returns
+ * false if none does. */
+static bool find_newest(struct bytes list,
                         int64_t offset,
                         int64_t offset_end,
                         struct version *ret_version)
 {
     bool is_found = false;
 
-    for (size_t index = 0; index < log->versions.count; index++) {
-        const struct version version = version_get(&log->versions.rows[index]);
+    for (; list.count >= VERSION_BYTES; list = bytes_after(list, VERSION_BYTES)) {
+        const struct version version = version_get(list.data);
         if (version_overlaps(version, offset, offset_end) &&
             (!is_found || version.generation > ret_version->generation)) {
             *ret_version = version;
@@ -137,7 +138,7 @@ uint32_t segment_versions_generation(const struct segment_log *log,
 {
     struct version newest = {0};
 
-    (void)find_newest(log, offset, offset_end, &newest);
+    (void)find_newest(segment_log_versions(log), offset, offset_end, &newest);
     return MAX(newest.generation, 1); /* With 0, the new size could make the segment seem stale. */
 }
 
@@ -161,14 +162,19 @@ static bool has_newer_shape(struct version found, struct version known)
     return found.offset == known.offset && (has_shrunk || found.offset_end > known.offset_end);
 }
 
-/* Return whether the segment @seen, whose files agree with each other, is older than @listed. */
-static bool is_stale_segment(const struct segment_info *seen, struct version listed)
+bool segment_is_stale(struct bytes versions, const struct segment_info *info)
 {
-    if (seen->generation > 0) {
-        return seen->generation < listed.generation;
+    const struct version found = version_of(info);
+    struct version listed = {0};
+
+    if (!find_newest(versions, found.offset, found.offset + 1, &listed) ||
+        MUTANT(stale_segment_trusted)) { /* SEG-25 */
+        return false;
     }
-    const struct version found = version_of(seen);
-    bool is_newer = seen->is_cleaned && has_newer_shape(found, listed);
+    if (found.generation > 0) {
+        return found.generation < listed.generation;
+    }
+    bool is_newer = info->is_cleaned && has_newer_shape(found, listed);
     return !is_newer && !has_same_shape(found, listed);
 }
 
@@ -208,20 +214,20 @@ enum pyr_err segment_versions_check(const struct segment_log *log,
                                     struct pyr_error *reterr)
 {
     const struct segment_identity identity = {log->log, offset_base};
+    const struct bytes versions = segment_log_versions(log);
     struct version listed = {0};
     enum segment_status status;
     struct segment_info seen;
 
     *ret_is_stale = false;
-    bool is_listed = find_newest(log, offset_base, offset_base + 1, &listed) &&
-                     !MUTANT(stale_segment_trusted); /* SEG-25 */
+    bool is_listed = find_newest(versions, offset_base, offset_base + 1, &listed);
     /* A replica with peers never uses a compacted .log that its index does not describe. */
     if (!is_listed && !log->is_only_copy) {
         return PYR_OK;
     }
     TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
     if (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) {
-        *ret_is_stale = is_listed && is_stale_segment(&seen, listed);
+        *ret_is_stale = segment_is_stale(versions, &seen);
         return PYR_OK;
     }
 

@@ -28,6 +28,10 @@ struct bytes segment_log_versions(const struct segment_log *log);
 
 /* -- For this module -- */
 
+/** Return whether the segment @info, whose files agree with each other, is older than the one that
+ * the list @versions has in its place. */
+bool segment_is_stale(struct bytes versions, const struct segment_info *info);
+
 /** Start the empty list of @log with the @encoded one of a checkpoint. */
 MUST_CHECK enum pyr_err segment_versions_load(struct segment_log *log, struct bytes encoded);
 

@@ -315,7 +315,14 @@ static void report_dropped(struct hosted_partition *hosted, struct logged_events
 static void report_quarantine(struct hosted_partition *hosted, struct logged_events *logged)
 {
     uint64_t count = replica_quarantined_files(hosted->replica);
+    uint32_t stale_count = replica_stale_segments(hosted->replica);
 
+    if (stale_count > 0 && logged->quarantined == 0) {
+        broker_log_warning(hosted->broker, "quarantined",
+                           "log '%s': rejected %s that may be from before a compaction or an "
+                           "accepted loss, because deleted keys and aborted records could return",
+                           hosted->name, plural(stale_count, "segment").text);
+    }
     if (count > logged->quarantined) {
         broker_log_warning(hosted->broker, "quarantined",
                            "log '%s' has %s in its quarantine directory, which Pyralog never "

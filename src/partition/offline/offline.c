@@ -38,6 +38,7 @@ struct offline_log *offline_log_find(const struct offline *offline,
 static void log_free(struct offline_log *log)
 {
     io_free(log->io, log->bases);
+    io_free(log->io, log->versions.data);
     io_free(log->io, log->epochs);
     io_free(log->io, log->batches);
     io_free(log->io, log->copied_batches.data);
@@ -482,7 +483,8 @@ enum pyr_err offline_log_verify(const struct offline *offline,
     const struct recovery_point expected = {.offset_start = knows_start ? log->offset_start : -1,
                                             .offset_end = log->offset_segments,
                                             .has_end_digest = true,
-                                            .digest = log->digest};
+                                            .digest = log->digest,
+                                            .versions = {log->versions.data, log->versions.count}};
     char dir[PATH_BYTES_MAX];
     dir_path(&offline->dir, log->name, dir);
     return segment_verify_dir(offline->io, dir, &expected, ret_result, reterr);

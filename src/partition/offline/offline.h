@@ -82,7 +82,8 @@ struct offline_log {
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
-    uint64_t digest; /* The running hash of the log's batches up to `offset_segments`. */
+    uint64_t digest;           /* The running hash of the log's batches up to `offset_segments`. */
+    struct bytes_mut versions; /* A copy of the checkpoint's list (segment/versions.h). */
 
     /* If true, replay fills `batches` and `copied_batches`; otherwise they stay empty. */
     bool keeps_batches;

@@ -167,6 +167,23 @@ static enum pyr_err restart_at(struct offline_log *log,
     return epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
 }
 
+static enum pyr_err copy_versions(struct offline_log *log,
+                                  struct bytes versions,
+                                  struct pyr_error *reterr)
+{
+    io_free(log->io, log->versions.data);
+    log->versions = (struct bytes_mut){0};
+    if (versions.count == 0) {
+        return PYR_OK;
+    }
+    uint8_t *data = io_alloc_raw(log->io, versions.count, 1);
+    if (!data) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'", log->name);
+    }
+    log->versions = (struct bytes_mut){memcpy(data, versions.data, versions.count), versions.count};
+    return PYR_OK;
+}
+
 enum pyr_err offline_log_init(struct offline_log *log,
                               const struct log_state *state,
                               struct pyr_error *reterr)
@@ -178,6 +195,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->has_gap = state->cached.count > 0 && !state->is_replicated;
     log->entry_number = state->entry_number;
     log->entry_checkpointed = state->entry_number;
+    TRY(copy_versions(log, state->versions, reterr));
     TRY(restart_at(log, state, reterr));
     TRY(apply_batches(log, state->cached, reterr));
     if (state->inline_committed > 0 && state->inline_committed <= log->offset_end) {

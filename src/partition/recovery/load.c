@@ -655,6 +655,7 @@ static enum pyr_err load_partition(struct log_load *load)
         partition->has_restored_file = true;
     }
     partition->quarantined = load->found.quarantine_total;
+    partition->stale_count = load->found.stale_count;
     load->partition = partition;
     return PYR_OK;
 }

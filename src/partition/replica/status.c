@@ -92,6 +92,11 @@ uint64_t replica_quarantined_files(const struct replica *replica)
     return replica->partition->quarantined;
 }
 
+uint32_t replica_stale_segments(const struct replica *replica)
+{
+    return replica->partition->stale_count;
+}
+
 int64_t replica_compacted_end(const struct replica *replica)
 {
     return segment_log_cleaned_end(replica->partition->segments);

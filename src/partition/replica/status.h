@@ -128,6 +128,9 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 /** Return replica_storage().quarantined, but more cheaply. */
 uint64_t replica_quarantined_files(const struct replica *replica);
 
+/** Return how many of those were segments that recovery could not prove to be current. */
+uint32_t replica_stale_segments(const struct replica *replica);
+
 /** Return whether @replica has damaged data that is not yet repaired. */
 bool replica_is_damaged(const struct replica *replica);
 

@@ -533,6 +533,7 @@ struct partition {
     int64_t offset_awaited;
     /* Owner: replica/quarantine_tail.c. Number of files in the log's quarantine/ directory. */
     uint64_t quarantined;
+    uint32_t stale_count; /* Owner: recovery/load.c. As in struct segment_report. */
 
     /* Shared. Any file may assign the next fields. */
     struct cache_log cached;

@@ -10,6 +10,7 @@
 #include "segment/repair/mirror_file.h"
 #include "segment/repair/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
+#include "segment/versions.h"
 
 /* State of one verification. */
 struct pass {
@@ -157,6 +158,12 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     struct segment_view view = {.serial = 1, .info = *info, .io = pass->io, .dir = pass->dir};
     struct pyr_error error = {0};
     uint32_t wrong = 0;
+
+    if (!pass->is_interrupted && segment_is_stale(pass->expected->versions, info)) {
+        add_file_finding(
+            pass, false, info->identity.offset_base, ".log",
+            "it is from before a compaction or an accepted loss, so a start rejects it");
+    }
     enum pyr_err err = verify_batches(pass, &view);
     segment_handle_release(view.handle);
     TRY(err);

@@ -18,6 +18,7 @@ static void on_log(void *ctx, int32_t number, const char *event, const char *tex
 
     fixture->has_aborted |= strcmp(event, "transactions_lost") == 0;
     fixture->has_lost_wal |= strcmp(event, "wal_lost") == 0;
+    fixture->has_rejected_files |= strstr(text, "may be from before a compaction") != NULL;
     fixture->has_lost_state |= strcmp(event, "producer_state_lost") == 0;
     if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
         (void)snprintf(fixture->message, sizeof fixture->message, "%s", text);

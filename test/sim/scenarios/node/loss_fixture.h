@@ -23,7 +23,8 @@ struct fixture {
     char message[512];    /* The last one about damage in the node's log. */
     bool has_aborted;     /* The node has logged that it aborted transactions. */
     bool has_lost_wal;
-    bool has_lost_state; /* The node has logged producer_state_lost. */
+    bool has_rejected_files; /* The node has logged that segments were outdated. */
+    bool has_lost_state;     /* The node has logged producer_state_lost. */
 };
 
 /** Run the simulation for @seconds. */

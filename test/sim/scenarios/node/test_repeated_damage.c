@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/inspect/verify.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
@@ -211,6 +212,7 @@ TEST(repeated_damage, a_whole_segment_from_before_a_compaction_does_not_bring_ba
         put_back_segment(&fixture, earlier, &first, has_index);
         fixture_resume(&fixture);
 
+        CHECK(fixture.has_rejected_files);
         CHECK_INT(fetch_error_at(&fixture, 0), PYR_ERR_CORRUPT);
         CHECK(fixture_accept_loss(&fixture) >= SEGMENT_RECORDS);
         sim_disk_destroy(earlier);
@@ -246,19 +248,48 @@ TEST(repeated_damage, only_the_current_files_of_a_lost_segment_can_be_put_back)
     }
 }
 
+static void note_stale_finding(void *ctx, const void *result)
+{
+    const struct verify_result *verified = result;
+
+    if (verified->kind == VERIFY_RESULT_FINDING &&
+        strstr(verified->as.finding, "a start rejects")) {
+        *(bool *)ctx = true;
+    }
+}
+
+/* Run `pyralog log verify` on the stopped node. */
+static bool verify_finds_stale_files(struct fixture *fixture)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk_of(fixture)});
+    struct offline offline;
+    struct pyr_error error;
+    bool is_found = false;
+    const struct reporter reporter = {.ctx = &is_found, .on_result = note_stale_finding};
+
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, &error), PYR_OK);
+    CHECK_INT(offline_verify(&offline, reporter, &(struct verify_totals){0}, &error), PYR_OK);
+    offline_close(&offline);
+    sim_destroy(sim);
+    return is_found;
+}
+
 /* SEG-25 */
 TEST(repeated_damage, a_segment_from_before_an_accepted_loss_is_not_used)
 {
     struct fixture fixture;
     start_with_records(&fixture, RECORDS);
     const struct segment_paths first = find_paths(&fixture, 0);
+    fixture_stop(&fixture);
     struct sim_disk *earlier = sim_disk_copy(disk_of(&fixture));
-    fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, 5000);
+    fixture_inflict(&fixture, first.log, DAMAGE_BIT, 5000);
+    fixture_resume(&fixture);
     CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
     CHECK_INT(fixture_accept_loss(&fixture), 1);
     fixture_stop(&fixture);
 
     put_back_segment(&fixture, earlier, &first, true);
+    CHECK(verify_finds_stale_files(&fixture));
     fixture_resume(&fixture);
 
     CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
