@@ -155,6 +155,20 @@ class UpgradeInPlace(CaseWithSchemas):
         self.check_backup()
 
 
+class UpgradeFromLevel6(CaseWithSchemas):
+    ARCHIVE = "node-0.5.0.tar.gz"
+
+    def test_data_directory(self):
+        """upgrade: a node starts on the data directory that version 0.5.0 left in a crash"""
+        self.assertTrue(is_only_in_wal(self.directory / "data"))
+        self.start(**{"node.data_dir": str(self.directory / "data")})
+        self.check_content()
+
+    def test_backup(self):
+        """upgrade: a backup of version 0.5.0 is restored"""
+        self.check_backup()
+
+
 class ObjectStore(unittest.TestCase):
     def check_attach(self, archive):
         store = Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
@@ -178,6 +192,10 @@ class ObjectStore(unittest.TestCase):
     def test_baseline(self):
         """upgrade: a topic that version 0.4.0 has tiered is attached and continued"""
         self.check_attach("tier-0.4.0.tar.gz")
+
+    def test_level_6(self):
+        """upgrade: a topic that version 0.5.0 has tiered is attached and continued"""
+        self.check_attach("tier-0.5.0.tar.gz")
 
 
 class SecondUpgrade(Case):

@@ -281,3 +281,8 @@ TEST(compat, reads_and_extends_a_store_of_0_4_0)
 {
     archive_check("store-0.4.0.tar.gz", true);
 }
+
+TEST(compat, reads_and_extends_a_store_of_0_5_0)
+{
+    archive_check("store-0.5.0.tar.gz", true);
+}
