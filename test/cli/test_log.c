@@ -367,6 +367,16 @@ TEST(log_verify, reports_a_lost_segment_before_and_after_a_start)
     check_refused("the records at offsets 0 to 159 are lost", 3, message);
 }
 
+TEST(log_verify, does_not_take_an_interrupted_compaction_for_damage)
+{
+    store_make();
+    CHECK_INT(rename("store/load-0/00000000000000000000.log",
+                     "store/load-0/00000000000000000000.log.swap"),
+              0);
+
+    check_end(PROGRAM("pyralog", "log", "verify", "store"), 1, "start and stop the node");
+}
+
 TEST(log_verify, detects_missing_log)
 {
     store_make();

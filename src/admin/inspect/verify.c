@@ -20,6 +20,7 @@ struct verification {
     struct segment_verify_result *verdict;
     struct reporter reporter;
     struct verify_totals *totals;
+    const char *unfinished_log; /* A log whose files only recovery can put in order, or NULL. */
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
@@ -146,6 +147,10 @@ static enum pyr_err log_verify(struct verification *verification,
         report(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
+    if (verdict->is_interrupted && verdict->finding_count > 0) {
+        verification->unfinished_log = log->name;
+        return PYR_OK;
+    }
     char dir[PATH_BYTES_MAX];
     dir_path(&verification->offline->dir, log->name, dir);
     copies_verify(verification, log->name, dir, SEGMENT_STATE_FILE_NAME);
@@ -200,5 +205,12 @@ enum pyr_err offline_verify(const struct offline *offline,
         err = log_verify(&verification, &offline->logs[index], reterr);
     }
     free(verification.verdict);
+    if (err == PYR_OK && verification.unfinished_log) {
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            "cannot check log '%s', because a crash has interrupted the replacement of its "
+            "segments; start and stop the node or program, which finishes that, and check again",
+            verification.unfinished_log);
+    }
     return err;
 }

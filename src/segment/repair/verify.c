@@ -28,7 +28,6 @@ struct pass {
     bool is_mirrored; /* The directory has second copies of segments (mirror.h). */
     struct bytes_mut buffer;
     const struct recovery_point *expected;
-    bool is_interrupted; /* A crash interrupted an install or the swap of a compacted segment. */
 };
 
 static void add_finding(struct pass *pass, bool is_in_index, int64_t segment, const char *text)
@@ -40,7 +39,7 @@ static void add_finding(struct pass *pass, bool is_in_index, int64_t segment, co
     }
     if (result->finding_count < SEGMENT_FINDINGS_MAX) {
         struct segment_finding *finding = &result->findings[result->finding_count];
-        finding->is_recoverable = is_in_index || pass->is_interrupted;
+        finding->is_recoverable = is_in_index || pass->result->is_interrupted;
         finding->segment = segment;
         (void)snprintf(finding->text, sizeof finding->text, "%.255s", text);
     }
@@ -69,7 +68,7 @@ static void classify_file(struct pass *pass, const char *name)
     bool is_segment = segment_name_parse(name, &base, &kind, &suffix);
     bool is_own = strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0 ||
                   segment_name_is_log_wide(name, "") || strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
-    pass->is_interrupted |=
+    pass->result->is_interrupted |=
         suffix == SEGMENT_SUFFIX_SWAP || strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0;
     pass->is_mirrored |= suffix == SEGMENT_SUFFIX_COPY;
     if (is_segment && suffix == SEGMENT_SUFFIX_NONE) {
@@ -108,7 +107,7 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
     if (segment_is_lost(&view->info)) {
         (void)err_set(&error, PYR_ERR_CORRUPT,
                       "the records at offsets %" PRId64 " to %" PRId64
-                      " are lost, because the files of their segment were missing",
+                      " are lost, because files of their segment were missing or unusable",
                       digest_entry_record_offset(&view->info.start),
                       digest_entry_record_offset(&view->info.end) - 1);
         add_file_finding(pass, false, offset, ".log", error.message);
@@ -142,7 +141,10 @@ static void report_discontinuity(struct pass *pass, const struct segment_info *i
     if (!pass->has_end) {
         return;
     }
-    if (info->start.offset != pass->end.offset) {
+    if (info->start.offset < pass->end.offset) {
+        add_file_finding(pass, false, info->identity.offset_base, ".log",
+                         "it overlaps the previous segment");
+    } else if (info->start.offset > pass->end.offset) {
         (void)snprintf(text, sizeof text,
                        "offsets %" PRId64 " to %" PRId64 " are missing before this segment",
                        pass->end.offset, info->start.offset - 1);
@@ -159,7 +161,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     struct pyr_error error = {0};
     uint32_t wrong = 0;
 
-    if (!pass->is_interrupted && segment_is_stale(pass->expected->versions, info)) {
+    if (!pass->result->is_interrupted && segment_is_stale(pass->expected->versions, info)) {
         add_file_finding(
             pass, false, info->identity.offset_base, ".log",
             "it is from before a compaction or an accepted loss, so a start rejects it");

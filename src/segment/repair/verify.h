@@ -30,6 +30,7 @@ struct segment_verify_result {
     int64_t offset_end;      /* Offset at which the log ends. */
     uint64_t digest;         /* Digest at offset_end. */
     uint64_t unknown;        /* Unrecognized files. */
+    bool is_interrupted; /* A crash interrupted an install or the swap of a compacted segment. */
     uint64_t finding_count;
     struct segment_finding findings[SEGMENT_FINDINGS_MAX]; /* The first problems found. */
 };
