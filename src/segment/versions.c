@@ -171,7 +171,9 @@ bool segment_is_stale(struct bytes versions, const struct segment_info *info)
         MUTANT(stale_segment_trusted)) { /* SEG-25 */
         return false;
     }
-    if (found.generation > 0) {
+    /* After a rollback, version 0.4.0 may have rewritten a segment that had a generation. */
+    bool has_generations = found.generation > 0 && listed.generation > 0;
+    if (has_generations || segment_is_reconstructed(info)) {
         return found.generation < listed.generation;
     }
     bool is_newer = info->is_cleaned && has_newer_shape(found, listed);

@@ -467,6 +467,35 @@ TEST(segment_versions_check, accepts_a_log_that_has_grown_by_a_merge)
     gap_case_deinit(&fixture);
 }
 
+/* The listed segment ends at offset 100, and has 5000 bytes. 0.4.0 writes the generation 0. */
+TEST(segment_is_stale, goes_by_the_generations_or_else_by_the_shape)
+{
+    static const struct {
+        uint32_t listed_generation;
+        uint32_t generation;
+        int64_t offset_end;
+        uint32_t bytes;
+        bool is_stale;
+    } cases[] = {{3, 2, 100, 4000, true}, {3, 3, 100, 5000, false}, {3, 4, 100, 6000, false},
+                 {3, 0, 100, 6000, true}, {3, 0, 100, 4000, false}, {3, 0, 200, 9000, false},
+                 {3, 0, 50, 4000, true},  {0, 0, 100, 5000, false}, {0, 7, 100, 6000, true},
+                 {0, 1, 100, 4000, false}};
+
+    uint8_t row[24] = {0};
+    put_le64(row + 8, 100);
+    put_le32(row + 16, 5000);
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        const struct segment_info found = {
+            .is_cleaned = true,
+            .generation = cases[index].generation,
+            .end = {.offset = cases[index].offset_end, .position = cases[index].bytes}};
+        put_le32(row + 20, cases[index].listed_generation);
+
+        CHECK_INT(segment_is_stale((struct bytes){row, sizeof row}, &found), cases[index].is_stale);
+    }
+}
+
 /* The smaller .log lacks its last batch, or overlaps the next segment. */
 TEST(segment_reconstruct_sealed, keeps_a_valid_index_unless_the_log_has_just_its_offsets)
 {
