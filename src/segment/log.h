@@ -101,6 +101,7 @@ struct recovery_point {
     /* The log's state at some boundaries. Those that are unknown have the offset 0. */
     struct digest_entry boundaries[BOUNDARY_COUNT];
     bool is_only_copy; /* No other replica could supply a segment again. */
+    bool has_damage;   /* The log had damage that it could not repair. */
     /* The size of the .log file at offset_end, the base offset of that segment, and the log's
      * epochs. With these, recovery keeps a damaged segment, and reconstructs a missing one. */
     uint32_t position;

@@ -531,9 +531,9 @@ static enum pyr_err set_aside_before(struct recovery *recovery, int64_t offset_e
     return PYR_OK;
 }
 
-/* Move the segments that are from before a rewrite to quarantine/, and take them off the list. They
- * then count as missing (SEG-25). */
-static enum pyr_err set_aside_stale(struct recovery *recovery)
+/* Look for files that an operator has put back. Move those from before a rewrite to quarantine/,
+ * and take them off the list, so that they count as missing (SEG-25). */
+static enum pyr_err check_returned_files(struct recovery *recovery)
 {
     const struct segment_log *log = recovery->log;
     struct segment_bases *bases = &recovery->bases;
@@ -542,6 +542,9 @@ static enum pyr_err set_aside_stale(struct recovery *recovery)
     for (size_t index = recovery->next; index < bases->count; index++) {
         int64_t base = bases->rows[index];
         bool is_stale = false;
+        if (recovery->recovery_point->has_damage) {
+            TRY(segment_accept_original(log, base, recovery->reterr));
+        }
         if (base < recovery->recovery_point->offset_end) {
             TRY(segment_versions_check(log, base, &is_stale, recovery->reterr));
         }
@@ -623,7 +626,7 @@ static enum pyr_err recover_with_gaps(struct recovery *recovery)
     const struct segment_bases *bases = &recovery->bases;
     int64_t base_end = point->offset_end + point->has_empty_segment;
 
-    TRY(set_aside_stale(recovery));
+    TRY(check_returned_files(recovery));
     for (;;) {
         bool is_first = recovery->log->count == 0;
         bool has_file = recovery->next < bases->count && bases->rows[recovery->next] < base_end;

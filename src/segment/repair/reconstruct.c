@@ -238,6 +238,21 @@ enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
 
 /* -- Lost segments -- */
 
+static enum pyr_err remove_indexes(struct io *io,
+                                   const char *dir,
+                                   int64_t offset_base,
+                                   struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+
+    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind < SEGMENT_KIND_COUNT; kind++) {
+        segment_path(path, dir, offset_base, kind, SEGMENT_SUFFIX_NONE);
+        int errnum = io_remove(io, path);
+        TRY(err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err segment_set_aside(struct io *io,
                                const char *dir,
                                int64_t offset_base,
@@ -250,12 +265,7 @@ enum pyr_err segment_set_aside(struct io *io,
     if (io_stat(io, path, &stat) != ENOENT) {
         TRY(segment_quarantine(io, dir, strrchr(path, '/') + 1, reterr));
     }
-    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind < SEGMENT_KIND_COUNT; kind++) {
-        segment_path(path, dir, offset_base, kind, SEGMENT_SUFFIX_NONE);
-        int errnum = io_remove(io, path);
-        TRY(err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
-    }
-    return PYR_OK;
+    return remove_indexes(io, dir, offset_base, reterr);
 }
 
 /* Shorten @outline to the offsets that fit into one segment. */
@@ -419,6 +429,31 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
                        log->dir, outline->start.offset);
     }
     return segment_reconstruct_index(outline, &info, reterr);
+}
+
+enum pyr_err segment_accept_original(const struct segment_log *log,
+                                     int64_t offset_base,
+                                     struct pyr_error *reterr)
+{
+    const struct segment_identity identity = {log->log, offset_base};
+    enum segment_status status;
+    struct segment_info seen;
+
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
+    bool fits_log = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
+    if (fits_log || !segment_is_reconstructed(&seen)) {
+        return PYR_OK;
+    }
+    const struct segment_outline outline = {.io = log->io,
+                                            .dir = log->dir,
+                                            .log = log->log,
+                                            .start = seen.start};
+    struct segment_rebuild scan = scan_of(&outline);
+    enum pyr_err err = segment_scan(&scan, NULL, reterr);
+    if (err != PYR_OK || scan.file_bytes == 0) {
+        return err == PYR_ERR_CORRUPT ? PYR_OK : err;
+    }
+    return remove_indexes(log->io, log->dir, offset_base, reterr);
 }
 
 enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,

@@ -117,6 +117,12 @@ MUST_CHECK enum pyr_err segment_find_boundary(const struct segment_log *log,
                                               struct digest_entry *ret_boundary,
                                               struct pyr_error *reterr);
 
+/** If the .log of the reconstructed segment at @offset_base has been replaced with an intact one,
+ * remove the indexes, which describe the reconstruction. */
+MUST_CHECK enum pyr_err segment_accept_original(const struct segment_log *log,
+                                                int64_t offset_base,
+                                                struct pyr_error *reterr);
+
 /**
  * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is
  * damaged or outdated, and the segment is compacted.

@@ -162,7 +162,12 @@ void fixture_compact(struct fixture *fixture, int64_t end)
 void fixture_put_back(struct fixture *fixture, const char *path, struct bytes_mut contents)
 {
     struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk});
+    struct io_file *file = NULL;
 
+    CHECK_INT(io_open(sim_io(sim), path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
+    io_close(sim_io(sim), file);
+    sim_destroy(sim);
     CHECK(sim_disk_truncate(disk, path, (int64_t)contents.count));
     CHECK(sim_disk_poke(disk, path, 0, (struct bytes){contents.data, contents.count}));
     free(contents.data);

@@ -248,6 +248,40 @@ TEST(repeated_damage, only_the_current_files_of_a_lost_segment_can_be_put_back)
     }
 }
 
+/* The WAL still has the newest records, so the start in between reassembles a segment of them. */
+TEST(repeated_damage, logs_that_are_put_back_without_their_indexes_lose_nothing)
+{
+    struct fixture fixture;
+    static struct segment_paths paths[5];
+    start_with_records(&fixture, RECORDS);
+    fixture_stop(&fixture);
+    fixture_resume(&fixture);
+    fixture_produce(&fixture, 2 * SEGMENT_RECORDS);
+    fixture_run_s(&fixture, 10);
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        paths[index] = find_paths(&fixture, ((int64_t)index * SEGMENT_RECORDS) + 10);
+    }
+    fixture_shut_down(&fixture);
+    struct sim_disk *complete = sim_disk_copy(disk_of(&fixture));
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        sim_damage_delete_segment(disk_of(&fixture), paths[index].log);
+    }
+    fixture_resume(&fixture);
+    CHECK_INT(fetch_error_at(&fixture, 0), PYR_ERR_CORRUPT);
+    fixture_shut_down(&fixture);
+
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        fixture_put_back(&fixture, paths[index].log, sim_damage_read(complete, paths[index].log));
+    }
+    fixture_resume(&fixture);
+
+    for (int64_t offset = 0; offset < fixture.end; offset++) {
+        CHECK_INT(fetch_error_at(&fixture, offset), PYR_OK);
+    }
+    sim_disk_destroy(complete);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 static void note_stale_finding(void *ctx, const void *result)
 {
     const struct verify_result *verified = result;
