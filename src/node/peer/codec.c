@@ -200,6 +200,9 @@ bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret
         return false;
     }
     const struct wire_replica *replica = &message->as.timeout_now.replica;
+    if (replica->seen.end < 0) {
+        return false;
+    }
     copy_fields(inner.kind, false, &inner, message);
     if (inner.kind == CONSENSUS_APPEND_RESPONSE) {
         inner.as.response.outcome = (enum consensus_outcome)message->as.append_response.outcome;

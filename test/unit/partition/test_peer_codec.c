@@ -167,6 +167,8 @@ TEST(msg, rejects_invalid_frames)
     CHECK(!peer_msg_from_wire(&message, &msg));
     message.as.append_response.outcome = CONSENSUS_OUTCOME_UNKNOWN;
     CHECK(peer_msg_from_wire(&message, &msg));
+    message.as.append_response.replica.seen.end = -1;
+    CHECK(!peer_msg_from_wire(&message, &msg));
 }
 
 /* -- Bundles -- */
