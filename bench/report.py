@@ -4,6 +4,7 @@
 A page marks each generated section with two equal comments, such as <!-- losses -->.
 """
 
+import collections
 import json
 import re
 
@@ -124,6 +125,12 @@ def target(entry, line):
     return {True: f"{limit} met", False: f"**{limit} missed**", None: limit}[line["met"] if line else None]
 
 
+def machine_marks(lines):
+    """Return a footnote mark for each machine of @lines. The one with the most lines comes first, and has none."""
+    counts = collections.Counter(line["machine"] for line in lines)
+    return {machine: "†" * rank for rank, (machine, _) in enumerate(counts.most_common())}
+
+
 def table(entries, results):
     """Return a line for each target of @entries. Comparisons without a target join the first line of their workload."""
     groups, rows, previous_row = {}, [], None
@@ -142,6 +149,7 @@ def table(entries, results):
             references, others = "<br>".join([reference(line), *others]).removeprefix("<br>"), []
             ratio = f"{shorten(line['ratio'])}×" if "ratio" in line else ""
             runs = f"{line['runs']}×{line['seconds']}s" if line["seconds"] else str(line["runs"])
+            runs += machine_marks(results.values())[line["machine"]]
             rows.append([case, amount(line["value"], line), references, ratio, target(entry, line), runs])
     return markdown(["Case", "Pyralog", "Reference", "Ratio", "Target", "Runs"], rows)
 
@@ -152,8 +160,9 @@ def table(entries, results):
 def origin(lines):
     if not lines:
         return "Nothing has been measured for this version yet."
-    versions, commits, machines = (" and ".join(sorted({line[name] for line in lines})) for name in ("version", "commit", "machine"))
-    return f"Measured with version {versions} (commit {commits}) on {machines}."
+    versions = " and ".join(sorted({line["version"] for line in lines}))
+    machines = (f" Lines with {mark} are from {machine}." if mark else f"{machine}." for machine, mark in machine_marks(lines).items())
+    return f"Measured with version {versions} on {''.join(machines)}"
 
 
 def summary(results):
