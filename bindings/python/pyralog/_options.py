@@ -42,7 +42,7 @@ def _fill(struct: Any, values: Mapping[str, Option], keep: list[object]) -> None
 
 def _convert(name: str, ctype: Any, value: Option, keep: list[object]) -> Any:
     if ctype.kind == "enum":
-        prefix = os.path.commonprefix(list(ctype.relements)).rpartition("_")[0] + "_"
+        prefix = os.path.commonpath(label.replace("_", "/") for label in ctype.relements).replace("/", "_") + "_"
         choices = {label.removeprefix(prefix).lower(): number for label, number in ctype.relements.items()}
         if value not in list(choices):
             raise InvalidError(f"option {name} is {value!r}; allowed: {', '.join(sorted(choices))}")
