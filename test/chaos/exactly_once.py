@@ -215,7 +215,7 @@ class Run(contextlib.ExitStack):
             self.cluster.disks[number].cut_power()
 
     def pause_program(self, name):
-        self.processes[name].send_signal(signal.SIGSTOP)
+        harness.freeze(self.processes[name].pid)
 
     def cycle(self):
         """Inject a fault, heal it, and wait until every program commits again."""

@@ -67,7 +67,7 @@ class Store:
 
     def pause(self):
         if self.server:
-            self.server.process.send_signal(signal.SIGSTOP)
+            harness.freeze(self.server.process.pid)
         else:
             self.kill()
 

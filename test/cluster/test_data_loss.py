@@ -323,7 +323,7 @@ class Loss(unittest.TestCase):
         ) as reader:
             try:
                 self.assertEqual([reader.stdout.readline(), reader.stdout.readline()], ["kept\n", "lost\n"])
-                reader.send_signal(signal.SIGSTOP)
+                harness.freeze(reader.pid)
                 self.cluster.kill(2, 3)
                 for number in (2, 3):
                     shutil.rmtree(self.cluster.nodes[number].data)

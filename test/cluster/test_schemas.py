@@ -259,7 +259,7 @@ class Registry(WithRegistry):
             for task in Path(f"/proc/{node.process.pid}/task").iterdir():
                 with contextlib.suppress(OSError):
                     for pid in map(int, (task / "children").read_text().split()):
-                        os.kill(pid, signal.SIGSTOP)
+                        harness.freeze(pid)
                         if "http-worker" in Path(f"/proc/{pid}/cmdline").read_text():
                             return True
                         os.kill(pid, signal.SIGCONT)

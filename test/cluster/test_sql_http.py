@@ -66,7 +66,7 @@ class Statements(unittest.TestCase):
         for _ in range(count):
             before = set(self.workers())
             connections.append(self.start(ENDLESS, **options))  # STUCK would exceed the memory of a small worker, and end.
-            os.kill(harness.wait_for("a worker", lambda before=before: set(self.workers()) - before).pop(), signal.SIGSTOP)
+            harness.freeze(harness.wait_for("a worker", lambda before=before: set(self.workers()) - before).pop())
         return connections
 
     def check_displaced(self, connections):
@@ -221,7 +221,7 @@ class SmallNode(Statements):
         connections = []
         while (response := self.start("SELECT 1", timeout_ms=2000).getresponse()).status != 429:
             for pid in self.workers():
-                os.kill(pid, signal.SIGSTOP)
+                harness.freeze(pid)
             connections.append(self.start(ENDLESS))  # The last one may have to wait.
         self.assertIn("no memory for another SQL statement", response.read().decode())
         self.sql("SELECT 1", source="127.0.0.2")

@@ -138,7 +138,7 @@ class TableWatch(unittest.TestCase):
         watch = self.enterContext(subprocess.Popen(words, stdout=subprocess.PIPE, bufsize=0))
         self.addCleanup(watch.kill)
         self.assertEqual(next_key(), [b"k-first"])
-        watch.send_signal(signal.SIGSTOP)
+        harness.freeze(watch.pid)
         self.put("hot")  # This completes the pending fetch.
         self.end("kept", kept.commit)
         self.end("lost", lost.abort)

@@ -125,6 +125,22 @@ def wait_for(what, condition, seconds_max=READY_SECONDS_MAX):
     return found
 
 
+def freeze(pid):
+    """Stop the process @pid with SIGSTOP, and wait until it has stopped or ended.
+
+    The signal takes effect only when one thread gets to run it. On a busy machine, the others can answer requests until then.
+    """
+
+    def has_stopped():
+        try:
+            return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] in "TtZ"
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    os.kill(pid, signal.SIGSTOP)
+    wait_for(f"process {pid} stops", has_stopped)
+
+
 class Port:
     """Reserves a random port, or port @number. Raises OSError if @number is in use."""
 
@@ -469,7 +485,7 @@ class Cluster:
 
     def pause(self, *numbers):
         for number in numbers:
-            self.nodes[number].signal(signal.SIGSTOP)
+            freeze(self.nodes[number].process.pid)
 
     def resume(self, *numbers):
         for number in numbers:

@@ -123,7 +123,7 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
     """The client's timeout is so long that a call that waits for it hangs the test."""
     with harness.Cluster(1, with_proxy=False) as cluster:
         cluster.start()
-        with pyralog.Client(str(cluster.nodes[1].client), timeout_ms=3_600_000) as client:
+        with pyralog.Client(str(cluster.nodes[1].client), timeout_ms=3_600_000) as client, contextlib.ExitStack() as cleanup:
             client.create_topic(name, partitions=1)
             producer, consumer = aio.Producer(client, name), aio.Consumer(client)
             consumer.subscribe(name, group=name)
@@ -131,6 +131,7 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             await consumer.poll()
 
             cluster.pause(1)
+            cleanup.callback(cluster.resume, 1)  # Otherwise, closing the client would hang after a failure.
             unanswered = asyncio.create_task(producer.append("second"))
             await asyncio.sleep(0)
             loner = aio.Consumer(client)
@@ -148,4 +149,3 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             assert producer.closed and consumer.closed
             with pytest.raises(pyralog.TimedOutError):
                 await unanswered
-            cluster.resume(1)
