@@ -137,8 +137,9 @@ class Health:
         node = self.node_of(problem) if starts_over or START.search(advice) else None
         if (starts_over or RESTART in advice) and node.is_running():
             node.stop()
-        remedy = REMEDY.search(advice)  # Any further ones are alternatives.
-        output = self.run_remedy(problem, remedy[1], values) if remedy else ""
+        # Any further remedies are alternatives. A test that has a backup names its DIR.
+        remedies = [one for one in REMEDY.findall(advice) if not one.startswith("backup fill") or "DIR" in values]
+        output = self.run_remedy(problem, remedies[0], values) if remedies else ""
         if starts_over:
             node.data.rename(node.data.with_name(f"aside-{time.monotonic_ns()}"))
         if node and not node.is_running():
