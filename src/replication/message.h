@@ -163,6 +163,8 @@ struct consensus_repair {
     /* The requester is copying [offset, offset_end) into new segments, so it also accepts batches
      * that compaction has rewritten (partition/replica/install_segments.c). */
     bool is_copy;
+    /* The leader asks the recipient to make its gaps final (partition/replica/loss.c). */
+    bool wants_final_gaps;
 
     /* The remaining fields are set only in a response. */
     /* The responder has compacted the requested batches. It then sends them only if the requester
@@ -171,9 +173,9 @@ struct consensus_repair {
     /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log.
      * For an empty range, the responder has no snapshot past `offset`. */
     bool is_missing;
-    bool has_bad_sector; /* With `is_missing`: a read has failed, and may succeed later. */
-    uint32_t checksum;   /* For a copy: CRC32C of the payload. */
-    int64_t cleaned_to;  /* For a copy: see struct compaction_marks. */
+    bool may_return;    /* With `is_missing`: the responder's gap is not final. */
+    uint32_t checksum;  /* For a copy: CRC32C of the payload. */
+    int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
     int64_t marker_span;
     uint64_t rewrite_id; /* Changes whenever the responder rewrites a segment. */

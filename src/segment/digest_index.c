@@ -44,9 +44,6 @@ static enum pyr_err read_block(const struct digest_index *points,
         errnum = io_read_around_damage(points->digest, span, digest_entry_position(first),
                                        UINT32_MAX, &(struct io_salvage){0});
         bytes = span.count;
-        if (points->has_bad_sector) {
-            *points->has_bad_sector = true;
-        }
     }
     TRY(err_check_errno(reterr, errnum, "read %020lld.digest",
                         (long long)points->info->identity.offset_base));

@@ -20,7 +20,6 @@ struct digest_index {
     /* The index cannot be rebuilt, because the .log has gaps. A search then passes whole blocks of
      * corrupt or unreadable entries, where it would otherwise fail to start a repair. */
     bool is_irreparable;
-    bool *has_bad_sector; /* If not NULL, this is set when a search passes an unreadable block. */
 };
 
 /* The field to search by. */

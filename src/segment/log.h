@@ -495,8 +495,6 @@ struct segment_view {
     bool is_active;   /* The segment accepted appends when the view was taken. */
     bool passes_gaps; /* A read that meets damage returns what is intact (gap.h). */
     bool has_gaps;    /* As in struct segment_damage. */
-    /* Out: a search for gaps has passed a sector that it could not read. */
-    bool has_bad_sector;
     /* If set, a read never waits for the disk. It fails, and notes the missing range here. */
     struct io_miss *miss;
 };

@@ -95,7 +95,8 @@ static const struct field repair[] = {
     FIELD(repair.boundary.clock_ms, repair.boundary_clock_ms),
     FIELD(repair.boundary.epoch, repair.boundary_epoch),
     FIELD(repair.rewrite_id, repair.rewrite_id),
-    FIELD(repair.has_bad_sector, repair.has_bad_sector),
+    FIELD(repair.may_return, repair.may_return),
+    FIELD(repair.wants_final_gaps, repair.wants_final_gaps),
 };
 
 /* The wire kind and the fields of each kind of consensus message. The fields exclude the struct

@@ -114,8 +114,7 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
     ASSERT(!replica->repair);
 
     if (replica->damage >= 0 && replica->damage < offset_end) {
-        damage_queue_next(replica);
-        repair_record_success(replica);
+        repair_on_rewrite(replica);
     }
 }
 

@@ -29,6 +29,7 @@
  *
  * A repair puts a lost batch in the place of the batches that every replica lacks, and keeps their
  * damaged bytes in quarantine/. loss.c then has to handle only the damage that all replicas share.
+ * Even a sole replica copies its segments for that reason, when its gaps must become final (LOS-6).
  *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable

@@ -135,8 +135,7 @@ struct damage_queue {
     enum log_check check;
     enum gap_check gaps;
     uint32_t gap_segment_count;
-    /* A node that lacks some of the damaged batches because its disk has failed a read, or 0. */
-    struct node_id bad_sector_node;
+    bool wants_final_gaps; /* An operator is giving up records that may still return (LOS-6). */
 };
 
 struct replica {
@@ -254,7 +253,7 @@ struct replica {
     /* A range of unreadable batches has been repaired or removed since the last rebuild of `state`
      * began. If that rebuild skipped the range, it must be repeated. */
     bool has_closed_gap;
-    /* That rebuild has skipped damaged or missing files, and not only what the WAL has lost. */
+    /* That rebuild has skipped a gap that is not final (segment/repair/gap.h). */
     bool has_skipped_damage;
     struct cache_cursor hash_cursor; /* Where log_hash.c last read the write cache. */
     struct hash_search hash_search;
@@ -776,6 +775,10 @@ void damage_queue_next(struct replica *replica);
  * offset. */
 void damage_queue_step(struct replica *replica);
 
+/** Start to make the gaps of @replica final, by replacing their segments with copies. A leader also
+ * has its peers do so. That is finished when replica_damage() has no `returnable_offset`. */
+void damage_queue_make_gaps_final(struct replica *replica);
+
 /* -- damage_report.c -- */
 
 /** Forget any damage that was reported in the segment @info, which a check has found intact.
@@ -791,8 +794,8 @@ void repair_on_install(struct replica *replica, int64_t offset_end);
 /** Count a failed repair, schedule a retry, and call options.changed. */
 void repair_record_failure(struct replica *replica);
 
-/** Record a successful repair, because the damaged segment has been rewritten without its damaged
- * batches. */
+/** Record a successful repair, because the damaged segment has been rewritten or replaced, and tell
+ * the peers. */
 void repair_on_rewrite(struct replica *replica);
 
 /** Retry a repair at once, because a peer has rewritten a damaged segment. */

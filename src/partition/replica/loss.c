@@ -41,11 +41,12 @@
  *          tombstones that the log has purged.
  *   LOS-5  a state that was built around batches that may still come back can lack a whole
  *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
- *          is required and the log shows no transactions. A sector can become readable at any time,
+ *          is required and the log never had transactions. A sector can become readable at any time,
  *          so this lasts until the batches are repaired, given up or deleted.
- *   LOS-6  in a log with transactions, such batches are not given up while a replica lacks them
- *          because of a bad sector. If it became readable before every replica has dropped it, the
- *          markers that were written meanwhile would not cover its batches.
+ *   LOS-6  in a log with transactions, such batches are given up only when their gap is final on
+ *          every replica. If they came back before every replica has dropped them, the markers that
+ *          were written meanwhile would not cover them. A replica makes its gaps final by copying
+ *          its segments, which puts lost batches in their place (install_segments.c).
  */
 #include <inttypes.h>
 
@@ -332,23 +333,23 @@ struct record_offset replica_loss_compacted_end(const struct replica *replica)
     return loss_compacted_end(replica->partition, replica->loss->offset);
 }
 
-/* Check that no bad sector can bring back a transaction that the state lacks (LOS-6). */
-static enum pyr_err check_bad_sectors(const struct replica *replica, struct pyr_error *reterr)
+/* Return whether the log may have transactions, even if its state was built without them. */
+static bool may_hide_transactions(const struct replica *replica)
 {
-    const struct node_id node = replica->damage_queue.bad_sector_node;
-    bool has_transactions =
-        replica->partition->had_transactions || replica_may_have_transactions(replica);
+    return replica->partition->had_transactions || replica_may_have_transactions(replica);
+}
 
-    if (node.value == 0 || !has_transactions || !loss_may_return(replica) ||
-        !replica_may_drop_loss(replica) || MUTANT(bad_sector_is_given_up)) {
+/* Return PYR_ERR_BUSY until no gap can bring back a transaction that the state lacks (LOS-6). */
+static enum pyr_err await_final_gaps(struct replica *replica, struct pyr_error *reterr)
+{
+    bool may_lack_transaction = may_hide_transactions(replica) && loss_may_return(replica);
+    if (!may_lack_transaction || replica_damage(replica).returnable_offset < 0 ||
+        MUTANT(returnable_gap_is_given_up)) {
         return PYR_OK;
     }
-    return err_set(
-        reterr, PYR_ERR_CORRUPT,
-        "cannot give up the damaged records of log '%s': bad sectors of node %d may hide "
-        "an open transaction; stop that node, copy its disk with ddrescue, and restart "
-        "this node too",
-        replica->partition->name, node.value);
+    damage_queue_make_gaps_final(replica);
+    return err_set(reterr, PYR_ERR_BUSY, "the damaged segments of log '%s' are being replaced",
+                   replica->partition->name);
 }
 
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
@@ -376,7 +377,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (loss->state == LOSS_FOUND && has_other_work) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being checked for more damage", name);
     }
-    return loss->state == LOSS_FOUND ? check_bad_sectors(replica, reterr) : PYR_OK;
+    return PYR_OK;
 }
 
 enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr)
@@ -385,6 +386,7 @@ enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *rete
     if (replica->loss->state != LOSS_FOUND) {
         return PYR_OK;
     }
+    TRY(await_final_gaps(replica, reterr));
     accept_records(replica->loss, replica->loss->scan.found.record_count);
     return PYR_OK;
 }
@@ -486,6 +488,7 @@ enum pyr_err replica_fill_loss(struct replica *replica,
                        partition->name);
     }
     TRY(check_fill_part(replica, part, reterr));
+    TRY(await_final_gaps(replica, reterr));
     ASSERT(part->compacted_end.value == replica_loss_compacted_end(replica).value); /* LOS-4 */
     if (batches.count > 0) {
         uint8_t *data = io_alloc_raw(io, batches.count, 1);
@@ -525,7 +528,7 @@ bool loss_may_return(const struct replica *replica)
     if (state->producers.gap_end == 0 || MUTANT(reported_gap_is_trusted)) {
         return false;
     }
-    /* Only a peer can supply what the WAL has lost. */
+    /* Only a peer can supply the batches of a final gap. */
     if (!replica->has_skipped_damage && segment_log_is_only_copy(replica->partition->segments)) {
         return false;
     }
@@ -537,7 +540,7 @@ bool loss_may_return(const struct replica *replica)
 bool replica_loss_holds_transactions(const struct replica *replica)
 {
     return producers_may_lack_markers(&replica->state.producers) || /* LOS-3 */
-           (replica_may_have_transactions(replica) && loss_may_return(replica));
+           (may_hide_transactions(replica) && loss_may_return(replica));
 }
 
 bool replica_loss_may_abort(const struct replica *replica)

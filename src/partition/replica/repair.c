@@ -188,7 +188,13 @@ static void repair_give_up_after(struct replica *replica, enum pyr_err err)
 void repair_leave_damage(struct replica *replica, int64_t offset)
 {
     struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
+    const struct replica_repair *repair = replica->repair;
 
+    /* Only the check of a whole segment asks the peers about all of its gaps. */
+    if (marks &&
+        (repair->check_end > 0 || segment_log_is_only_copy(replica->partition->segments))) {
+        marks->is_final_on_peers = !repair->may_return;
+    }
     repair_release_buffers(replica);
     replica->damage = offset;
     replica->has_repair_failed = false;
@@ -398,6 +404,19 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
+/* Make the gaps in the segment with @marks final (LOS-6). Copying the segment does that locally.
+ * Checking it asks the peers to do the same, and finds out whether they have. */
+static void repair_make_gaps_final(struct replica *replica, const struct segment_damage *marks)
+{
+    if (marks->loss.may_return && !replica->install) {
+        replica->repair->offset = replica->damage;
+        replica->repair->must_replace = true;
+        repair_give_up(replica);
+    } else {
+        repair_check_segment(replica);
+    }
+}
+
 static void repair_start(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -425,6 +444,8 @@ static void repair_start(struct replica *replica)
         repair_request_snapshot(replica, replica->damage);
     } else if (marks && marks->needs_check) {
         repair_check_segment(replica);
+    } else if (marks && marks->is_measured && replica->damage_queue.wants_final_gaps) {
+        repair_make_gaps_final(replica, marks);
     } else {
         request_index_check(partition->segments, replica->damage);
         repair_seek(replica, replica->damage);

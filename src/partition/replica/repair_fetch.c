@@ -68,6 +68,8 @@ void repair_send_request(struct replica *replica,
     if (range.offset >= 0 && range.offset < consensus->committed) {
         range.boundary.epoch = epochs_before(&consensus->epochs, range.offset + 1);
     }
+    range.wants_final_gaps =
+        replica->damage_queue.wants_final_gaps && consensus->role == CONSENSUS_LEADER;
     const struct peer_msg msg = {.envelope = consensus->self,
                                  .message = {.kind = CONSENSUS_REPAIR,
                                              .epoch = consensus->promised_epoch,
@@ -225,6 +227,7 @@ static void repair_on_missing(struct replica *replica, const struct peer_msg *ms
         repair->lacking_end = MIN(end, repair->lacking_end);
     }
     note_lacking(repair, &msg->envelope.from);
+    repair->may_return |= msg->message.as.repair.may_return;
     if (wants_snapshot) {
         note_lacking(repair, &replica->options.self);
     }
@@ -307,9 +310,6 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
 
 void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 {
-    if (msg->message.as.repair.has_bad_sector) {
-        replica->damage_queue.bad_sector_node = msg->envelope.from.node; /* LOS-6 */
-    }
     switch (repair_subject(&msg->message.as.repair)) {
     case REPAIR_SUBJECT_RANGE:
     case REPAIR_SUBJECT_SNAPSHOT:

@@ -22,6 +22,7 @@ struct replica_repair {
     bool must_replace; /* The damage cannot be repaired in place. */
     /* Every replica lacks a batch between the same two index entries as the range. */
     bool is_beside_gap;
+    bool may_return; /* A replica lacks a batch because of a gap that is not final. */
     /* The segment's end offset if the repair checks all of it; otherwise 0. */
     int64_t check_end;
     int64_t gap_offset; /* The first damage in that segment which no replica can repair, or -1. */

@@ -267,6 +267,18 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     }
 }
 
+/* The leader waits for the gap at @offset to become final. It may be newer than the last count of
+ * this replica's lost records. */
+static void note_returnable_gap(struct replica *replica, int64_t offset)
+{
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
+
+    if (marks && marks->has_gaps) {
+        marks->loss.may_return = true;
+        damage_queue_make_gaps_final(replica);
+    }
+}
+
 /* Send the data that @read has returned for a repair request. */
 static void repair_send_response(struct replica *replica, const struct peer_read *read)
 {
@@ -283,7 +295,10 @@ static void repair_send_response(struct replica *replica, const struct peer_read
          * rebuild. */
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;
-        response->has_bad_sector = read->log.view.has_bad_sector;
+        response->may_return = !run->is_gap_final;
+        if (response->may_return && response->wants_final_gaps) {
+            note_returnable_gap(replica, response->offset);
+        }
         response->boundary = (struct consensus_boundary){.offset = run->gap_end,
                                                          .internal_count = run->internal_count};
         repair_respond(replica, &read->to, &msg.message, (struct bytes){0});

@@ -722,7 +722,7 @@ MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct
 
 /** Give up the lost records that replica_loss() describes, and start to rewrite their segment
  * without them. Does nothing if that has already begun. Errors are those of
- * replica_check_loss(). */
+ * replica_check_loss(), and PYR_ERR_BUSY if the replicas must first make their gaps final. */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether the transactions of @replica cannot end until its lost records are repaired or

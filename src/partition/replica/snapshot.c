@@ -64,7 +64,6 @@ struct state_build {
     struct segment_read want;
     /* The range of unreadable batches that the last read ran into, or all zeros. */
     struct segment_gap gap;
-    bool has_bad_sector; /* That read has met one. */
     /* What the build has skipped in the segment of its latest gap, and that segment's base. */
     struct segment_loss skipped;
     int64_t skipped_base;
@@ -267,7 +266,6 @@ static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
     if (err == PYR_ERR_CORRUPT && build->view.passes_gaps) {
         err = segment_gap_find(&build->view, build->want.offset, &build->gap, reterr);
     }
-    build->has_bad_sector = build->view.has_bad_sector;
     return err;
 }
 
@@ -392,11 +390,8 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
         damage_queue_add_gap(replica, gap->offset);
     }
     check_gap_is_measured(replica, gap);
-    if (!gap->is_from_wal) {
+    if (!gap->is_final) {
         replica->has_skipped_damage = true;
-    }
-    if (replica->build->has_bad_sector) {
-        replica->damage_queue.bad_sector_node = replica->options.self.node; /* LOS-6 */
     }
     /* If a file is truncated, its last block can still come back from memory. */
     segment_recreate_request(replica->partition->segments);

@@ -24,6 +24,7 @@ struct segment_loss {
     struct record_offset first; /* The first lost record. */
     struct record_offset end;   /* After the last one. Not all records in between are lost. */
     uint32_t abort_count;
+    bool may_return; /* A gap with records is not final. */
 };
 
 /* The marks of one segment. */
@@ -35,6 +36,7 @@ struct segment_damage {
     struct segment_loss loss; /* What the gaps hold; zeros until they are measured. */
     /* With `has_gaps`: the WAL has filled them all, but no check has found the segment intact. */
     bool was_restored;
+    bool is_final_on_peers; /* With `has_gaps`: each peer has said that they are final there. */
 };
 
 /* The marks of a whole log. Each offset is -1 if there is no such segment. */
@@ -42,6 +44,8 @@ struct segment_damage_summary {
     int64_t check_offset;      /* The start of the first segment that needs a check. */
     int64_t gap_offset;        /* That of the first segment with lost records, or else with gaps. */
     int64_t unmeasured_offset; /* That of the first segment whose gaps are not measured. */
+    /* That of the last segment with lost records that may return, on this replica or on a peer. */
+    int64_t returnable_offset;
     uint32_t gap_segment_count;
     struct segment_loss loss;
 };

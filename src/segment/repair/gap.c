@@ -53,7 +53,6 @@ static enum pyr_err load_range(struct segment_view *view,
     int errnum = data.data ? io_read_whole(io, view->handle->log, data, position, &count) : ENOMEM;
     if (io_error_is_damage(errnum)) {
         struct io_file *file = NULL;
-        view->has_bad_sector = true;
         errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
         if (errnum == 0 || errnum == EINVAL) {
             errnum = io_read_around_damage(file ? file : view->handle->log, data, position,
@@ -240,8 +239,7 @@ static struct digest_index index_of_view(struct segment_view *view)
     return (struct digest_index){.io = view->io,
                                  .digest = view->handle->digest,
                                  .info = &view->info,
-                                 .is_irreparable = view->has_gaps,
-                                 .has_bad_sector = &view->has_bad_sector};
+                                 .is_irreparable = view->has_gaps};
 }
 
 /* Make @interval the empty one that ends just before the record or the raw @offset. */
@@ -319,14 +317,14 @@ static void describe_lost_batches(const struct interval *interval, struct segmen
 {
     struct digest_entry point = interval->gap_start;
 
-    gap->is_from_wal = !segment_is_reconstructed(&interval->view->info);
+    gap->is_final = !segment_is_reconstructed(&interval->view->info);
     while (point.position < interval->gap_end.position) {
         struct batch_header header;
         const struct bytes batch = step_batch(interval, &point);
         bool is_lost = batch.count > 0 && batch_read_verified(batch, &header, NULL) == PYR_OK &&
                        batch_is_lost(&header);
         if (!is_lost) {
-            gap->is_from_wal = false;
+            gap->is_final = false;
         } else if (batch_is_margin(&header)) {
             gap->margin_count += batch_offset_end(&header) - header.base_offset;
         }
@@ -374,6 +372,11 @@ static struct segment_gap interval_gap(const struct interval *interval)
     return gap;
 }
 
+static bool gap_may_return(const struct segment_gap *gap)
+{
+    return !gap->is_final && gap->record_end.value > gap->record_offset.value;
+}
+
 /* -- Reading -- */
 
 struct gap_reader {
@@ -417,8 +420,10 @@ static enum pyr_err meet_gap(struct gap_reader *reader, struct pyr_error *reterr
         reader->is_done = reader->is_past_limit = true;
         return PYR_OK;
     }
-    reader->run.offset_next = interval->gap_start.offset;
-    reader->run.gap_end = interval->gap_end.offset;
+    const struct segment_gap gap = interval_gap(interval);
+    reader->run.offset_next = gap.offset;
+    reader->run.gap_end = gap.offset_end;
+    reader->run.is_gap_final = !gap_may_return(&gap);
     reader->run.internal_count = interval->gap_end.internal_count;
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the records from offset %" PRId64 " are damaged in '%s/%020" PRId64
@@ -506,7 +511,8 @@ enum pyr_err segment_gap_read(struct segment_view *view,
         *ret_run = (struct segment_run){.offset_next = run->offset_next,
                                         .internal_count = run->internal_count,
                                         .bytes_needed = run->bytes_needed,
-                                        .gap_end = run->gap_end};
+                                        .gap_end = run->gap_end,
+                                        .is_gap_final = run->is_gap_final};
         return err;
     }
     if (run->batches == 0) {
@@ -739,6 +745,7 @@ void segment_loss_add(struct segment_loss *loss,
 {
     const struct record_offset first = record_offset_max(gap->record_offset, start);
 
+    loss->may_return |= gap_may_return(gap);
     if (first.value >= gap->record_end.value) {
         return; /* Markers take record offsets too. */
     }

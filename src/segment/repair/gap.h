@@ -32,7 +32,9 @@ struct segment_gap {
     uint32_t position_end;
     uint32_t abort_count; /* Lost markers of aborted transactions. This may be too high. */
     int64_t margin_count; /* See struct segment_loss. */
-    bool is_from_wal;     /* It consists of lost batches that stand for a hole in the WAL. */
+    /* Its batches cannot come back from this disk. Lost batches stand for them, because they were
+     * in a hole of the WAL, or because the segment was copied without them (install.h). */
+    bool is_final;
 };
 
 enum { SEGMENT_LOSS_RANGES_MAX = 64 };

@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 #include <stdarg.h>
-#include <stdlib.h>
 
 #include "admin/inspect/verify.h"
 #include "node/internal.h"
@@ -140,10 +139,11 @@ static bool check_files(struct run *run, int32_t number, struct pyr_error *reter
 
 /* -- Recovery -- */
 
-/* Copy the disk of the stopped node @number with ddrescue, which writes zeros for the bad sectors.
- * Keep the copy if at least @count_min of those were in directories that @message names. */
-static void rescue_disk(struct run *run, int32_t number, const char *message, uint32_t count_min)
+/* The guide: a node does not start if several files of a partition are unreadable. Copy its disk
+ * with ddrescue, which writes zeros for the bad sectors. */
+static void rescue_disk(struct run *run, int32_t number)
 {
+    const char *refusal = run->states[number].refusal.message;
     struct sim_disk *disk = sim_disk_copy(cluster_sim_disk(run->cluster, number));
     uint32_t named_count = 0;
     char path[PATH_BYTES_MAX];
@@ -154,11 +154,11 @@ static void rescue_disk(struct run *run, int32_t number, const char *message, ui
             continue;
         }
         *strrchr(path, '/') = '\0';
-        if (strstr(message, strrchr(path, '/') + 1)) {
+        if (strstr(refusal, strrchr(path, '/') + 1)) {
             named_count++;
         }
     }
-    if (named_count >= count_min) {
+    if (named_count >= 2) {
         run_trace(run, "RESCUE the disk of node %d", number + 1);
         RUN_COUNT(run, disk_rescues);
         cluster_sim_disk_restore(run->cluster, number, disk);
@@ -166,27 +166,11 @@ static void rescue_disk(struct run *run, int32_t number, const char *message, ui
     sim_disk_destroy(disk);
 }
 
-/* Follow the advice in the @problem of node @number, if it names a disk to copy (LOS-6). */
-static void rescue_named_disk(struct run *run, int32_t number, const char *problem)
-{
-    static const char advice[] = "bad sectors of node ";
-    const char *found = strstr(problem, advice);
-    if (!found) {
-        return;
-    }
-    int32_t named = (int32_t)strtol(found + strlen(advice), NULL, 10) - 1;
-
-    faults_take_down(run, named, false);
-    rescue_disk(run, named, problem, 1);
-    faults_take_down(run, number, false);
-}
-
 static bool check_service(struct run *run, struct pyr_error *reterr)
 {
     for (int32_t number = 0; number < run->nodes; number++) {
         if (!faults_start(run, number)) {
-            /* The guide: a node does not start if several files of a partition are unreadable. */
-            rescue_disk(run, number, run->states[number].refusal.message, 2);
+            rescue_disk(run, number);
         }
     }
     bool has_aborted = clients_abort_all(run);
@@ -196,15 +180,10 @@ static bool check_service(struct run *run, struct pyr_error *reterr)
             cluster_sim_run(run->cluster, 200 * NS_PER_MS);
         }
     }
-    bool is_healthy = true;
     for (int32_t number = 0; number < run->nodes; number++) {
         if (!check_node(run, number, reterr)) {
-            rescue_named_disk(run, number, reterr->message);
-            is_healthy = false;
+            return false;
         }
-    }
-    if (!is_healthy) {
-        return false;
     }
     if (!has_aborted) {
         return complain(reterr, "a producer cannot restart");

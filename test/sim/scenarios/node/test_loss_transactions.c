@@ -192,7 +192,7 @@ static void check_returning_batch(enum interlude interlude, bool is_first_transa
 
     end_transaction(&load, &load.writers[0], false);
     fixture_run_s(fixture, 5);
-    CHECK_INT(strstr(fixture->message, "transactions cannot end") == NULL, is_first_transaction);
+    CHECK(strstr(fixture->message, "transactions cannot end"));
     if (interlude == INTERLUDE_RESTART) {
         fixture_stop(fixture);
     }
@@ -219,16 +219,18 @@ TEST(loss, a_transaction_stays_aborted_if_its_reported_gap_is_readable_again)
     }
 }
 
-/* Abort a transaction whose only batch is on a bad sector of @path, without a snapshot. */
+/* Abort a transaction whose only batch is on a bad sector of @path, without a snapshot. Leave
+ * another one open in that segment, so that its rewrite has to wait. */
 static void hide_open_transaction(struct workload *load, char path[PATH_BYTES_MAX])
 {
     struct fixture *fixture = &load->fixture;
-    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
-                                        .as.accept_loss.log = fixture->log};
 
     write_record(load, &load->writers[0]);
     fixture->end++;
     int64_t position = find_batch(load, BATCH_DATA, path);
+    fixture_produce(fixture, 3 * BLOCK_RECORDS);
+    write_record(load, &load->writers[1]);
+    fixture->end++;
     fixture_produce(fixture, 2 * SEGMENT_RECORDS);
     fixture_stop(fixture);
     lose_snapshot(fixture, path);
@@ -236,30 +238,48 @@ static void hide_open_transaction(struct workload *load, char path[PATH_BYTES_MA
     fixture_resume(fixture);
     end_transaction(load, &load->writers[0], false);
     fixture_run_s(fixture, 5);
-
-    CHECK_INT(fixture_ask(fixture, accept).as.outcome.error, PYR_ERR_CORRUPT);
-    CHECK(strstr(fixture->message, "copy its disk with ddrescue"));
 }
 
-/* LOS-6. Only the checkpoint knows that this log has had a transaction. */
-TEST(loss, a_bad_sector_that_may_hide_a_transaction_is_not_given_up)
+/* Take the first step of accepting a loss, which replaces the damaged segments. */
+static void await_final_gaps(struct fixture *fixture)
+{
+    damage_queue_make_gaps_final(fixture_partition(fixture)->replica);
+    fixture_run_s(fixture, 5);
+}
+
+/* Ask the node to accept its loss, until it has done so. */
+static void begin_to_accept(struct fixture *fixture)
+{
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
+                                        .as.accept_loss.log = fixture->log};
+
+    for (int turn = 0; fixture_ask(fixture, accept).as.accept_loss_response.record_count == 0;
+         turn++) {
+        CHECK(turn < 100);
+        cluster_sim_run(fixture->cluster, 200 * NS_PER_MS);
+    }
+}
+
+/* LOS-6 */
+TEST(loss, a_gap_cannot_return_once_its_loss_is_accepted)
 {
     static struct workload load;
+    struct fixture *fixture = &load.fixture;
     char path[PATH_BYTES_MAX];
 
-    for (int is_rescued = 0; is_rescued < 2; is_rescued++) {
+    for (int has_crash = 0; has_crash < 2; has_crash++) {
         workload_start(&load, 1);
         hide_open_transaction(&load, path);
+        begin_to_accept(fixture);
+        fixture_run_s(fixture, 5); /* The abort marker is written. */
 
-        fixture_stop(&load.fixture);
-        if (is_rescued) {
-            CHECK(sim_damage_rescue(cluster_sim_disk(load.fixture.cluster, 0), path));
-        } else {
-            sim_disk_heal_sector(cluster_sim_disk(load.fixture.cluster, 0), path);
+        sim_disk_heal_sector(cluster_sim_disk(fixture->cluster, 0), path);
+        if (has_crash) {
+            cluster_sim_crash(fixture->cluster, 0);
+            fixture_resume(fixture);
         }
-        fixture_resume(&load.fixture);
 
-        CHECK_INT(fixture_accept_loss(&load.fixture) > 0, is_rescued);
+        (void)read_committed(&load, 0, MIB);
         workload_finish(&load, 0);
     }
 }
@@ -299,12 +319,15 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
         fixture->end++;
         fixture_produce(fixture, BLOCK_RECORDS);
     }
-    int64_t position = find_batch(&load, BATCH_DATA, path);
     fixture_produce(fixture, BLOCK_RECORDS);
+    fixture_run_s(fixture, 2);
+    fixture_find_segment(fixture, 0, path);
     fixture_stop(fixture);
     lose_snapshot(fixture, path);
     fixture_inflict(fixture, path, DAMAGE_BIT, 10000); /* After both batches. */
     fixture_resume(fixture);
+    await_final_gaps(fixture);
+    int64_t position = find_batch(&load, BATCH_DATA, path);
 
     fixture_inflict(fixture, path, DAMAGE_BIT, position);
     CHECK_INT(replica_accept_loss(fixture_partition(fixture)->replica, NULL), PYR_OK);
@@ -449,6 +472,7 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
     struct replica *replica = fixture_partition(fixture)->replica;
     int64_t epoch_start = replica->consensus.leadership.epoch_start;
 
+    await_final_gaps(fixture);
     CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
     replica->consensus.leadership.epoch_start = INT64_MAX;
     fixture_run_s(fixture, 2);

@@ -204,7 +204,7 @@ TEST(shared_loss, a_node_that_is_being_removed_supplies_the_record_if_its_old_di
 }
 
 /* LOS-6 */
-TEST(shared_loss, a_bad_sector_of_a_follower_blocks_accepting_the_loss)
+TEST(shared_loss, is_accepted_only_when_the_gap_is_final_on_every_replica)
 {
     static const char path[] = "/data/" ASK_TOPIC "-0/00000000000000000000.log";
 
@@ -222,8 +222,16 @@ TEST(shared_loss, a_bad_sector_of_a_follower_blocks_accepting_the_loss)
     replica_on(&scene, 0)->partition->had_transactions = true;
     wait_s(&scene, 30);
 
-    CHECK_INT(ask_leader(&scene, accept).as.outcome.error, PYR_ERR_CORRUPT);
-    CHECK(strstr(scene.message, "bad sectors of node 3"));
+    for (int turn = 0; ask_leader(&scene, accept).as.accept_loss_response.record_count == 0;
+         turn++) {
+        CHECK(turn < 50);
+        cluster_sim_run(scene.cluster, 200 * NS_PER_MS);
+    }
 
+    for (int32_t number = 0; number < NODES; number++) {
+        CHECK(replica_counts(replica_on(&scene, number))->repair_installs > 0);
+    }
+    accept_losses(&scene);
+    expect_healed(&scene, RECORD(ON_SECOND_BLOCK));
     cluster_sim_destroy(scene.cluster);
 }
