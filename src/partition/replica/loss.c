@@ -41,8 +41,8 @@
  *          tombstones that the log has purged.
  *   LOS-5  a state that was built around batches that may still come back can lack a whole
  *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
- *          is required and the log never had transactions. A sector can become readable at any time,
- *          so this lasts until the batches are repaired, given up or deleted.
+ *          is required and the log never had transactions. A sector can become readable at any
+ *          time, so this lasts until the batches are repaired, given up or deleted.
  *   LOS-6  in a log with transactions, such batches are given up only when their gap is final on
  *          every replica. If they came back before every replica has dropped them, the markers that
  *          were written meanwhile would not cover them. A replica makes its gaps final by copying
