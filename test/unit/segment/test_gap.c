@@ -167,7 +167,10 @@ TEST(abort_search, is_busy_while_its_segments_are_replaced)
     CHECK(abort_search_next(&stale, log));
     abort_search_run(&stale);
     CHECK_INT(stale.error.code, PYR_ERR_CORRUPT);
-    const struct segment_loss any = {INT64_MAX, 0, {stale.offset}, {INT64_MAX}, 1};
+    const struct segment_loss any = {.record_count = INT64_MAX,
+                                     .first = {stale.offset},
+                                     .end = {INT64_MAX},
+                                     .abort_count = 1};
     CHECK_INT(gap_case_drop(&fixture, any), SEGMENT_COMPACT_DONE);
     CHECK(!abort_search_next(&stale, log));
     CHECK(!abort_search_next(&outdated, log));
