@@ -192,7 +192,9 @@ static bool may_hide_stale_log(const struct run *run, const struct strike *strik
 
     for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
         bool is_same_segment = strncmp(other->path, wound->path, stem_bytes) == 0;
-        bool is_pair = (wound->undoes_compaction && strstr(other->path, ".digest")) ||
+        /* Damage from position 0 on includes the loss of the whole segment or directory. */
+        bool has_lost_index = strstr(other->path, ".digest") || other->position <= 0;
+        bool is_pair = (wound->undoes_compaction && has_lost_index) ||
                        (other->undoes_compaction && strstr(wound->path, ".digest"));
         if (is_same_segment && is_pair) {
             return true;
