@@ -239,7 +239,13 @@ static enum pyr_err apply_batches(struct partition_state *state,
         int64_t base = iter.header.base_offset;
         int64_t end = batch_offset_end(&iter.header);
         internal_count += batch_internal_count(iter.data.data);
-        /* A state that has no snapshot can begin inside a batch, or meet compacted segments. */
+        /* A state that has no snapshot can begin inside a batch, whose transaction may be open. */
+        bool is_at_start = state->conditions.offset_end == state->conditions.start;
+        if (is_at_start && base < state->conditions.start && end > state->conditions.start &&
+            batch_is_transactional(&iter.header)) {
+            partition_state_start_inside(state, base);
+        }
+        /* It can also meet compacted segments. */
         if (base > state->conditions.offset_end) {
             partition_state_skip(state, base, state->conditions.internal_count);
         }

@@ -44,6 +44,15 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
     }
 }
 
+void partition_state_start_inside(struct partition_state *state, int64_t offset)
+{
+    ASSERT(state->conditions.offset_end == state->conditions.start);
+    ASSERT(offset < state->conditions.start);
+
+    producers_reset(&state->producers, offset);
+    state->conditions.offset_end = offset;
+}
+
 /* Return the next capacity for a full array of @count entries. */
 static uint32_t grown(uint32_t count, uint32_t first, uint32_t most)
 {

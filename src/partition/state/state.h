@@ -114,6 +114,10 @@ void partition_state_append(struct partition_state *state,
                             struct bytes batch,
                             const struct batch_header *header);
 
+/** Let @state, which has applied nothing since partition_state_start(), begin with the batch at
+ * @offset instead. That batch contains the log start offset, which does not change. */
+void partition_state_start_inside(struct partition_state *state, int64_t offset);
+
 /** Advance @state to the committed @offset_end without applying the batches in between, because
  * they are lost. The log has @internal_count internal entries below that offset. The effects of the
  * lost batches are missing from the state: a producer may get a sequence gap, and a transaction

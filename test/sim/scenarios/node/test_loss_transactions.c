@@ -307,6 +307,36 @@ TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_the_wal)
     CHECK(load.records[1].offset >= 0);
 }
 
+TEST(loss, a_transaction_stays_open_without_a_snapshot_if_the_log_starts_inside_its_batch)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    const struct wire_message trim = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = fixture->log, .offset = 1, .timeout_ms = 1000}};
+    load.writers[0].request.record_count = 2;
+    load.writers[0].request.records[1].number = 1;
+    write_record(&load, &load.writers[0]);
+    fixture->end += 2;
+    fixture_produce(fixture, BLOCK_RECORDS);
+    CHECK_INT(fixture_ask(fixture, trim).as.outcome.error, PYR_OK);
+    fixture_run_s(fixture, 5);
+    fixture_find_segment(fixture, 1, path);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_resume(fixture);
+
+    end_transaction(&load, &load.writers[0], false);
+    fixture_run_s(fixture, 5);
+
+    CHECK_INT(read_committed(&load, 1, MIB), -1);
+    CHECK_INT(load.client.response.offset, fixture->end + 1);
+    txn_client_deinit(&load.client);
+    cluster_sim_destroy(fixture->cluster);
+}
+
 /* LOS-5: the state is built around damage that is newer than the report of the loss. */
 TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
 {
