@@ -333,6 +333,8 @@ void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_B
         base_timestamp = lost->offset_count; /* batch_internal_count() returns this. */
     } else if (lost->is_margin) {
         base_timestamp = BATCH_TIME_MARGIN;
+    } else if (lost->has_no_abort) {
+        base_timestamp = BATCH_TIME_NO_ABORT;
     }
     const struct batch_header header = {
         .base_offset = lost->offset,

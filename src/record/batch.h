@@ -251,9 +251,11 @@ struct batch_lost {
     bool is_internal; /* It stands for internal batches, and takes no record offsets. */
     /* It only skips offsets that may have been used. Its base timestamp is BATCH_TIME_MARGIN. */
     bool is_margin;
+    /* An index has shown that no abort marker is lost. Its base timestamp is BATCH_TIME_NO_ABORT. */
+    bool has_no_abort;
 };
 
-enum { BATCH_SEQUENCE_LOST = -2, BATCH_TIME_MARGIN = 0 };
+enum { BATCH_SEQUENCE_LOST = -2, BATCH_TIME_MARGIN = 0, BATCH_TIME_NO_ABORT = -2 };
 
 /* Offsets that one lost batch spans at most. Those of a segment must fit in 31 bits. */
 enum { LOST_BATCH_OFFSETS_MAX = 1 << 30 };

@@ -29,7 +29,8 @@ bool aborted_is_counted(struct bytes batch)
 {
     if (batch.count == BATCH_HEADER_BYTES) {
         const struct batch_header header = batch_header_of(batch);
-        return batch_is_lost(&header) && !batch_is_control(&header);
+        return batch_is_lost(&header) && !batch_is_control(&header) &&
+               header.base_timestamp != BATCH_TIME_NO_ABORT;
     }
     return aborted_offset_first(batch) >= 0;
 }

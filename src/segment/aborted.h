@@ -63,7 +63,7 @@ struct abort_search {
  * begins. Otherwise return -1. */
 int64_t aborted_offset_first(struct bytes batch);
 
-/** Return whether the index counts @batch as an abort marker. That includes a lost batch, which may
+/** Return whether the index counts @batch as an abort marker. That includes a lost batch that may
  * stand for one, so that a search fails there. */
 bool aborted_is_counted(struct bytes batch);
 

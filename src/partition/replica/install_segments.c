@@ -46,6 +46,7 @@
 #include "record/marker.h"
 #include "segment/repair/gap.h"
 #include "segment/repair/install.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };
@@ -152,7 +153,12 @@ static enum pyr_err write_gap(struct replica_install *install)
     }
     io_close(install->io, saved.file);
     TRY(err);
-    return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end);
+
+    /* Compaction may have purged a marker here that the batches from a peer still need (LOS-2). */
+    bool may_have_abort = gap.abort_count > 0 || gap.offset_end < install->gap_end.offset ||
+                          segment_is_compacted(&install->damaged.info);
+    return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end,
+                                     may_have_abort);
 }
 
 static enum pyr_err run_state(struct replica_install *install)

@@ -401,7 +401,8 @@ static enum pyr_err lost_batch_write(struct segment_install *install,
                                     .offset_count = (int32_t)(offset_end - offset),
                                     .epoch = MAX(MAX(epoch, install->writer.info->end.epoch), 0),
                                     .timestamp_max = is_internal ? -1 : limit.clock_ms,
-                                    .is_internal = is_internal};
+                                    .is_internal = is_internal,
+                                    .has_no_abort = !install->gap_may_have_abort};
     batch_build_lost(&lost, data);
 
     int64_t internal_count = install->gap_end.internal_count - batch_internal_count(data);
@@ -461,7 +462,8 @@ enum pyr_err segment_install_write(struct segment_install *install,
 
 enum pyr_err segment_install_write_gap(struct segment_install *install,
                                        int64_t offset,
-                                       const struct digest_entry *end)
+                                       const struct digest_entry *end,
+                                       bool may_have_abort)
 {
     ASSERT(offset < end->offset && end->offset <= install->manifest.end.offset);
 
@@ -471,7 +473,9 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
         TRY(segment_install_write(install, (struct bytes){0}, 0, offset));
         TRY(segment_begin(install));
         install->gap_offset = offset;
+        install->gap_may_have_abort = false;
     }
+    install->gap_may_have_abort |= may_have_abort;
     install->gap_end = *end;
 
     const struct digest_entry segment_end =

@@ -78,6 +78,7 @@ struct segment_install {
     struct segment_writer writer;
     int64_t gap_offset; /* The start of a gap that is not written yet, or -1. */
     struct digest_entry gap_end;
+    bool gap_may_have_abort;
 };
 
 /** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
@@ -103,7 +104,8 @@ MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
  * be a peer's guess, so the next batch or the end of the segment corrects it. */
 MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
                                                   int64_t offset,
-                                                  const struct digest_entry *end);
+                                                  const struct digest_entry *end,
+                                                  bool may_have_abort);
 
 /** Split the new segment that contains the untrusted @boundary, unless it is already being written.
  * Returns false if out of memory, or if @boundary does not fit its neighbors. */

@@ -108,7 +108,7 @@ static void check_copied_gap(int64_t offset,
     (void)begin_copy(&fixture, &install);
 
     for (size_t index = 0; index < count; index++) {
-        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index]), PYR_OK);
+        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index], true), PYR_OK);
         offset = ends[index].offset;
     }
     CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
@@ -152,7 +152,7 @@ TEST(segment_gap, the_end_of_its_segment_corrects_a_guess)
     int64_t end = begin_copy(&fixture, &install);
     const struct digest_entry guess = {.offset = end, .internal_count = end};
 
-    CHECK_INT(segment_install_write_gap(&install, 0, &guess), PYR_OK);
+    CHECK_INT(segment_install_write_gap(&install, 0, &guess, true), PYR_OK);
 
     (void)snprintf(expected, sizeof expected, "[lost internal 0-6][lost records 6-%" PRId64 "]",
                    end);
@@ -175,7 +175,7 @@ TEST(segment_gap, the_next_batch_corrects_a_guess)
     CHECK(batch_iter_next(&iter));
     int64_t end = batch_offset_end(&iter.header);
 
-    CHECK_INT(segment_install_write_gap(&install, 0, &guess), PYR_OK);
+    CHECK_INT(segment_install_write_gap(&install, 0, &guess, true), PYR_OK);
     CHECK_INT(segment_install_write(&install, iter.data, 1, end), PYR_OK);
 
     free(file);
@@ -442,9 +442,11 @@ TEST(segment_install, keeps_gaps_apart_and_within_their_segment)
     gap_case_init(&fixture);
     uint8_t *manifest = install_begin(&fixture, &install);
 
-    CHECK_INT(segment_install_write_gap(&install, 0, &(struct digest_entry){.offset = 3}), PYR_OK);
-    CHECK_INT(segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = RECORDS}),
-              PYR_ERR_CORRUPT);
+    CHECK_INT(segment_install_write_gap(&install, 0, &(struct digest_entry){.offset = 3}, true),
+              PYR_OK);
+    CHECK_INT(
+        segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = RECORDS}, true),
+        PYR_ERR_CORRUPT);
 
     CHECK_INT(install.writer.info->end.offset, 3);
     segment_install_deinit(&install);
@@ -502,7 +504,8 @@ TEST(segment_install, splits_only_at_a_boundary_that_fits_its_segment)
 
     for (size_t row = 0; row < COUNT_OF(batches); row++) {
         batch_build_lost(
-            &(struct batch_lost){10 + (int64_t)row, 1, batches[row].epoch, 0, false, false}, data);
+            &(struct batch_lost){10 + (int64_t)row, 1, batches[row].epoch, 0, false, false, false},
+            data);
         CHECK_INT(segment_install_write(&install, batch, 1, 0), batches[row].err);
     }
 
@@ -521,7 +524,7 @@ TEST(segment_install, refuses_a_gap_with_more_offsets_than_a_batch_can_have)
     gap_case_init_empty(&fixture);
     begin_without_epochs(&fixture, &install, UINT32_MAX);
 
-    CHECK_INT(segment_install_write_gap(&install, 10, &end), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_install_write_gap(&install, 10, &end, true), PYR_ERR_CORRUPT);
 
     segment_install_deinit(&install);
     gap_case_deinit(&fixture);

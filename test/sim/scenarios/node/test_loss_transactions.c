@@ -260,6 +260,31 @@ static void begin_to_accept(struct fixture *fixture)
     }
 }
 
+TEST(loss, a_gap_that_is_made_final_still_shows_that_it_had_no_abort_marker)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    for (uint32_t index = 0; index < 2;
+         index++) { /* The second marker shows that the first has ended. */
+        write_record(&load, &load.writers[index]);
+        end_transaction(&load, &load.writers[index], true);
+        fixture->end += 2;
+    }
+    int64_t position = find_batch(&load, BATCH_MARKER, path);
+    fixture_produce(fixture, BLOCK_RECORDS);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    fixture_resume(fixture);
+
+    CHECK_INT(fixture_accept_loss(fixture), 1);
+
+    CHECK_INT(count_missing(&load), 0);
+    workload_finish(&load, 0);
+}
+
 /* LOS-6 */
 TEST(loss, a_gap_cannot_return_once_its_loss_is_accepted)
 {
