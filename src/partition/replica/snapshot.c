@@ -245,17 +245,19 @@ static enum pyr_err apply_batches(struct partition_state *state,
             batch_is_transactional(&iter.header)) {
             partition_state_start_inside(state, base);
         }
-        /* It can also meet compacted segments. */
+        /* It can also meet compacted segments. There, a placeholder also stands for internal
+         * entries at earlier offsets, which must not pass for missing records. */
+        bool is_placeholder = batch_is_control(&iter.header) && iter.header.record_count == 0;
         if (base > state->conditions.offset_end) {
-            partition_state_skip(state, base, state->conditions.internal_count);
+            int64_t count_before =
+                is_placeholder ? internal_count - (end - base) : state->conditions.internal_count;
+            partition_state_skip(state, base, count_before);
         }
         if (base == state->conditions.offset_end) {
             partition_state_append(state, iter.data, &iter.header);
         } else if (end > state->conditions.offset_end) {
             partition_state_skip(state, end, state->conditions.internal_count);
         }
-        /* A placeholder also stands for internal entries at earlier offsets. */
-        bool is_placeholder = batch_is_control(&iter.header) && iter.header.record_count == 0;
         if (is_placeholder && state->conditions.offset_end == end) {
             state->conditions.internal_count = internal_count;
         }
