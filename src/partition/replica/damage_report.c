@@ -91,16 +91,15 @@ void repair_record_failure(struct replica *replica)
     }
 }
 
-void repair_record_success(struct replica *replica)
+/* Resume what the damage has blocked, because a segment has changed. */
+static void resume_after_repair(struct replica *replica)
 {
     struct partition *partition = replica->partition;
 
-    replica->counts.repairs++;
     replica->repair_ns = 0; /* Clear the retry delay, which applies only after a failed repair. */
     /* Retry loading the producer state, which the damage may have blocked. */
     replica->state_retry_ns = 0;
     cleaned_on_repair(partition);
-    partition->shard->repairs++;
     if (!replica->damage_queue.has_marks) {
         partition_clear_scrub_damage(partition);
     }
@@ -109,12 +108,27 @@ void repair_record_success(struct replica *replica)
     }
 }
 
+void repair_record_success(struct replica *replica)
+{
+    replica->counts.repairs++;
+    replica->partition->shard->repairs++;
+    resume_after_repair(replica);
+}
+
 void repair_on_install(struct replica *replica, int64_t offset_end)
 {
     ASSERT(!replica->repair);
 
-    if (replica->damage >= 0 && replica->damage < offset_end) {
-        repair_on_rewrite(replica);
+    if (replica->damage < 0 || replica->damage >= offset_end) {
+        return;
+    }
+    bool is_repaired = !replica->damage_queue.wants_final_gaps;
+    damage_queue_next(replica);
+    if (is_repaired) {
+        repair_record_success(replica);
+    } else {
+        resume_after_repair(replica);
+        notify_peers(replica, REPAIR_OFFSET_OF_REWRITE);
     }
 }
 
