@@ -432,12 +432,8 @@ static void request_send(struct replica_install *install)
     struct replica *replica = install->replica;
     int64_t end = install->files.manifest.end.offset;
 
-    /* Records below the log start offset are not needed, and peers may have deleted them. The local
-     * log may not have followed yet, because a gap can keep it from saving a snapshot (STR-2). */
-    int64_t start = replica->partition->offset_start;
-    if (install->is_repair && replica->state.is_known) {
-        start = MAX(start, conditions_start(&replica->state.conditions));
-    }
+    int64_t start =
+        install->is_repair ? repair_needed_start(replica) : replica->partition->offset_start;
     if (start > install->offset && start < end) {
         install->offset = start;
         install->lacking = 0;

@@ -794,8 +794,8 @@ void repair_on_install(struct replica *replica, int64_t offset_end);
 /** Count a failed repair, schedule a retry, and call options.changed. */
 void repair_record_failure(struct replica *replica);
 
-/** Record a successful repair, because the damaged segment has been rewritten or replaced, and tell
- * the peers. */
+/** Record a successful repair, because the damaged segment has been rewritten without its damaged
+ * batches. */
 void repair_on_rewrite(struct replica *replica);
 
 /** Retry a repair at once, because a peer has rewritten a damaged segment. */
@@ -806,6 +806,11 @@ void repair_on_peer_rewrite(struct replica *replica);
 /** Take the next step in repairing this replica's damaged data, and answer the repair requests of
  * peers whose reads have finished. */
 void repair_step(struct replica *replica);
+
+/** Return the committed log start offset. A repair needs no batch below it, and the peers may have
+ * deleted those. The local log may start earlier, because a gap can keep it from saving a snapshot
+ * (STR-2). */
+int64_t repair_needed_start(const struct replica *replica);
 
 /** Return when repair_step() is next due. */
 uint64_t repair_due_ns(const struct replica *replica);

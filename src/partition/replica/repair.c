@@ -452,6 +452,14 @@ static void repair_start(struct replica *replica)
     }
 }
 
+int64_t repair_needed_start(const struct replica *replica)
+{
+    int64_t start = replica->partition->offset_start;
+
+    return replica->state.is_known ? MAX(start, conditions_start(&replica->state.conditions))
+                                   : start;
+}
+
 static void repair_on_find_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -463,7 +471,7 @@ static void repair_on_find_done(struct replica *replica)
         repair_seek(replica, repair->place.after.offset);
         return;
     }
-    int64_t start = replica->partition->offset_start;
+    int64_t start = repair_needed_start(replica);
     if (repair->err == PYR_OK && repair->place.before.offset < start) {
         /* The peers may have deleted the range's beginning. A copy of segments does not need it. */
         repair->must_replace = true;

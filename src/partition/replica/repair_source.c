@@ -118,14 +118,22 @@ static bool has_other_batch(const struct replica *replica, const struct consensu
     return epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
 }
 
-/* Respond to @request that this replica has none of the requested data. */
-static void send_missing(struct replica *replica, const struct peer_msg *request)
+/* Respond to @request that this replica has none of the requested data before @end. */
+static void send_missing_before(struct replica *replica,
+                                const struct peer_msg *request,
+                                struct digest_entry end)
 {
     struct consensus_message response = repair_response_to(replica, &request->message);
 
     response.as.repair.is_missing = true;
-    response.as.repair.boundary.offset = INT64_MAX;
+    response.as.repair.boundary.offset = end.offset;
+    response.as.repair.boundary.internal_count = end.internal_count;
     replica_send_to(replica, &request->envelope.from, &response, (struct bytes){0});
+}
+
+static void send_missing(struct replica *replica, const struct peer_msg *request)
+{
+    send_missing_before(replica, request, (struct digest_entry){.offset = INT64_MAX});
 }
 
 /* Respond to @request, which is for a range, with a batch that is not known to be committed. The
@@ -160,6 +168,15 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     bool offers_snapshot =
         is_gone || (wants_snapshot && wanted->offset < partition->offset_committed);
     if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
+        return;
+    }
+    /* A requester that cannot build its state does not know where the log starts now. Without an
+     * answer, it would wait for a deleted batch forever. A snapshot that is being built is better. */
+    const struct digest_entry first =
+        segment_log_boundary(partition->segments, partition->offset_start);
+    bool may_skip = wanted->is_copy || msg->message.config_end == QUORUM_END_UNKNOWN;
+    if (may_skip && wanted->offset < first.offset && !wants_snapshot && !replica->build) {
+        send_missing_before(replica, msg, first);
         return;
     }
     bool lacks_batch =
