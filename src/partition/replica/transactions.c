@@ -44,7 +44,12 @@ struct open_transactions replica_open_transactions(const struct replica *replica
         return (struct open_transactions){0};
     }
     const struct producer_row row = producers_oldest_open(producers);
-    int64_t age_ms = partition_now_ms(replica->partition) - row.txn.start_ms;
+    int64_t start_ms = row.txn.start_ms;
+    if (start_ms ==
+        0) { /* The state was built without a snapshot, and had not seen the time yet. */
+        start_ms = segment_log_boundary(replica->partition->segments, row.txn.first.raw).clock_ms;
+    }
+    int64_t age_ms = partition_now_ms(replica->partition) - start_ms;
     return (struct open_transactions){.count = producers->header.txns.open_count,
                                       .producer_id = row.id,
                                       .producer_epoch = row.epoch,
