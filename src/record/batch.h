@@ -251,7 +251,7 @@ struct batch_lost {
     bool is_internal; /* It stands for internal batches, and takes no record offsets. */
     /* It only skips offsets that may have been used. Its base timestamp is BATCH_TIME_MARGIN. */
     bool is_margin;
-    /* An index has shown that no abort marker is lost. Its base timestamp is BATCH_TIME_NO_ABORT. */
+    /* An index shows that no abort marker is lost. Its base timestamp is BATCH_TIME_NO_ABORT. */
     bool has_no_abort;
 };
 

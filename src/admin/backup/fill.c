@@ -361,8 +361,8 @@ static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
     if (fill->copied_count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the backup has none of the damaged records at offsets %" PRId64
-                       " to %" PRId64 " (it omits transaction markers and aborted records); "
-                       "use a newer backup, or run 'pyralog topic accept-loss'",
+                       " to %" PRId64 "; use a newer backup, or run 'pyralog topic accept-loss' "
+                       "if they are transaction markers or aborted records, which no backup has",
                        first, end - 1);
     }
     if (fill->lost_count > 0 && !fill->backup->options.accepts_loss) {
@@ -441,9 +441,11 @@ static void count_copies(struct fill *fill)
     backup->totals.bytes += (uint64_t)fill->sent_bytes;
     if (fill->lost_count > 0) {
         (void)err_set(&warning, PYR_ERR_NOT_FOUND,
-                      "%s-%" PRId64 ": dropping %" PRId64 " damaged offsets that the backup lacks",
+                      "%s-%" PRId64
+                      ": dropping %s that the backup lacks; a transaction whose outcome may be "
+                      "among them is aborted, except for the records that were filled in",
                       fill->topic->string, manifest_number(fill->partition, "partition"),
-                      fill->lost_count);
+                      plural((uint64_t)fill->lost_count, "damaged offset").text);
         backup_warn(backup, &warning, false);
     }
 }

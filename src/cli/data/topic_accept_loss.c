@@ -18,6 +18,9 @@ enum {
     HINT_POLLS = 50, /* After this many polls for one loss, say what it may be waiting for. */
 };
 
+#define UNFINISHED \
+    "the nodes may have begun to give up the records, so put no files back; run the command again"
+
 static void print_loss(const struct cli_session *session,
                        uint32_t number,
                        const struct wire_accept_loss_response *loss)
@@ -32,6 +35,7 @@ static void print_loss(const struct cli_session *session,
         json_put_int(&json, "margin", loss->margin_count);
         json_put_int(&json, "first", loss->first);
         json_put_int(&json, "end", loss->end);
+        json_put_bool(&json, "may_abort", loss->may_abort);
         json_finish(&json);
     } else if (record_count == 0) {
         (void)printf("%s-%" PRIu32 ": skipping offsets %" PRId64 " to %" PRId64
@@ -46,6 +50,12 @@ static void print_loss(const struct cli_session *session,
                      loss->margin_count > 0 ? " and a safety margin for the lost end of the WAL,"
                                             : "",
                      loss->first, loss->end - 1);
+    }
+    if (loss->may_abort && !session->is_json) {
+        (void)printf("%s-%" PRIu32
+                     ": also aborting any transaction whose outcome may be lost, with its "
+                     "undamaged records; the leader logs that as transactions_lost\n",
+                     topic, number);
     }
     (void)fflush(stdout);
 }
@@ -83,11 +93,9 @@ static enum pyr_err accept_partition(struct cli_session *session,
                           "segment must end first (see pyralog txn list), and the nodes may have "
                           "to copy the segments up to it.\n");
         }
-        TRY_WRAP(engine_pause(client, ACCEPT_LOSS_POLL_MS, reterr), reterr,
-                 "the node still drops the records that were listed");
+        TRY_WRAP(engine_pause(client, ACCEPT_LOSS_POLL_MS, reterr), reterr, UNFINISHED);
     }
-    return err_set(reterr, PYR_ERR_CLOSED,
-                   "interrupted; the node still drops the records that were listed");
+    return err_set(reterr, PYR_ERR_CLOSED, "interrupted; " UNFINISHED);
 }
 
 static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_error *reterr)
@@ -137,8 +145,8 @@ const struct args_command topic_accept_loss_command = {
         "partition's quarantine directory. In a table or a compacted topic, a key whose latest",
         "record is dropped gets its previous value again. The node needs free disk space for a",
         "copy of the damaged segment, and waits for the transactions that are open there to end.",
-        "A transaction whose outcome may be lost is aborted in this partition, and its producer is",
-        "fenced. See also the setting storage.accept_loss."),
+        "A transaction whose outcome may be lost is aborted in this partition only, even if its",
+        "producer then commits it. See also the setting storage.accept_loss."),
     COMMON_OPTIONS(accept_loss_table),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic accept-loss orders-0"),

@@ -100,6 +100,7 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
         response->margin_count = loss->margin_count;
         response->first = loss->first.value;
         response->end = loss->end.value;
+        response->may_abort = replica_loss_may_abort(hosted->replica);
     } else if (err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));
         return;
@@ -367,8 +368,8 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
     if (counts->installs > logged->installs) {
         logged->installs = counts->installs;
         broker_log(hosted->broker, "segments_installed",
-                   "log '%s': copied whole segments from other replicas, because the records that "
-                   "this replica lacked have been compacted, or could not be repaired in place",
+                   "log '%s': replaced whole segments with copies, because the records that this "
+                   "replica lacked have been compacted, or could not be repaired in place",
                    hosted->name);
     }
     bool is_leader = replica_may_drop_loss(hosted->replica);

@@ -171,7 +171,7 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     /* A requester that cannot build its state does not know where the log starts now. Without an
-     * answer, it would wait for a deleted batch forever. A snapshot that is being built is better. */
+     * answer, it would wait for a deleted batch forever. A build may still yield a snapshot. */
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
     bool may_skip = wanted->is_copy || msg->message.config_end == QUORUM_END_UNKNOWN;

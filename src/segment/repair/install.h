@@ -101,7 +101,8 @@ MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
 
 /** Like segment_install_write(), for the batches from @offset to @end, which no replica has. Lost
  * batches take their place. Only the offset and the internal count of @end are used. That count may
- * be a peer's guess, so the next batch or the end of the segment corrects it. */
+ * be a peer's guess, so the next batch or the end of the segment corrects it. @may_have_abort says
+ * that an abort marker may be among those batches. */
 MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
                                                   int64_t offset,
                                                   const struct digest_entry *end,
