@@ -354,7 +354,9 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
                          "them; they count as lost",
                          hosted->name, counts->last_excluded.value);
     }
-    bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs;
+    bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs ||
+                        counts->gap_closures > logged->gap_closures;
+    logged->gap_closures = counts->gap_closures;
     if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }

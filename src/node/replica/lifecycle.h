@@ -21,6 +21,7 @@ struct logged_events {
     uint64_t lost_ends;
     uint64_t states_lost;
     uint64_t exclusions;
+    uint64_t gap_closures;
     bool was_leader; /* The replica was the leader at the last call of damage_report(). */
     /* How many times the replica has replaced its segment files with copies from other replicas. */
     uint64_t installs;

@@ -139,6 +139,7 @@ struct replica_counts {
      * one. */
     uint64_t exclusions;
     struct node_id last_excluded;
+    uint64_t gap_closures; /* Times that a segment has ceased to have gaps, for whatever reason. */
     /* Times that corrupt segments were replaced with copies from peers. These also count in
      * `installs`. */
     uint64_t repair_installs;
