@@ -251,6 +251,7 @@ struct walk {
     /* The segment's existing checksummed offset index (.digest file). A dry run compares it with
      * the scanned batches. */
     struct io_file *digest;
+    bool is_index_sparse; /* It lacks entries, so its later ones are at other positions. */
     int64_t log_bytes;
     struct bytes_mut buffer;
     uint32_t buffer_position; /* File position of the buffer. */
@@ -377,12 +378,19 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
 
 /* Return whether the recomputed entry @point matches the one stored in the segment's checksum index
  * (.digest file). A stored entry that is missing or invalid counts as a match. */
-static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
+static bool entry_matches(struct walk *walk, const struct digest_entry *point)
 {
     const struct segment_info *info = &walk->rebuild->info;
     struct digest_entry on_disk;
-    if (!walk->digest || digest_entry_read(walk->rebuild->io, walk->digest, &info->identity,
-                                           info->entry_count, &on_disk) != 0) {
+    if (!walk->digest || walk->is_index_sparse ||
+        digest_entry_read(walk->rebuild->io, walk->digest, &info->identity, info->entry_count,
+                          &on_disk) != 0) {
+        return true;
+    }
+    /* Recovery writes no entries for damaged batches, and their repair adds none. No damage that
+     * passes the CRCs could cause an entry other than one for an epoch. */
+    if (on_disk.position > point->position && !(point->kind & DIGEST_ENTRY_EPOCH)) {
+        walk->is_index_sparse = true;
         return true;
     }
     return on_disk.digest == point->digest && on_disk.position == point->position &&
