@@ -354,6 +354,24 @@ static void put_back_index(struct run *run, struct strike strike)
     }
 }
 
+/* Delete both copies of the snapshot of the log that @strike has hit. */
+static void delete_snapshots(struct run *run, const struct strike *strike)
+{
+    const struct wound *wound = &strike->wound;
+    struct sim_disk *disk = cluster_sim_disk(run->cluster, wound->node);
+
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        struct strike deletion = {.harm = DELETION,
+                                  .wound = {.node = wound->node, .position_end = INT32_MAX}};
+        char *path = deletion.wound.path;
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, PATH_BYTES_MAX});
+        if (strstr(path, "replica.state") &&
+            strncmp(path, wound->path, dir_bytes(wound->path)) == 0) {
+            try_strike(run, &deletion);
+        }
+    }
+}
+
 void damage_inflict(struct run *run, int32_t number)
 {
     struct strike strike = {.wound.node = number};
@@ -375,6 +393,9 @@ void damage_inflict(struct run *run, int32_t number)
             continue;
         }
         try_strike(run, &strike);
+        if (run->loses_snapshots && fnmatch("/data/topic_*/*.log", strike.wound.path, 0) == 0) {
+            delete_snapshots(run, &strike);
+        }
         if (strike.includes_index) {
             put_back_index(run, strike);
         }

@@ -97,8 +97,9 @@ struct run {
     struct fuzz_result *result;
     bool is_over; /* The run has met a violation. */
     uint64_t scrub_ns;
-    bool cuts_wal;       /* The WAL of the single node often loses its end in a crash. */
-    bool accepts_losses; /* storage.accept_loss is set. */
+    bool cuts_wal;        /* The WAL of the single node often loses its end in a crash. */
+    bool loses_snapshots; /* Damage to a .log also costs both copies of its log's snapshot. */
+    bool accepts_losses;  /* storage.accept_loss is set. */
     struct run_node states[RUN_NODES_MAX];
 
     struct txn_client client;

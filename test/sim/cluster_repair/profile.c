@@ -7,6 +7,9 @@
 
 enum { EPISODES_MAX = 3, FAULTS_MAX = 14 };
 
+/* These seeds lose snapshots, and so does a fifth of the higher ones. */
+enum { SNAPSHOT_SEEDS_FIRST = 190000, SNAPSHOT_SEEDS_END = 200000 };
+
 void run_trace(const struct run *run, const char *format, ...)
 {
     va_list arguments;
@@ -150,6 +153,8 @@ void repair_profile_run(uint64_t seed, FILE *history, struct fuzz_result *ret_re
     run->prng = prng_of(seed, 1);
     run->nodes = seed % 2 == 1 ? 1 : RUN_NODES_MAX;
     run->cuts_wal = seed % 4 == 3;
+    run->loses_snapshots =
+        seed >= SNAPSHOT_SEEDS_END ? seed % 5 == 0 : seed >= SNAPSHOT_SEEDS_FIRST;
     run->history = history;
     run->result = ret_result;
     run_begin(run);
