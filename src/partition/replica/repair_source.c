@@ -167,7 +167,9 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
                    wanted->offset < segment_log_cleaned_end(partition->segments);
     bool offers_snapshot =
         is_gone || (wants_snapshot && wanted->offset < partition->offset_committed);
-    if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
+    bool has_sent = offers_snapshot && send_snapshot_for_config(replica, from, &msg->message);
+    /* A snapshot that ends before the requester's damage is of no use to it (BLD-1). */
+    if (has_sent && wanted->offset_end <= partition->offset_committed) {
         return;
     }
     /* A requester that cannot build its state does not know where the log starts now. Without an
