@@ -152,19 +152,22 @@ static bool responds_for(const struct replica_id *from, const struct replica_id 
     return node_id_equal(from->node, member->node);
 }
 
-/* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt
- * part of the local log. Return whether it was accepted. The state is rebuilt after the write; if
- * the write fails, that finds the damage again. */
-static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
+/* Return whether @payload, an untrusted snapshot from a peer, is valid and ends past the part of
+ * the local log that cannot be replayed (BLD-1). */
+static bool is_snapshot_usable(const struct replica *replica, struct bytes payload)
 {
-    struct partition *partition = replica->partition;
     struct snapshot_info place = {0};
 
-    bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
-                   place.position.end >= replica_replay_start(replica) &&
-                   place.position.end > replica->damage; /* BLD-1 */
-    if (!replica->is_config_unknown || !is_past || replica->build ||
-        file_write_is_running(replica->write)) {
+    return partition_state_inspect(payload, &replica->partition->id, &place) == PYR_OK &&
+           place.position.end >= replica_replay_start(replica) &&
+           place.position.end > replica->damage;
+}
+
+/* Save @payload, a usable snapshot from a peer, and return whether it was accepted. The state is
+ * rebuilt after the write; if the write fails, that finds the damage again. */
+static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
+{
+    if (!replica->is_config_unknown || replica->build || file_write_is_running(replica->write)) {
         return false;
     }
     ASSERT(replica_snapshot_is_idle(replica)); /* There is no state to save. */
@@ -301,6 +304,10 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
         repair_request(replica);
     } else if (repair_subject(response) == REPAIR_SUBJECT_RANGE) {
         take_batches(replica, msg);
+    } else if (!is_snapshot_usable(replica, msg->batches)) {
+        if (!wants_batches) {
+            repair_on_missing(replica, msg); /* The sender has none that is recent enough. */
+        }
     } else if (accept_peer_snapshot(replica, msg->batches)) {
         /* The snapshot lets the replica rebuild its state without the damaged batches. */
         repair_release_buffers(replica);
