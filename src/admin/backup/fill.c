@@ -442,8 +442,8 @@ static void count_copies(struct fill *fill)
     if (fill->lost_count > 0) {
         (void)err_set(&warning, PYR_ERR_NOT_FOUND,
                       "%s-%" PRId64
-                      ": dropping %s that the backup lacks; a transaction whose outcome may be "
-                      "among them is aborted, except for the records that were filled in",
+                      ": dropping %s that the backup lacks; if a transaction marker may be among "
+                      "them, that transaction is aborted, and only its restored records stay",
                       fill->topic->string, manifest_number(fill->partition, "partition"),
                       plural((uint64_t)fill->lost_count, "damaged offset").text);
         backup_warn(backup, &warning, false);

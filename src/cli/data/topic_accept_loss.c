@@ -88,10 +88,8 @@ static enum pyr_err accept_partition(struct cli_session *session,
             poll_count = 0;
         }
         if (++poll_count == HINT_POLLS && !session->is_json) {
-            (void)fprintf(stderr,
-                          "Still waiting. Transactions that are open in or before the damaged "
-                          "segment must end first (see pyralog txn list), and the nodes may have "
-                          "to copy the segments up to it.\n");
+            (void)fprintf(stderr, "Still waiting. The nodes may be copying segments, or waiting "
+                                  "for open transactions to end; see pyralog txn list.\n");
         }
         TRY_WRAP(engine_pause(client, ACCEPT_LOSS_POLL_MS, reterr), reterr, UNFINISHED);
     }
