@@ -174,6 +174,7 @@ struct consensus_repair {
      * For an empty range, the responder has no snapshot past `offset`. */
     bool is_missing;
     bool may_return;    /* With `is_missing`: the responder's gap is not final. */
+    bool is_given_up;   /* With `is_missing`: a follower that catches up may pass the gap. */
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;

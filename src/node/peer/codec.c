@@ -97,6 +97,7 @@ static const struct field repair[] = {
     FIELD(repair.rewrite_id, repair.rewrite_id),
     FIELD(repair.may_return, repair.may_return),
     FIELD(repair.wants_final_gaps, repair.wants_final_gaps),
+    FIELD(repair.is_given_up, repair.is_given_up),
 };
 
 /* The wire kind and the fields of each kind of consensus message. The fields exclude the struct

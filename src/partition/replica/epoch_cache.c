@@ -52,13 +52,12 @@ void replica_epochs_follow_segments(struct replica *replica)
     if (consensus->epochs.count > segment_log_epochs_max(segments)) {
         epochs_drop_before(&consensus->epochs, segment_log_epochs_start(segments));
     }
-    int64_t cleaned_end = segment_log_cleaned_end(segments);
-    if (cleaned_end != consensus->compacted_end.end) {
+    int64_t copy_end = install_snapshot_copy_end(replica);
+    if (copy_end != consensus->compacted_end.end) {
         const struct segment_end end = segment_log_end(segments);
-        int32_t epoch = cleaned_end == end.offset
-                            ? end.epoch
-                            : segment_log_boundary(segments, cleaned_end).epoch;
-        consensus->compacted_end = (struct quorum_position){epoch, cleaned_end};
+        int32_t epoch =
+            copy_end == end.offset ? end.epoch : segment_log_boundary(segments, copy_end).epoch;
+        consensus->compacted_end = (struct quorum_position){epoch, copy_end};
     }
 }
 

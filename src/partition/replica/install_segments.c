@@ -143,6 +143,10 @@ static enum pyr_err write_gap(struct replica_install *install)
     struct segment_gap_file saved = {0};
     struct segment_gap gap;
 
+    if (!install->is_repair) { /* The gap is the leader's, so it may hold any marker. */
+        return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end,
+                                         true);
+    }
     install->damaged.has_gaps = true; /* Its index may be unreadable too. */
     enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, NULL);
     if (err == PYR_OK) {
@@ -585,6 +589,12 @@ static void write_up_to(struct replica_install *install, int64_t offset_end)
     job_start(install, INSTALL_WRITING);
 }
 
+static bool view_damaged_segment(struct replica_install *install)
+{
+    return segment_log_view_retained(install->replica->partition->segments, install->offset,
+                                     &install->damaged, NULL) == PYR_OK;
+}
+
 /* Handle the response @msg, whose sender lacks the next batch. */
 static void install_on_missing(struct replica_install *install, const struct peer_msg *msg)
 {
@@ -602,9 +612,10 @@ static void install_on_missing(struct replica_install *install, const struct pee
         }
     }
     bool is_shared = __builtin_popcount(install->lacking) == replica->consensus.peer_count;
-    if (!is_shared || !install->is_repair ||
-        segment_log_view_retained(replica->partition->segments, install->offset, &install->damaged,
-                                  NULL) != PYR_OK) {
+    bool may_pass = install->is_repair
+                        ? is_shared && view_damaged_segment(install)
+                        : install->lacking != 0 && msg->message.as.repair.is_given_up;
+    if (!may_pass) {
         request_retry(install);
         return;
     }

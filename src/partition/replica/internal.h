@@ -676,6 +676,9 @@ void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
 
 /* -- install_snapshot.c -- */
 
+/** Return the offset up to which a follower must copy whole segments from @replica, or 0. */
+int64_t install_snapshot_copy_end(const struct replica *replica);
+
 /** Send the INSTALL_SNAPSHOT @message to @to, with a snapshot of the replica's state as of the
  * commit offset. @copy_ns is when @to last asked for compacted batches, or 0; nothing is sent while
  * @to is busy copying them. */
@@ -882,6 +885,10 @@ void loss_step(struct replica *replica);
  * their segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
 
+/** Return the end of the damaged segments that this leader offers to followers whose logs end
+ * before it, or 0. */
+int64_t loss_offered_end(const struct replica *replica);
+
 /** Return whether the state of @replica was built around lost records that nobody has given up, so
  * that they may become readable again (LOS-5). */
 bool loss_may_return(const struct replica *replica);
@@ -933,8 +940,12 @@ bool replica_state_is_provisional(const struct replica *replica);
 /** Return whether the state of @replica is certain enough to be saved or sent to a peer (LOS-3). */
 bool replica_may_snapshot(const struct replica *replica);
 
+/** Like replica_may_snapshot(), for INSTALL_SNAPSHOT. That may also send a state whose transactions
+ * may have ended in the gaps that it offers (LOS-3). */
+bool replica_may_offer_snapshot(const struct replica *replica);
+
 /** Encode a snapshot of the state that @replica derives from its log; see partition_state_encode().
- * Requires replica_may_snapshot(). */
+ * Requires replica_may_snapshot() or replica_may_offer_snapshot(). */
 uint8_t *replica_snapshot_encode(const struct replica *replica,
                                  bool is_for_peer,
                                  size_t *ret_count);

@@ -23,6 +23,10 @@
  * Every replica counts its own lost records, but only the leader rewrites a segment. The repairs of
  * the followers then find that the leader has compacted the range, and copy its segments.
  *
+ * A follower whose log ends before a gap normally waits for that rewrite too. But the leader may
+ * have to commit a batch first. So if no write quorum is past the gaps when the loss is accepted,
+ * the leader offers its damaged segments, and the followers copy them with lost batches in the gaps.
+ *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
  * ended, compaction applies the outcome to its batches (segment/repair/lost_markers.h). But if the
  * state was rebuilt from the damaged log, and no later marker reveals the outcome, the transaction
@@ -34,8 +38,8 @@
  *          none outside their range
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
- *          next transaction would merge with it. No snapshot is saved or sent, because it would
- *          record the transaction as certainly open.
+ *          next transaction would merge with it. No snapshot is saved. One is sent only with the
+ *          damaged segments, and then records the gap, so that the follower shares the doubt.
  *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
@@ -58,6 +62,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
+#include "quorum/commit.h"
 #include "segment/repair/fill_file.h"
 
 enum { MEASURE_STEP_BYTES = 8 * MIB };
@@ -92,6 +97,7 @@ struct replica_loss {
     /* Every transaction with records in the corrupt segment has its marker below this offset; 0 if
      * that offset is not known yet. */
     int64_t markers_end;
+    int64_t offered_end; /* See loss_offered_end(). */
     uint64_t due_ns;
     /* A large restore from a backup stores its earlier batches in a temporary file. This is their
      * size. The batches in `copies` follow them. */
@@ -751,6 +757,27 @@ static bool is_loss_obsolete(const struct replica *replica)
     return !segment_damage_has_gaps(segments, loss->offset);
 }
 
+/* Offer the damaged segments to the followers, for as long as no write quorum is past them. */
+static void offer_damaged_segments(struct replica *replica, int64_t last_gap_offset)
+{
+    const struct consensus *consensus = &replica->consensus;
+    struct partition *partition = replica->partition;
+    if (consensus->role != CONSENSUS_LEADER || partition->works[WORK_APPEND]) {
+        return;
+    }
+    int64_t end = segment_log_close_at(partition->segments, last_gap_offset);
+    bool has_quorum = quorum_durable_offset(&consensus->set, consensus->matches) >= end;
+
+    replica->loss->offered_end = has_quorum || MUTANT(followers_wait_at_gap) ? 0 : end;
+}
+
+int64_t loss_offered_end(const struct replica *replica)
+{
+    const struct replica_loss *loss = replica->loss;
+
+    return loss && loss->state == LOSS_ACCEPTED ? loss->offered_end : 0;
+}
+
 /* Start to drop the accepted loss, or turn to other damage that prevents a snapshot. */
 static void accepted_step(struct replica *replica)
 {
@@ -758,8 +785,10 @@ static void accepted_step(struct replica *replica)
     const struct producers *producers = &replica->state.producers;
     const struct segment_damage_summary other = replica_damage(replica);
 
-    if (replica->state_failure == PYR_ERR_CORRUPT && other.check_offset >= 0) {
-        turn_to_damage(replica, other.check_offset); /* The state cannot be built past it. */
+    offer_damaged_segments(replica, other.last_gap_offset);
+    bool needs_whole_log = replica->state_failure == PYR_ERR_CORRUPT || loss->offered_end > 0;
+    if (needs_whole_log && other.check_offset >= 0) {
+        turn_to_damage(replica, other.check_offset); /* No build and no follower gets past it. */
     } else if (producers->gap_end > 0 && other.unmeasured_offset >= 0) { /* LOS-5 */
         turn_to_damage(replica, other.unmeasured_offset);
     } else if (!loss_is_accepted(replica) && replica_loss_holds_transactions(replica)) {

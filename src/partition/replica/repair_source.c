@@ -315,6 +315,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;
         response->may_return = !run->is_gap_final;
+        response->is_given_up = read->log.view.has_gaps && loss_offered_end(replica) > 0;
         if (response->may_return && response->wants_final_gaps) {
             note_returnable_gap(replica, response->offset);
         }

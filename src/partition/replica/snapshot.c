@@ -616,11 +616,19 @@ bool replica_may_snapshot(const struct replica *replica)
     return !replica_loss_holds_transactions(replica);
 }
 
+bool replica_may_offer_snapshot(const struct replica *replica)
+{
+    if (loss_offered_end(replica) > 0) {
+        return replica->state.is_known && !awaits_repair(replica) && !loss_may_return(replica);
+    }
+    return replica_may_snapshot(replica);
+}
+
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
 {
     const struct snapshot_options options = {.is_for_peer = is_for_peer};
     ASSERT(replica->state.is_known);
-    ASSERT(!producers_may_lack_markers(&replica->state.producers)); /* LOS-3 */
+    ASSERT(is_for_peer || !producers_may_lack_markers(&replica->state.producers)); /* LOS-3 */
 
     return partition_state_encode(&replica->state, &replica->partition->id,
                                   &replica->consensus.epochs, options, ret_count);

@@ -54,6 +54,7 @@ static void summarize_gaps(struct segment_damage_summary *sum, const struct segm
     if (sum->gap_segment_count++ == 0) {
         sum->gap_offset = damage->gap_offset;
     }
+    sum->last_gap_offset = damage->gap_offset;
     if (!damage->is_measured && sum->unmeasured_offset < 0) {
         sum->unmeasured_offset = damage->gap_offset;
     }
@@ -77,6 +78,7 @@ struct segment_damage_summary segment_damage_summarize(const struct segment_log 
 {
     struct segment_damage_summary sum = {.check_offset = -1,
                                          .gap_offset = -1,
+                                         .last_gap_offset = -1,
                                          .unmeasured_offset = -1,
                                          .returnable_offset = -1};
 

@@ -43,6 +43,7 @@ struct segment_damage {
 struct segment_damage_summary {
     int64_t check_offset;      /* The start of the first segment that needs a check. */
     int64_t gap_offset;        /* That of the first segment with lost records, or else with gaps. */
+    int64_t last_gap_offset;   /* That of the last segment with gaps. */
     int64_t unmeasured_offset; /* That of the first segment whose gaps are not measured. */
     /* That of the last segment with lost records that may return, on this replica or on a peer. */
     int64_t returnable_offset;

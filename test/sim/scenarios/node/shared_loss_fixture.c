@@ -212,14 +212,12 @@ void expect_healed(struct scene *scene, uint64_t dropped)
 
 /* -- Damage -- */
 
-void flip_in_files(struct scene *scene, int32_t number, int64_t offset, const char *suffix)
+/* Flip a bit shortly after the start of @needle, in each file on @disk with @suffix. */
+static void flip_near(struct sim_disk *disk, struct bytes needle, const char *suffix)
 {
     static uint8_t data[MIB];
-    struct sim_disk *disk = cluster_sim_disk(scene->cluster, number);
     char path[PATH_BYTES_MAX];
-    char text[16];
 
-    (void)snprintf(text, sizeof text, "record %03d", (int)offset);
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
         uint32_t file = 0;
         (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
@@ -228,11 +226,19 @@ void flip_in_files(struct scene *scene, int32_t number, int64_t offset, const ch
         }
         CHECK_INT(disk_find(disk, path, &file), 0);
         size_t count = disk_read(disk, file, 0, (struct bytes_mut){data, sizeof data});
-        const uint8_t *found = memmem(data, count, text, strlen(text));
+        const uint8_t *found = memmem(data, count, needle.data, needle.count);
         if (found) {
             CHECK(sim_disk_flip(disk, path, found - data + 20, 3));
         }
     }
+}
+
+void flip_in_files(struct scene *scene, int32_t number, int64_t offset, const char *suffix)
+{
+    char text[16];
+
+    (void)snprintf(text, sizeof text, "record %03d", (int)offset);
+    flip_near(cluster_sim_disk(scene->cluster, number), ask_text(text), suffix);
 }
 
 void flip_record(struct scene *scene, int32_t number, int64_t offset)
@@ -248,8 +254,11 @@ void flip_everywhere(struct scene *scene, int64_t offset)
     }
 }
 
-/* Flip a bit in the batch with the raw @offset, or else the next one, in @partition on @disk. */
-static void flip_batch_in(struct sim_disk *disk, struct partition *partition, int64_t offset)
+/* Flip a bit in the batch with the raw @offset, or else the next one, in @partition on @disk. Return
+ * its intact bytes, which stay valid until the next call. */
+static struct bytes flip_batch_in(struct sim_disk *disk,
+                                  struct partition *partition,
+                                  int64_t offset)
 {
     static uint8_t data[32 * KIB];
     char dir[PATH_BYTES_MAX];
@@ -264,14 +273,22 @@ static void flip_batch_in(struct sim_disk *disk, struct partition *partition, in
     while (batch_iter_try_next(&iter) && batch_offset_end(&iter.header) <= offset) {
     }
     CHECK(sim_disk_flip(disk, path, iter.data.data - data + BATCH_HEADER_BYTES - 1, 3));
+    return iter.data;
+}
+
+void flip_batch_and_wal(struct scene *scene, int32_t number, int64_t offset)
+{
+    struct sim_disk *disk = cluster_sim_disk(scene->cluster, number);
+
+    flip_near(disk, flip_batch_in(disk, replica_on(scene, number)->partition, offset), ".wal");
 }
 
 void flip_batch(struct scene *scene, uint32_t nodes, int64_t offset)
 {
     for (int32_t number = 0; number < scene->nodes; number++) {
         if ((nodes >> number & 1) != 0) {
-            flip_batch_in(cluster_sim_disk(scene->cluster, number),
-                          replica_on(scene, number)->partition, offset);
+            (void)flip_batch_in(cluster_sim_disk(scene->cluster, number),
+                                replica_on(scene, number)->partition, offset);
         }
     }
 }

@@ -81,6 +81,9 @@ void flip_everywhere(struct scene *scene, int64_t offset);
 /** Flip a bit in the batch with the raw @offset on each node in the bit mask @nodes. */
 void flip_batch(struct scene *scene, uint32_t nodes, int64_t offset);
 
+/** Flip a bit in the batch with the raw @offset, in the segments and the WAL of node @number. */
+void flip_batch_and_wal(struct scene *scene, int32_t number, int64_t offset);
+
 /** Do what `pyralog topic accept-loss` does. */
 void accept_losses(struct scene *scene);
 

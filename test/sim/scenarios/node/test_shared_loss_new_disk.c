@@ -29,6 +29,27 @@ static void lose_disk_and_record(struct scene *scene, bool has_wal_copy)
     }
 }
 
+/* Leave node 0 as the only one whose log reaches the record at RECORDS, and damage that record.
+ * It is in the last segment, whose rewrite needs a commit. */
+static void damage_longest_log(struct scene *scene)
+{
+    scene_start(scene, NODES);
+    make_leader(scene, 0);
+    stop_node(scene, 1);
+    for (int count = 0; count < 7; count++) {
+        append_record(scene);
+    }
+    wait_s(scene, 2);
+    stop_node(scene, 0);
+    cluster_sim_crash(scene->cluster, REPLACED);
+    cluster_sim_disk_replace(scene->cluster, REPLACED);
+    flip_record(scene, 0, RECORDS);
+
+    start_all(scene);
+    wait_s(scene, 30);
+    CHECK(strstr(scene->message, "the record at offset 55,"));
+}
+
 /* Check that the partition takes writes, and serves all records but the damaged one. */
 static void expect_gap(struct scene *scene)
 {
@@ -110,6 +131,28 @@ TEST(shared_loss, a_lost_disk_blocks_accepting_the_loss_only_while_its_node_is_d
     expect_gap(&scene);
     accept_losses(&scene);
     expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(shared_loss, is_accepted_although_no_follower_is_past_the_gap)
+{
+    struct scene scene;
+    damage_longest_log(&scene);
+
+    accept_losses(&scene);
+
+    expect_healed(&scene, RECORD(RECORDS));
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(shared_loss, is_filled_although_no_follower_is_past_the_gap)
+{
+    struct scene scene;
+    damage_longest_log(&scene);
+
+    fill_losses(&scene);
+
+    expect_healed(&scene, 0);
     cluster_sim_destroy(scene.cluster);
 }
 
