@@ -478,7 +478,8 @@ static void resolve_conflict(const struct replica_install *install)
 /* Ask the next replica, or give up after too many failures. */
 static void request_retry(struct replica_install *install)
 {
-    uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
+    struct replica *replica = install->replica;
+    uint32_t sources = (uint32_t)replica->consensus.peer_count + 1;
 
     install->source++;
     if (++install->failures < INSTALL_REQUESTS_PER_PEER * sources) {
@@ -486,10 +487,15 @@ static void request_retry(struct replica_install *install)
         return;
     }
     install_abandon(install);
-    if (install->is_repair) {
-        resolve_conflict(install);
-        install->replica->has_repair_failed = true;
-        repair_record_failure(install->replica);
+    if (!install->is_repair) {
+        return;
+    }
+    resolve_conflict(install);
+    if (replica->has_copy_conflict && install->preferred == QUORUM_NO_MEMBER) {
+        replica->repair_ns = 0; /* A copy from a single source avoids the conflict. */
+    } else {
+        replica->has_repair_failed = true;
+        repair_record_failure(replica);
     }
 }
 
