@@ -2,6 +2,67 @@
 #include "partition/replica/copy_conflict.h"
 
 #include "partition/replica/internal.h"
+#include "record/marker.h"
+
+/* Return whether the batches in @msg cover all offsets of its range, so that it lacks no marker. */
+static bool is_dense(const struct peer_msg *msg)
+{
+    int64_t next = msg->message.as.repair.offset;
+
+    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
+        bool is_empty = iter.header.record_count == 0 && !batch_is_control(&iter.header);
+        /* A placeholder also covers the internal entries before it. */
+        int64_t first = iter.header.base_offset - MAX(batch_internal_count(iter.data.data) - 1, 0);
+        if (first > next || is_empty) {
+            return false;
+        }
+        next = batch_offset_end(&iter.header);
+    }
+    return next >= msg->message.as.repair.offset_end;
+}
+
+static bool is_from_txn_source(const struct copy_conflict *conflict, const struct peer_msg *msg)
+{
+    return node_id_equal(conflict->txn_source, msg->envelope.from.node) &&
+           conflict->txn_rewrite_id == msg->message.as.repair.rewrite_id;
+}
+
+bool copy_conflict_may_lack_marker(const struct copy_conflict *conflict, const struct peer_msg *msg)
+{
+    if (!msg->message.as.repair.is_compacted || conflict->txn_source.value == 0 || is_dense(msg)) {
+        return false;
+    }
+    return conflict->has_mixed_txns || !is_from_txn_source(conflict, msg);
+}
+
+static void note_txn_source(struct copy_conflict *conflict,
+                            int32_t peer,
+                            const struct peer_msg *msg)
+{
+    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
+        struct marker marker;
+        bool is_marker = marker_read(iter.data, &iter.header, &marker);
+        if (is_marker && marker.stable.raw >= conflict->txn_end) {
+            /* All copied transactions have ended. */
+            conflict->txn_source = (struct node_id){0};
+            conflict->has_mixed_txns = false;
+            conflict->txn_sources = 0;
+        }
+        if (is_marker || !batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
+            continue;
+        }
+        conflict->txn_end = batch_offset_end(&iter.header);
+        if (peer != QUORUM_NO_MEMBER) {
+            conflict->txn_sources |= UINT32_C(1) << peer;
+        }
+        if (conflict->txn_source.value == 0) {
+            conflict->txn_source = msg->envelope.from.node;
+            conflict->txn_rewrite_id = msg->message.as.repair.rewrite_id;
+        } else if (!is_from_txn_source(conflict, msg)) {
+            conflict->has_mixed_txns = true;
+        }
+    }
+}
 
 void copy_conflict_on_accept(struct copy_conflict *conflict,
                              const struct replica *replica,
@@ -10,6 +71,7 @@ void copy_conflict_on_accept(struct copy_conflict *conflict,
     const struct consensus_repair *response = &msg->message.as.repair;
     int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
 
+    note_txn_source(conflict, peer, msg);
     if (peer == QUORUM_NO_MEMBER) {
         return;
     }

@@ -29,11 +29,25 @@ struct copy_conflict {
         int64_t cleaned_to;
     } sources[CONSENSUS_PEERS_MAX];
 
+    /* The first node that has supplied batches of transactions that may still be open, or 0.
+     * `has_mixed_txns` is set once a second source has supplied some too. A node that has rewritten
+     * a segment since counts as another source. */
+    struct node_id txn_source;
+    uint64_t txn_rewrite_id;
+    bool has_mixed_txns;
+    int64_t txn_end; /* The end of the last such batch. */
+
     uint32_t txn_sources; /* They have supplied batches of transactions that may still be open. */
     uint32_t refused;     /* They have the next batch, but it does not fit. */
     int32_t refused_peer; /* One of those, if possible the local replica. */
     uint32_t obstacles;   /* They have supplied the batches that `refused_peer` does not fit. */
 };
+
+/** Return whether accepting the compacted batches in @msg could leave a transaction without its
+ * marker. The sender's compaction may have removed a marker, although this replica has already
+ * copied that transaction's batches from a different replica. */
+bool copy_conflict_may_lack_marker(const struct copy_conflict *conflict,
+                                   const struct peer_msg *msg);
 
 /** Note that the copy has taken the batches in @msg. */
 void copy_conflict_on_accept(struct copy_conflict *conflict,

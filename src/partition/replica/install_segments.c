@@ -43,7 +43,6 @@
 #include "partition/log/internal.h"
 #include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
-#include "record/marker.h"
 #include "segment/repair/gap.h"
 #include "segment/repair/install.h"
 #include "segment/repair/reconstruct.h"
@@ -94,13 +93,6 @@ struct replica_install {
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
-    /* The first node that has supplied batches of transactions that may still be open, or 0.
-     * `has_mixed_txns` is set once a second source has supplied some too. A node that has rewritten
-     * a segment since counts as another source. */
-    struct node_id txn_source;
-    uint64_t txn_rewrite_id;
-    bool has_mixed_txns;
-    int64_t txn_end;  /* The end of the last such batch. */
     uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
     /* Each replica in `lacking` has reported where its corrupt range ends. This is the lowest of
      * those ends, from which the copy can continue. */
@@ -499,70 +491,6 @@ static void request_retry(struct replica_install *install)
     }
 }
 
-/* Return whether the batches in @msg cover all offsets of its range, so that it lacks no marker. */
-static bool is_dense(const struct peer_msg *msg)
-{
-    int64_t next = msg->message.as.repair.offset;
-
-    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
-        bool is_empty = iter.header.record_count == 0 && !batch_is_control(&iter.header);
-        /* A placeholder also covers the internal entries before it. */
-        int64_t first = iter.header.base_offset - MAX(batch_internal_count(iter.data.data) - 1, 0);
-        if (first > next || is_empty) {
-            return false;
-        }
-        next = batch_offset_end(&iter.header);
-    }
-    return next >= msg->message.as.repair.offset_end;
-}
-
-static bool is_from_txn_source(const struct replica_install *install, const struct peer_msg *msg)
-{
-    return node_id_equal(install->txn_source, msg->envelope.from.node) &&
-           install->txn_rewrite_id == msg->message.as.repair.rewrite_id;
-}
-
-/* Return whether accepting the compacted batches in @msg could leave a transaction without its
- * marker. The sender's compaction may have removed a marker, although this replica has already
- * copied that transaction's batches from a different replica. */
-static bool may_lack_staged_marker(const struct replica_install *install,
-                                   const struct peer_msg *msg)
-{
-    if (!msg->message.as.repair.is_compacted || install->txn_source.value == 0 || is_dense(msg)) {
-        return false;
-    }
-    return install->has_mixed_txns || !is_from_txn_source(install, msg);
-}
-
-static void note_txn_source(struct replica_install *install, const struct peer_msg *msg)
-{
-    int32_t peer = consensus_find_member(&install->replica->consensus, &msg->envelope.from);
-
-    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
-        struct marker marker;
-        bool is_marker = marker_read(iter.data, &iter.header, &marker);
-        if (is_marker && marker.stable.raw >= install->txn_end) {
-            /* All copied transactions have ended. */
-            install->txn_source = (struct node_id){0};
-            install->has_mixed_txns = false;
-            install->conflict.txn_sources = 0;
-        }
-        if (is_marker || !batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
-            continue;
-        }
-        install->txn_end = batch_offset_end(&iter.header);
-        if (peer != QUORUM_NO_MEMBER) {
-            install->conflict.txn_sources |= UINT32_C(1) << peer;
-        }
-        if (install->txn_source.value == 0) {
-            install->txn_source = msg->envelope.from.node;
-            install->txn_rewrite_id = msg->message.as.repair.rewrite_id;
-        } else if (!is_from_txn_source(install, msg)) {
-            install->has_mixed_txns = true;
-        }
-    }
-}
-
 /* Return whether @install is copying segments in order to repair corruption, and the local segment
  * at @offset is only a placeholder for files that were lost. */
 static bool repairs_lost_segment(const struct replica_install *install, int64_t offset)
@@ -675,7 +603,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
-    bool may_lack_marker = may_lack_staged_marker(install, msg); /* LOS-2 */
+    bool may_lack_marker = copy_conflict_may_lack_marker(&install->conflict, msg); /* LOS-2 */
     if (!is_complete || may_lack_marker) {
         copy_conflict_on_refusal(&install->conflict, replica, msg, may_lack_marker);
     }
@@ -696,7 +624,6 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         }
     }
     manifest->cleaned_to = cleaned_to;
-    note_txn_source(install, msg);
     copy_conflict_on_accept(&install->conflict, replica, msg);
     install->gap_offset = -1;
     install->internal_count = response->internal_count;
