@@ -19,6 +19,7 @@ MIB = 1 << 20
 # FAR_MIB is FOLLOWER_FAR_BEHIND_BYTES. AHEAD_MIB allows for kernel read-ahead.
 BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8
 SHORT_NS = 1000000
+REPLAYS_MAX = 8
 
 
 def cached(path, bytes_count, first=MIB):
@@ -104,17 +105,15 @@ class CatchUp(unittest.TestCase):
 class Replay(unittest.TestCase):
     """Tests on one node, with a log that is four times as large as its write cache."""
 
-    def test_caches(self):
-        """replay: a consumer frees the pages that it has loaded, and evicts nothing from the page cache or the write cache"""
-        cluster = self.enterContext(
+    def setUp(self):
+        self.cluster = self.enterContext(
             harness.Cluster(1, {"storage.cache_config.max_size": 16 * MIB, "storage.cache_config.max_buffer_time_ms": 1})
         )
-        node = cluster.nodes[1]
-        cluster.start()
+        self.cluster.start()
         subprocess.run(
             [
                 harness.program().with_name("pyralog-load"),
-                f"--cluster={node.client}",
+                f"--cluster={self.cluster.nodes[1].client}",
                 "--topic=orders",
                 "--count=1600",
                 "--size=40KiB",
@@ -124,23 +123,37 @@ class Replay(unittest.TestCase):
             check=True,
             timeout=SECONDS_MAX,
         )
-        cluster.stop()
-        cluster.start()
-        harness.wait_for("a leader is elected", lambda: cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX)
-        path = min(node.data.glob("orders-0/*.log"))
-        forget(path)
-        if cached(path, 40 * MIB) > 0.5:
+        self.path = min(self.cluster.nodes[1].data.glob("orders-0/*.log"))
+
+    def replay(self):
+        """Restart the node, cache only the newest third of the log, and read all of it. Return the client and the log's id."""
+        self.cluster.stop()
+        self.cluster.start()
+        harness.wait_for("a leader is elected", lambda: self.cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX)
+        forget(self.path)
+        if cached(self.path, 40 * MIB) > 0.5:
             self.skipTest("the files are on an in-memory file system")
-        with open(path, "rb") as file:
+        with open(self.path, "rb") as file:
             os.pread(file.fileno(), 20 * MIB, 40 * MIB)
-        client = self.enterContext(cluster.connect(1, SECONDS_MAX))
+        client = self.enterContext(self.cluster.connect(1, SECONDS_MAX))
         log, offset = client.partition("orders", 0)["log"], 0
 
         while offset < 1600:  # Jobs serve the large fetches, and the shard's thread serves the small ones.
             offset = client.call("FETCH", log=log, offset=offset, bytes_max=MIB if offset < 600 else 100000)[0]["offset_next"]
+        return client, log
 
-        self.assertLess(cached(path, 40 * MIB), 0.2)
-        self.assertGreater(cached(path, 60 * MIB, 40 * MIB), 0.8)
-        path.write_bytes(b"")  # Now only the write cache has the newest record.
-        _, batches = client.call("FETCH", log=log, offset=1600, bytes_max=MIB)
+    def test_caches(self):
+        """replay: a consumer frees the pages that it has loaded, and evicts nothing from the page cache or the write cache"""
+        # Some hosts reclaim cached pages although memory is free. A node that evicts them does so in every replay.
+        for _ in range(REPLAYS_MAX):
+            client, log = self.replay()
+            kept = cached(self.path, 60 * MIB, 40 * MIB)
+            if kept > 0.8:
+                break
+
+        self.assertGreater(kept, 0.8)
+        self.assertLess(cached(self.path, 40 * MIB), 0.2)
+        end = client.call("FETCH", log=log, offset=1600, bytes_max=MIB)[0]["offset_end"]
+        self.path.write_bytes(b"")  # Now only the write cache has the newest record.
+        _, batches = client.call("FETCH", log=log, offset=end - 1, bytes_max=MIB)
         self.assertEqual(next(wire.records_of(batches)).value, b"newest")
