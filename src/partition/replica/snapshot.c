@@ -25,6 +25,7 @@
  * (lost_batch.h). Such a snapshot counts as missing.
  */
 #include "partition/log/internal.h"
+#include "partition/log/offsets.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
@@ -403,8 +404,15 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
     }
     /* If a file is truncated, its last block can still come back from memory. */
     segment_recreate_request(replica->partition->segments);
-    partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);
-    return apply_log(replica, gap->offset_end);
+
+    /* Consumers get the batches that the write cache still has, so the state must have them too. */
+    struct offset_pair end = {gap->offset_end, gap->record_end};
+    int64_t cached = cache_first(&replica->partition->cached);
+    if (cached > replica->state.conditions.offset_end && cached < end.raw) {
+        end = (struct offset_pair){cached, partition_record_offset(replica->partition, cached)};
+    }
+    partition_state_skip(&replica->state, end.raw, end.raw - end.record.value);
+    return apply_log(replica, end.raw);
 }
 
 /* Continue to rebuild the replica's state with the snapshot or the batches that the last background
