@@ -120,7 +120,8 @@ int32_t copy_conflict_leader(const struct replica *replica)
     const struct consensus *consensus = &replica->consensus;
 
     bool is_peer = consensus->leader >= 0 && consensus->leader < consensus->peer_count;
-    return is_peer ? consensus->leader : QUORUM_NO_MEMBER;
+    return is_peer && !replica->damage_queue.wants_final_gaps ? consensus->leader
+                                                              : QUORUM_NO_MEMBER;
 }
 
 void copy_conflict_exclude(const struct copy_conflict *conflict,

@@ -15,7 +15,8 @@
  * exclusion ends when the peer restarts or rewrites a segment, or when no damage is left.
  *
  * Only the leader drops a loss. So a follower never excludes its leader, and instead repeats the
- * first step with it, until the leader's own repair has ended.
+ * first step with it, until the leader's own repair has ended. The exception is a copy that the
+ * leader is waiting for, because it makes gaps final (LOS-6).
  */
 #pragma once
 
@@ -60,7 +61,8 @@ void copy_conflict_on_refusal(struct copy_conflict *conflict,
                               const struct peer_msg *msg,
                               bool may_lack_marker);
 
-/** Return the leader among the peers, if @replica is a follower. Otherwise QUORUM_NO_MEMBER. */
+/** Return the leader among the peers, if @replica must not exclude it. Otherwise return
+ * QUORUM_NO_MEMBER. */
 int32_t copy_conflict_leader(const struct replica *replica);
 
 /** Exclude peers after a second @conflict, at @offset, of a copy that ends at @offset_end. */
