@@ -176,7 +176,8 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
      * answer, it would wait for a deleted batch forever. A build may still yield a snapshot. */
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
-    bool may_skip = wanted->is_copy || msg->message.config_end == QUORUM_END_UNKNOWN;
+    bool may_skip = wanted->is_copy || wanted->offset_end <= first.offset ||
+                    msg->message.config_end == QUORUM_END_UNKNOWN;
     if (may_skip && wanted->offset < first.offset && !wants_snapshot && !replica->build) {
         send_missing_before(replica, msg, first);
         return;
