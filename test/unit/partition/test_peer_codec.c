@@ -24,10 +24,22 @@ static const struct consensus_message messages[KINDS] = {
         {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}, {58, true}}},
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37, 38}},
     [CONSENSUS_REPAIR] =
-        {.as.repair = {43, 44, false, true, true, false, false, 0, 0, 0, 0, 0, 0, {0}}},
-    [CONSENSUS_REPAIR_RESPONSE] =
-        {.as.repair =
-             {45, 46, true, false, false, true, true, 54, 55, 56, 1, 65, 57, {59, 60, 61, 62, 64}}},
+        {.as.repair = {43, 44, false, true, true, false, false, false, 0, 0, 0, 0, 0, 0, {0}}},
+    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45,
+                                                 46,
+                                                 true,
+                                                 false,
+                                                 false,
+                                                 true,
+                                                 true,
+                                                 true,
+                                                 54,
+                                                 55,
+                                                 56,
+                                                 1,
+                                                 65,
+                                                 57,
+                                                 {59, 60, 61, 62, 64}}},
 };
 
 static const struct consensus_envelope envelope = {.log = {{1, 2}},
