@@ -236,10 +236,13 @@ static void repair_on_missing(struct replica *replica, const struct peer_msg *ms
     }
 
     bool has_more = repair->lacking_end < repair->place.after.offset;
+    bool is_deleted = repair->place.after.offset <= repair_needed_start(replica);
     if ((uint32_t)__builtin_popcount(repair->lacking) < repair->holder_count) {
         repair_request(replica);
     } else if (wants_snapshot) {
         repair_forgo_snapshot(replica);
+    } else if (is_deleted && !replica->is_config_unknown) {
+        repair_give_up(replica); /* A copy of the segments leaves the range out. */
     } else if (has_more && repair_is_probe(repair)) {
         /* No replica has this batch, but a peer may have a later part of the range. */
         repair->place.before.offset = repair->lacking_end;
