@@ -262,6 +262,9 @@ static void take_batches(struct replica *replica, const struct peer_msg *msg)
 
     bool fits = end <= repair->place.after.offset &&
                 msg->batches.count <= repair->space.count - repair->count;
+    if (!fits) {
+        repair->must_replace = true; /* If no peer's batches fit, the local index is wrong. */
+    }
     if (!fits || msg->batches.count == 0) {
         return;
     }
