@@ -286,9 +286,24 @@ static void respond_to_committed(struct coordinator_host *host)
     }
 }
 
+/* Build the state again if the log may have dropped the markers of its open transactions. The next
+ * marker of their producers would otherwise commit them. */
+static void forget_lost_markers(struct coordinator_host *host)
+{
+    uint64_t generation = replica_loss_generation(host->hosted->replica);
+
+    if (host->kind->has_markers && host->loss_generation != generation &&
+        !host->applier.is_reading) {
+        host->loss_generation = generation;
+        host->applier.cursor = (struct cache_cursor){0};
+        reset_state(host, 0);
+    }
+}
+
 bool coordinator_host_poll(struct coordinator_host *host)
 {
     if (!host->has_failed) {
+        forget_lost_markers(host);
         applier_step(&host->applier);
     }
     if (host->has_failed) {

@@ -29,6 +29,7 @@ struct coordinator_kind {
     const char *error_event; /* Logged if the topic cannot be applied. */
     const char *not_leader;  /* The messages of STATUS_NOT_LEADER and STATUS_BUSY. */
     const char *not_ready;
+    bool has_markers; /* The topic takes part in transactions. */
 
     /** Initialize the zeroed coordinator. `close` is called even if this fails. */
     enum pyr_err (*open)(struct coordinator_host *host, struct pyr_error *reterr);
@@ -72,8 +73,9 @@ struct coordinator_host {
     const struct coordinator_kind *kind;
     struct hosted_partition *hosted;
     struct applier applier;
-    uint64_t applied_turn; /* The last event loop iteration that applied batches. */
-    bool has_failed;       /* The log could not be applied, so all requests fail. */
+    uint64_t applied_turn;    /* The last event loop iteration that applied batches. */
+    uint64_t loss_generation; /* That of the replica when the state was last reset. */
+    bool has_failed;          /* The log could not be applied, so all requests fail. */
     enum coordinator_state state;
     int32_t epoch;     /* The epoch in which the replica leads; 0 while it follows. */
     uint64_t since_ns; /* When this node first saw that it leads in that epoch. */

@@ -168,7 +168,7 @@ TEST(replica_compaction, repairs_a_copied_segment_that_is_lost_before_the_next_c
 
     CHECK(node->log->has_install_file);
     CHECK_INT(node->log->offset_end, end);
-    TICK_UNTIL(replica_counts(node->replica)->repair_installs == 1);
+    TICK_UNTIL(replica_counts(node->replica)->installs == 1);
     check_replicas(&keys);
     trio_deinit();
 }

@@ -254,7 +254,7 @@ TEST(replica_copy, builds_the_state_from_copied_segments)
     segment_log_path(path, "/data/replica-0", base);
     CHECK(sim_disk_flip(node->disk, path, 1000, 0));
     partition_report_damage(node->log, base);
-    TICK_UNTIL(node->replica->counts.repair_installs > 0);
+    TICK_UNTIL(node->replica->counts.installs > 0);
     trio_stop_all();
 
     for (int number = 0; number < REPLICAS; number++) {

@@ -80,10 +80,10 @@ static void await_repair(int number)
 {
     const struct replica *replica = trio.nodes[number].replica;
 
-    for (int turn = 0; turn < 10 * LONG_TICKS && replica->counts.repair_installs == 0; turn++) {
+    for (int turn = 0; turn < 10 * LONG_TICKS && replica->counts.installs == 0; turn++) {
         trio_tick();
     }
-    CHECK_INT(replica->counts.repair_installs, 1);
+    CHECK_INT(replica->counts.installs, 1);
 }
 
 TEST(replica_lost_tail, recovers_newest_segment_from_leader)
@@ -125,7 +125,7 @@ TEST(replica_lost_tail, recovers_newest_segment_from_its_own_wal)
 
     CHECK_INT(checksum_records(one), checksum_records(leader));
     trio_await_sync();
-    CHECK_INT(trio.nodes[one].replica->counts.repair_installs, 0);
+    CHECK_INT(trio.nodes[one].replica->counts.installs, 0);
     trio_deinit();
 }
 

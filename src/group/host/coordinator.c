@@ -402,6 +402,7 @@ static void respond_to_group_op(struct coordinator_host *host, struct op *op)
 const struct coordinator_kind group_coordinator = {
     .subject = "consumer groups",
     .error_event = "groups_unreadable",
+    .has_markers = true,
     .not_leader = "this node is not the group's coordinator",
     .not_ready = "the group's coordinator is not ready",
     .open = open_groups,

@@ -173,9 +173,8 @@ static enum pyr_err run_state(struct replica_install *install)
         return PYR_OK;
     }
     if (install->state == INSTALL_COMMITTING) {
-        if (install->is_repair) {
-            TRY(remove_table_snapshot(install));
-        } else { /* CMP-4 */
+        TRY(remove_table_snapshot(install));
+        if (!install->is_repair) { /* CMP-4 */
             TRY(state_file_write(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
         }
         return segment_install_commit(&install->files);
@@ -772,9 +771,6 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     TRY(io_task_result(&install->task, reterr));
     install->state = INSTALL_APPLIED;
     replica->counts.installs++;
-    if (install->is_repair) {
-        replica->counts.repair_installs++;
-    }
     if (install->is_repair && replica->snapshot_offset < manifest->end.offset) {
         replica->forgoes_snapshot = true;
         replica->has_closed_gap = true;

@@ -319,6 +319,11 @@ int64_t replica_last_loss_ms(const struct replica *replica)
     return replica->partition->loss_ms;
 }
 
+uint64_t replica_loss_generation(const struct replica *replica)
+{
+    return replica->counts.losses + replica->counts.installs;
+}
+
 void replica_forget_loss(struct replica *replica)
 {
     if (replica->partition->loss_ms != 0) {

@@ -140,10 +140,7 @@ struct replica_counts {
     uint64_t exclusions;
     struct node_id last_excluded;
     uint64_t gap_closures; /* Times that a segment has ceased to have gaps, for whatever reason. */
-    /* Times that corrupt segments were replaced with copies from peers. These also count in
-     * `installs`. */
-    uint64_t repair_installs;
-    uint64_t appends; /* Replication messages from a leader whose batches were appended. */
+    uint64_t appends;      /* Replication messages from a leader whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
@@ -676,6 +673,11 @@ const struct partition_state *replica_partition_state(const struct replica *repl
 
 /** Return the counters of @replica. */
 const struct replica_counts *replica_counts(const struct replica *replica);
+
+/** Return a number that changes whenever the log may have dropped a gap, here or on the replica
+ * that it was copied from. Records and transaction markers then vanish without notice, so a reader
+ * that holds values or open transactions must start over. */
+uint64_t replica_loss_generation(const struct replica *replica);
 
 /** Return the offset up to which the log of @replica may be compacted now, or 0 if @replica is
  * NULL. The result is at most @wanted, which must be committed. Call this only when about to

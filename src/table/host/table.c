@@ -612,11 +612,10 @@ static void update_readable_from(struct table_host *table)
 /* Build the table again after its log has dropped damaged records, which may hold its values. */
 static void forget_lost_records(struct table_host *table)
 {
-    const struct replica_counts *counts = replica_counts(table->hosted->replica);
-    uint64_t losses = counts->losses + counts->repair_installs; /* A follower copies the loss. */
+    uint64_t generation = replica_loss_generation(table->hosted->replica);
 
-    if (table->losses != losses && !table->applier.is_reading) {
-        table->losses = losses;
+    if (table->loss_generation != generation && !table->applier.is_reading) {
+        table->loss_generation = generation;
         engine_destroy(table);
     }
 }

@@ -112,7 +112,7 @@ struct table_host {
      * raw offset, so reads wait until then. */
     int64_t readable_from;
     uint64_t installs; /* The replica's count of segment copies when that offset was found. */
-    uint64_t losses;   /* The replica's count of accepted losses when the engine was created. */
+    uint64_t loss_generation; /* That of the replica when the engine was created. */
     /* Neither a snapshot nor a compacted log shows when its transactions committed. A table that
      * was built from one is consistent from this raw offset on, and knows which keys have changed
      * only since `history_version`. */

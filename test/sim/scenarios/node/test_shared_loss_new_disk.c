@@ -272,7 +272,7 @@ TEST(shared_loss, is_accepted_only_when_the_gap_is_final_on_every_replica)
     }
 
     for (int32_t number = 0; number < NODES; number++) {
-        CHECK(replica_counts(replica_on(&scene, number))->repair_installs > 0);
+        CHECK(replica_counts(replica_on(&scene, number))->installs > 0);
     }
     accept_losses(&scene);
     expect_healed(&scene, RECORD(ON_SECOND_BLOCK));
