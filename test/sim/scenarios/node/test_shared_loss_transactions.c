@@ -21,8 +21,10 @@ static void call_kafka(struct txn_client *client, const struct sim_txn_request *
     }
 }
 
-/* Write one record in a new transaction of @id, and return the request that aborts it. */
-static struct sim_txn_request open_transaction(struct txn_client *client, const char *id)
+/* Write one record with @key in a new transaction of @id, and return the request that aborts it. */
+static struct sim_txn_request open_transaction(struct txn_client *client,
+                                               const char *id,
+                                               uint32_t key)
 {
     struct sim_txn_request request = {.api = KAFKA_API_InitProducerId,
                                       .id = id,
@@ -31,7 +33,7 @@ static struct sim_txn_request open_transaction(struct txn_client *client, const 
                                       .is_v2 = true,
                                       .timeout_ms = 600000,
                                       .record_count = 1,
-                                      .records = {{.number = 1}}};
+                                      .records = {{.number = 1, .key = key}}};
 
     call_kafka(client, &request);
     request.producer = client->response.producer;
@@ -98,7 +100,7 @@ static void check_abort_after_rebuild(uint64_t delay_s)
     int64_t offsets[3];
     for (size_t index = 0; index < COUNT_OF(offsets); index++) {
         if (index > 0) {
-            aborts[index - 1] = open_transaction(&client, index == 1 ? "a" : "b");
+            aborts[index - 1] = open_transaction(&client, index == 1 ? "a" : "b", 0);
         } else {
             call_kafka(&client, &plain);
         }
@@ -146,27 +148,36 @@ TEST(shared_loss, a_transaction_whose_batch_comes_back_from_a_peer_can_be_aborte
     check_abort_after_rebuild(30);
 }
 
-/* Leave node 0 as the only one whose log reaches the marker of an aborted transaction. Damage that
- * marker, and delete the snapshot that knows of it. */
-static void damage_only_marker(struct scene *scene, struct txn_client *client)
+/* Let node @number have the batch of a transaction, but stop it before the abort. Return the raw
+ * offset of the marker, which is then in the other nodes' segments. */
+static int64_t abort_without_node(struct scene *scene, struct txn_client *client, int32_t number)
 {
     const struct sim_txn_request padding = {.api = KAFKA_API_Produce,
                                             .producer = -1,
                                             .epoch = -1,
                                             .sequence = -1,
                                             .record_count = 1,
+                                            .records = {{.key = 1}},
                                             .padding_bytes = SIM_TXN_PADDING_MAX};
-    const struct sim_txn_request abort = open_transaction(client, "a");
+    const struct sim_txn_request abort = open_transaction(client, "a", 0);
 
-    make_leader(scene, 0);
-    stop_node(scene, 1);
+    wait_s(scene, 2);
+    stop_node(scene, number);
     call_kafka(client, &abort);
     wait_s(scene, 2);
-    int64_t marker_offset = replica_on(scene, 0)->state.transactional_end - 1;
+    int64_t marker_offset = replica_on(scene, await_leader(scene))->state.transactional_end - 1;
     call_kafka(client, &padding);
     wait_s(scene, 2);
-    damage_fixture_checkpoint(&(struct damage_fixture){.cluster = scene->cluster, .nodes = 1});
-    flip_batch_and_wal(scene, 0, marker_offset);
+    damage_fixture_checkpoint(&(struct damage_fixture){.cluster = scene->cluster, .nodes = NODES});
+    return marker_offset;
+}
+
+/* Leave node 0 as the only one whose log reaches the marker of an aborted transaction. Damage that
+ * marker, and delete the snapshot that knows of it. */
+static void damage_only_marker(struct scene *scene, struct txn_client *client)
+{
+    make_leader(scene, 0);
+    flip_batch_and_wal(scene, 0, abort_without_node(scene, client, 1));
 
     cluster_sim_crash(scene->cluster, 0);
     cluster_sim_crash(scene->cluster, 2);
@@ -250,7 +261,7 @@ static void damage_compacted_replicas(struct scene *scene, struct txn_client *cl
     produce_key(client, KEY_DAMAGED, false);
     int64_t damaged = replica_on(scene, await_leader(scene))->partition->offset_end - 1;
     produce_key(client, KEY_DELETED, false);
-    const struct sim_txn_request abort = open_transaction(client, "a");
+    const struct sim_txn_request abort = open_transaction(client, "a", 0);
     wait_s(scene, 2);
     stop_node(scene, LAGGING_NODE);
     call_kafka(client, &abort);
@@ -316,4 +327,59 @@ TEST(shared_loss, a_lagging_replica_supplies_only_what_the_compacted_ones_lack)
 TEST(shared_loss, records_that_cannot_be_combined_with_a_purged_range_can_be_given_up)
 {
     check_lagging_copy(true);
+}
+
+/* Return a bit mask of the keys in the leader's table. */
+static uint64_t scan_keys(struct scene *scene, struct txn_client *client)
+{
+    const struct wire_message scan = {
+        .kind = WIRE_TABLE_SCAN,
+        .as.table_scan.query = {.log = scene->log, .timeout_ms = 5000}};
+    const struct wire_message response = ask_leader(scene, scan);
+    uint64_t keys = 0;
+
+    CHECK_INT(response.as.table_entries.error, PYR_OK);
+    txn_client_take_rows(&client->response, &response.as.table_entries);
+    for (uint32_t index = 0; index < client->response.record_count; index++) {
+        keys |= RECORD(client->response.records[index].key);
+    }
+    return keys;
+}
+
+/* LOS-2 */
+TEST(shared_loss, a_lagging_table_forgets_a_transaction_whose_marker_was_dropped)
+{
+    const struct sim_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                          .table = SIM_TABLE_ON};
+    struct scene scene;
+    scene_start(&scene, NODES);
+    struct txn_client client = {.cluster = scene.cluster, .nodes = NODES, .prng = prng_of(1, 0)};
+    struct wire_message create = txn_client_create_request(SIM_TXN_LEFT, settings);
+    sim_put_settings(&create, settings); /* That topic is normally no table. */
+    CHECK_INT(ask_topic_change(scene.cluster, NODES, &create), PYR_OK);
+    CHECK_INT(ask_create(scene.cluster, NODES, TXN_TOPIC, 2), PYR_OK);
+    wait_s(&scene, 2);
+    scene.log = txn_client_log_at(scene.cluster, 0, SIM_TXN_LEFT);
+    int64_t marker_offset = abort_without_node(&scene, &client, LAGGING_NODE);
+    for (int32_t number = 0; number < LAGGING_NODE; number++) {
+        flip_batch_and_wal(&scene, number, marker_offset);
+        partition_drop_cache(replica_on(&scene, number)->partition);
+    }
+    cluster_sim_start(scene.cluster, LAGGING_NODE);
+    wait_s(&scene, 40);
+    accept_losses(&scene);
+    wait_s(&scene, 40);
+
+    struct sim_txn_request commit = open_transaction(&client, "a", 2);
+    commit.is_commit = true;
+    call_kafka(&client, &commit);
+    produce_key(&client, 1, true); /* Delete the padding. */
+    wait_s(&scene, 2);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        make_leader(&scene, number);
+        CHECK_INT(scan_keys(&scene, &client), RECORD(2));
+    }
+    txn_client_deinit(&client);
+    cluster_sim_destroy(scene.cluster);
 }
