@@ -196,6 +196,30 @@ class Loss(unittest.TestCase):
         self.cluster.health.follow_advice()
 
     @harness.nightly
+    @harness.nightly
+    def test_gap_in_longest_log(self):
+        """loss: a gap in the only log that reaches it can be accepted as why advises, and the other replicas then catch up"""
+        self.succeed("topic", "create", "orders")
+        self.succeed("produce", "orders", lines="before\n")
+        self.wait_healthy()
+        self.cluster.stop(2)
+        self.succeed("produce", "orders", lines="DAMAGED RECORD\n")
+        self.succeed("produce", "orders", lines="x" * 9000 + "\n")  # The checkpoint has a copy of the last block.
+        self.cluster.stop(1, 3)
+        shutil.rmtree(self.cluster.nodes[3].data)
+        for pattern in ("orders-0/*.log", "wal/**/*.wal"):
+            for path in self.cluster.nodes[1].data.glob(pattern):
+                path.write_bytes(path.read_bytes().replace(b"DAMAGED RECORD", b"damaged record"))
+        self.cluster.launch()
+        self.wait_why("pyralog topic accept-loss")
+
+        said = self.succeed("topic", "accept-loss", "orders")
+
+        self.assertIn("dropping the damaged record at offset 1", said)
+        self.succeed("produce", "orders", lines="after\n")
+        self.assertEqual(self.succeed("consume", "orders").split(), ["before", "x" * 9000, "after"])
+        self.wait_healthy()
+
     def test_two_disks(self):
         """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
         self.succeed("topic", "create", "orders")
