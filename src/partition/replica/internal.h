@@ -774,6 +774,9 @@ void damage_queue_postpone(struct replica *replica);
  * attempt. */
 void damage_queue_next(struct replica *replica);
 
+/** Take over the damage that is known when @replica opens. */
+void damage_queue_init(struct replica *replica);
+
 /** If @replica is not repairing anything and more damage is queued, select the next damaged
  * offset. */
 void damage_queue_step(struct replica *replica);

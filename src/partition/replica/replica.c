@@ -252,10 +252,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     replica->timer =
         (struct io_timer){.fire = timer_fire, .ctx = replica, .deadline_ns = IO_TIME_NEVER};
     replica->start_retry_ns = UINT64_MAX;
-    replica->damage = partition->damage_offset;
-    if (replica->damage >= 0) {
-        replica->damage_queue.check = LOG_CHECK_WANTED;
-    }
+    damage_queue_init(replica);
     core_init(replica, rows);
     config_history_init(&replica->membership, io);
     partition_state_init(&replica->state, io);
