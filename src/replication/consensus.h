@@ -564,6 +564,9 @@ bool consensus_has_made_up_loss(const struct consensus *consensus);
  * finish crash recovery. */
 uint32_t consensus_awaited_voters(const struct consensus *consensus);
 
+/** Like consensus_awaited_voters(), for a replica that has lost WAL entries. */
+uint32_t consensus_rollback_awaited_voters(const struct consensus *consensus);
+
 /** Return the offset up to which a write quorum has the leader's log, at least in memory, or
  * QUORUM_END_UNKNOWN. If acknowledging before fsync is enabled, the leader may acknowledge appends
  * of its own epoch up to there. */

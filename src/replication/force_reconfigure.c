@@ -28,7 +28,7 @@
  * the voters came back they could elect a second leader. So this happens only on an explicit
  * request. If the remaining voters form a quorum anyway, the request is rejected, with one
  * exception: after a crash, a replica may be waiting for the lost voters to report where their logs
- * end (recovering.c). The request then makes it stop waiting for them, and changes no quorum.
+ * end (recovering.c, rollback_check.c). The request then makes it stop waiting for them, and changes no quorum.
  *
  * If A was offline, it may have missed the addition of a voter D, and wrongly appear to be the only
  * survivor. Electing A would then lose records that D still has. So if A has received a vote
@@ -367,8 +367,9 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
         consensus->number != QUORUM_NO_MEMBER && quorum_set_exclude_voters(&set, lost | before);
     struct node_id rival = find_rival(consensus, request);
     bool has_rival = are_needed && rival.value > 0;
-    bool is_enough =
-        recovering_exclude_voters(consensus, lost) || (lost != 0 && (lost & ~before) == 0);
+    bool was_check_blocked = !are_needed && rollback_check_exclude_voters(consensus, lost);
+    bool is_enough = recovering_exclude_voters(consensus, lost) || was_check_blocked ||
+                     (lost != 0 && (lost & ~before) == 0);
     if (are_needed && !has_rival) {
         consensus->forced.is_declared = true;
         exclude_voters(consensus, lost | before);

@@ -66,7 +66,8 @@
  * record that it could have helped to commit is in another log, so it takes the highest log end as
  * its previous one. If some of its voters may have been removed, it also accepts a leader that is
  * still sending after ANY_PEER_WAIT_TIMEOUTS timeouts, and so has a quorum without it.
- * If the other logs have lost the record too, quorum_loss.c finds the gap.
+ * If the other logs have lost the record too, quorum_loss.c finds the gap. A voter whose disk is
+ * lost never responds, so an operator must then force an election without it.
  *
  * A node can also be rolled back with its memory, as a virtual machine is, and then does not start
  * again. So every later message but an APPEND with batches repeats the pair that its sender has
@@ -236,6 +237,36 @@ void rollback_check_record_peer_log(struct consensus *consensus,
     if (log.end > 0 && quorum_position_compare(log, consensus->rollback.highest_peer_log) > 0) {
         consensus->rollback.highest_peer_log = log;
     }
+}
+
+uint32_t consensus_rollback_awaited_voters(const struct consensus *consensus)
+{
+    const struct consensus_rollback *rollback = &consensus->rollback;
+    uint32_t awaited = 0;
+
+    if (!rollback->is_checking || !rollback->has_unknown_loss || consensus->forced.accepts_loss) {
+        return 0;
+    }
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
+        if (rollback->responses[voter] == QUORUM_RESPONSE_NONE) {
+            awaited |= UINT32_C(1) << voter;
+        }
+    }
+    return awaited;
+}
+
+bool rollback_check_exclude_voters(struct consensus *consensus, uint32_t lost)
+{
+    uint32_t excluded = lost & consensus_rollback_awaited_voters(consensus);
+
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
+        if ((excluded >> voter & 1) != 0) {
+            /* It may have had all that this replica has lost, which then becomes a gap. */
+            consensus->rollback.responses[voter] = QUORUM_RESPONSE_GRANTED;
+            quorum_loss_record(consensus, voter, consensus->loss.own_end);
+        }
+    }
+    return excluded != 0;
 }
 
 void rollback_check_accept_loss(struct consensus *consensus)

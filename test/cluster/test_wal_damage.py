@@ -131,6 +131,30 @@ class WalDamage(unittest.TestCase):
         self.assertIn("dropping", self.cluster.type("topic", "accept-loss", "orders-0").stdout)
         harness.wait_for("reads pass the gap", lambda: self.consume()[0] == rows[:2] + rows[3:])
 
+    @harness.nightly
+    def test_with_a_lost_disk(self):
+        """WAL damage: if the only other copy was on a lost disk, the advice of why brings back a leader, and no offset is used again"""
+        self.start(3)
+        self.cluster.stop(3)
+        self.produce(ROUNDS)
+        self.produce(ROUNDS + 1)
+        self.cluster.kill(1, 2)
+        for path in segments_of(self.cluster.nodes[1]):  # No checkpoint has synced them.
+            path.write_bytes(b"")
+        zero_wal(self.cluster.nodes[1], value_of(ROUNDS))
+        shutil.rmtree(self.cluster.nodes[2].data)
+
+        self.cluster.launch()
+
+        harness.wait_for("the advice", lambda: "cluster elect --without=2" in self.cluster.type("why", "--json", "orders").stdout)
+        self.assertEqual(self.cluster.type("cluster", "elect", "--without=2", "--accept-loss").returncode, 0)
+        harness.wait_for("the finding", lambda: "accept-loss orders-0" in self.cluster.type("why", "--json").stdout)
+        self.assertIn("dropping", self.cluster.type("topic", "accept-loss", "orders-0").stdout)
+        self.produce(ROUNDS + 2)
+        rows, _ = self.consume()
+        self.assertEqual(rows[:ROUNDS], [(round_, value_of(round_)) for round_ in range(ROUNDS)])
+        self.assertGreaterEqual(rows[-1], (ROUNDS + 2, value_of(ROUNDS + 2)))
+
     def test_own_state(self):
         """WAL damage: a change to a single node's metadata survives the loss of a block of the WAL"""
         self.start(1)

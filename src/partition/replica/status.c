@@ -75,7 +75,8 @@ struct replica_elections replica_elections(const struct replica *replica)
         .successor = has_successor ? consensus->set.members[successor].node : (struct node_id){0},
         .is_recovering = is_recovering,
         .may_lack_data = is_recovering || consensus->rollback.is_checking || has_lost_tail,
-        .awaited = consensus_awaited_voters(consensus),
+        .awaited =
+            consensus_awaited_voters(consensus) | consensus_rollback_awaited_voters(consensus),
         .unresponsive = consensus_unresponsive_voters(consensus),
         .uncounted = consensus->forced.is_declared ? consensus_uncounted_voters(consensus) : 0};
 }
