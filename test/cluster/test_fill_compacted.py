@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests `pyralog backup fill` for damage in the compacted part of a topic or a table."""
+"""Tests `pyralog backup fill` for damage in the compacted part of a topic or a table, or among transactions."""
 
 import json
 import shutil
@@ -10,6 +10,7 @@ import rdkafka
 
 KEYS = [f"key{number:03}" for number in range(1200)]  # More than the smallest offset map holds.
 DELETED, UPDATED, UPDATED_LATER = KEYS[0:10], KEYS[10:20], KEYS[20:30]
+ABORT_KEY = b"\x08\0\0\0\0"  # The key of an abort marker, after its length.
 COMPACT_SOON = ("--segment-bytes=64KiB", "--min-cleanable-dirty-ratio=0.01")
 
 
@@ -181,3 +182,25 @@ class FillCompacted(unittest.TestCase):
             harness.wait_for("the table", lambda: self.cluster.type("kv", "scan", "users").stdout == before)
             self.cluster.kill(1)
             self.cluster.start()
+
+    def test_only_a_marker(self):
+        """fill: --accept-loss passes a segment of which only a marker is damaged, and fills the next one"""
+        self.cluster = self.enterContext(harness.Cluster(1, with_proxy=False))
+        self.cluster.start()
+        backup = self.cluster.directory / "backup"
+        self.succeed("topic", "create", "--segment-bytes=64KiB", "users")
+        self.write_transactions()
+        for key in ("padding", "damaged", "last"):
+            self.write([key], "v" * 40000)
+        before = self.records()
+        self.succeed("backup", "create", backup)
+        self.cluster.stop()
+        self.cluster.nodes[1].forget_wal()
+        for path in self.cluster.nodes[1].data.glob("users-0/*.log"):
+            path.write_bytes(path.read_bytes().replace(ABORT_KEY, ABORT_KEY[:-1] + b"\7", 1).replace(b"damaged", b"DAMAGED"))
+        self.cluster.start()
+
+        self.assertIn("add --accept-loss", self.cluster.type("backup", "fill", backup).stderr)
+        self.assertIn("users: filled in 1 record", self.succeed("backup", "fill", "--accept-loss", backup))
+
+        self.assertEqual(self.records(), before)

@@ -350,7 +350,7 @@ static enum pyr_err count_copy(struct fill *fill,
 }
 
 /* For a segment that is not compacted, count the damaged records that the backup has. Fail if it
- * has none, or if it lacks some and --accept-loss was not given. */
+ * has none and may be too old, or if it lacks some and --accept-loss was not given. */
 static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 {
     int64_t first = damage_first(fill);
@@ -358,7 +358,7 @@ static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 
     TRY(visit_backup(fill, first, end, count_copy, reterr));
     fill->lost_count = count_damaged(fill->damage, first, end) - fill->copied_count;
-    if (fill->copied_count == 0) {
+    if (fill->copied_count == 0 && end > manifest_number(fill->partition, "end")) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the backup has none of the damaged records at offsets %" PRId64
                        " to %" PRId64 "; use a newer backup, or run 'pyralog topic accept-loss' "
@@ -450,6 +450,22 @@ static void count_copies(struct fill *fill)
     }
 }
 
+/* Give up the damage of the current segment, because the backup has none of it. If the leader is
+ * not ready for that, the next poll lists the same segment again. */
+static enum pyr_err drop_segment_damage(struct fill *fill, struct pyr_error *reterr)
+{
+    struct client *client = fill->backup->client;
+    struct wire_message message = {.kind = WIRE_ACCEPT_LOSS};
+    struct client_call call;
+
+    enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
+    if (err == PYR_OK && call.response.as.accept_loss_response.record_count > 0) {
+        count_copies(fill);
+    }
+    client_call_release(client, &call);
+    return err;
+}
+
 /* Repair one damaged segment. This reads the backup twice: to check that it has the damaged
  * records, and to send them to the leader. */
 static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
@@ -465,6 +481,9 @@ static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
         TRY(map_damaged_keys(fill, reterr));
     } else {
         TRY(check_coverage(fill, reterr));
+        if (fill->copied_count == 0) {
+            return drop_segment_damage(fill, reterr);
+        }
     }
     TRY(visit_backup(fill, damage_first(fill), damage_end(fill), collect_copy, reterr));
     TRY(send_copies(fill, false, reterr));
