@@ -417,12 +417,18 @@ static enum pyr_err lost_batch_write(struct segment_install *install,
  * too: a placeholder would tell other replicas that no record was there (SEG-24). */
 static enum pyr_err gap_write(struct segment_install *install)
 {
-    const struct digest_entry *end = &install->gap_end;
+    struct digest_entry *end = &install->gap_end;
     int64_t offset = install->gap_offset;
     if (offset < 0) {
         return PYR_OK;
     }
     install->gap_offset = -1;
+
+    /* The rest of the segment must have space for its remaining internal entries. The count before
+     * a placeholder is too low for that if the placeholder stands for entries in the gap. */
+    const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
+    end->internal_count =
+        MAX(end->internal_count, limit.internal_count - (limit.offset - end->offset));
 
     int64_t record_count =
         digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
