@@ -465,8 +465,8 @@ struct consensus {
     /* Owner: epoch_cache.c, here for its contents and in partition/replica for its memory. */
     struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
 
-    /* Owner: replica/epoch_cache.c. The leader sends the batches before this only as whole segments,
-     * because they are compacted or have gaps. */
+    /* Owner: replica/epoch_cache.c. The leader sends the batches before this only as whole
+     * segments, because they are compacted or have gaps. */
     struct quorum_position compacted_end;
 
     /* Owner: step.c and internal.h. The output of the last step, until another replica steps. */

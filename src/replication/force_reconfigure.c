@@ -28,7 +28,8 @@
  * the voters came back they could elect a second leader. So this happens only on an explicit
  * request. If the remaining voters form a quorum anyway, the request is rejected, with one
  * exception: after a crash, a replica may be waiting for the lost voters to report where their logs
- * end (recovering.c, rollback_check.c). The request then makes it stop waiting for them, and changes no quorum.
+ * end (recovering.c, rollback_check.c). The request then makes it stop waiting for them, and
+ * changes no quorum.
  *
  * If A was offline, it may have missed the addition of a voter D, and wrongly appear to be the only
  * survivor. Electing A would then lose records that D still has. So if A has received a vote

@@ -238,7 +238,7 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns);
 /** Stop waiting for records that only lost voters had. */
 void rollback_check_accept_loss(struct consensus *consensus);
 
-/** Stop waiting for the voters in the bitmask @lost. Return whether the check needed any of them. */
+/** Stop waiting for the voters in the bitmask @lost. Return whether the check needed any. */
 bool rollback_check_exclude_voters(struct consensus *consensus, uint32_t lost);
 
 /** Restart the check after a membership change. */

@@ -129,7 +129,9 @@ class Replay(unittest.TestCase):
         """Restart the node, cache only the newest third of the log, and read all of it. Return the client and the log's id."""
         self.cluster.stop()
         self.cluster.start()
-        harness.wait_for("a leader is elected", lambda: self.cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX)
+        harness.wait_for(
+            "a leader is elected", lambda: self.cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX
+        )
         forget(self.path)
         if cached(self.path, 40 * MIB) > 0.5:
             self.skipTest("the files are on an in-memory file system")

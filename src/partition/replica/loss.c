@@ -25,7 +25,7 @@
  *
  * A follower whose log ends before a gap normally waits for that rewrite too. But the leader may
  * have to commit a batch first. So if no write quorum is past the gaps when the loss is accepted,
- * the leader offers its damaged segments, and the followers copy them with lost batches in the gaps.
+ * the leader offers its damaged segments. The followers copy them with lost batches in the gaps.
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
  * ended, compaction applies the outcome to its batches (segment/repair/lost_markers.h). But if the

@@ -254,8 +254,8 @@ void flip_everywhere(struct scene *scene, int64_t offset)
     }
 }
 
-/* Flip a bit in the batch with the raw @offset, or else the next one, in @partition on @disk. Return
- * its intact bytes, which stay valid until the next call. */
+/* Flip a bit in the batch with the raw @offset, or else the next one, in @partition on @disk.
+ * Return its intact bytes, which stay valid until the next call. */
 static struct bytes flip_batch_in(struct sim_disk *disk,
                                   struct partition *partition,
                                   int64_t offset)
