@@ -329,6 +329,21 @@ TEST(shared_loss, records_that_cannot_be_combined_with_a_purged_range_can_be_giv
     check_lagging_copy(true);
 }
 
+/* Damage the marker at @marker_offset, start the lagging node, and accept the loss. */
+static void lose_marker_while_lagging(struct scene *scene, int64_t marker_offset)
+{
+    wait_s(scene, 2);
+    damage_fixture_checkpoint(&(struct damage_fixture){.cluster = scene->cluster, .nodes = NODES});
+    for (int32_t number = 0; number < LAGGING_NODE; number++) {
+        flip_batch_and_wal(scene, number, marker_offset);
+        partition_drop_cache(replica_on(scene, number)->partition);
+    }
+    cluster_sim_start(scene->cluster, LAGGING_NODE);
+    wait_s(scene, 40);
+    accept_losses(scene);
+    wait_s(scene, 40);
+}
+
 /* Return a bit mask of the keys in the leader's table. */
 static uint64_t scan_keys(struct scene *scene, struct txn_client *client)
 {
@@ -361,14 +376,7 @@ TEST(shared_loss, a_lagging_table_forgets_a_transaction_whose_marker_was_dropped
     wait_s(&scene, 2);
     scene.log = txn_client_log_at(scene.cluster, 0, SIM_TXN_LEFT);
     int64_t marker_offset = abort_without_node(&scene, &client, LAGGING_NODE);
-    for (int32_t number = 0; number < LAGGING_NODE; number++) {
-        flip_batch_and_wal(&scene, number, marker_offset);
-        partition_drop_cache(replica_on(&scene, number)->partition);
-    }
-    cluster_sim_start(scene.cluster, LAGGING_NODE);
-    wait_s(&scene, 40);
-    accept_losses(&scene);
-    wait_s(&scene, 40);
+    lose_marker_while_lagging(&scene, marker_offset);
 
     struct sim_txn_request commit = open_transaction(&client, "a", 2);
     commit.is_commit = true;
@@ -379,6 +387,61 @@ TEST(shared_loss, a_lagging_table_forgets_a_transaction_whose_marker_was_dropped
     for (int32_t number = 0; number < NODES; number++) {
         make_leader(&scene, number);
         CHECK_INT(scan_keys(&scene, &client), RECORD(2));
+    }
+    txn_client_deinit(&client);
+    cluster_sim_destroy(scene.cluster);
+}
+
+/* Add @offset for @log to a new transaction of "a", and return the request that aborts it. */
+static struct sim_txn_request send_offset(struct txn_client *client,
+                                          enum sim_txn_log log,
+                                          int64_t offset)
+{
+    const struct sim_txn_request abort = open_transaction(client, "a", 0);
+    struct sim_txn_request request = abort;
+
+    request.api = KAFKA_API_TxnOffsetCommit;
+    request.log = log;
+    request.offset = offset;
+    call_kafka(client, &request);
+    return abort;
+}
+
+static void commit_offset(struct txn_client *client, enum sim_txn_log log, int64_t offset)
+{
+    struct sim_txn_request commit = send_offset(client, log, offset);
+
+    commit.is_commit = true;
+    call_kafka(client, &commit);
+}
+
+/* LOS-2 */
+TEST(shared_loss, a_lagging_coordinator_forgets_an_offset_whose_marker_was_dropped)
+{
+    enum { PADDING_COMMITS = 40 }; /* The checkpoint has a copy of the last block. */
+    const struct sim_txn_request fetch = {.api = KAFKA_API_OffsetFetch, .log = SIM_TXN_LEFT};
+    struct scene scene;
+    scene_start(&scene, NODES);
+    struct txn_client client = {.cluster = scene.cluster, .nodes = NODES, .prng = prng_of(1, 0)};
+    CHECK_INT(ask_create(scene.cluster, NODES, txn_client_topic(SIM_TXN_LEFT), 2), PYR_OK);
+    CHECK_INT(ask_create(scene.cluster, NODES, txn_client_topic(SIM_TXN_RIGHT), 3), PYR_OK);
+    const struct sim_txn_request abort = send_offset(&client, SIM_TXN_LEFT, 7);
+    scene.log = txn_client_route(&client, &fetch)->log;
+    wait_s(&scene, 2);
+    stop_node(&scene, LAGGING_NODE);
+    call_kafka(&client, &abort);
+    wait_s(&scene, 2);
+    int64_t marker_offset = replica_on(&scene, await_leader(&scene))->state.transactional_end - 1;
+    for (int64_t offset = 0; offset < PADDING_COMMITS; offset++) {
+        commit_offset(&client, SIM_TXN_RIGHT, offset);
+    }
+
+    lose_marker_while_lagging(&scene, marker_offset);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        make_leader(&scene, number);
+        call_kafka(&client, &fetch);
+        CHECK_INT(client.response.offset, -1);
     }
     txn_client_deinit(&client);
     cluster_sim_destroy(scene.cluster);
