@@ -271,6 +271,7 @@ static void measure_step(struct replica *replica)
     } else if (is_restored && !marks->was_restored) {
         finish_restore(replica, marks);
     } else if (loss->scan.found.record_count == 0) {
+        marks->loss = loss->scan.found; /* An earlier count may have been higher. */
         accept_records(loss, 0);
     } else {
         loss->state = LOSS_EVICTING;
