@@ -191,7 +191,7 @@ void broker_step(struct broker_shard *broker)
         cluster_clock_step(broker, broker->manager->node_list.nodes);
     }
     if (service_has_feature(broker, FEATURE_LEVEL_COMPRESSED_WAL)) {
-        shard_allow_compression(broker->shard);
+        shard_allow_new_formats(broker->shard);
     }
     disk_space_step(broker);
     shard_step(broker->shard);

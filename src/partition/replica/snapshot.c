@@ -626,7 +626,7 @@ bool replica_may_snapshot(const struct replica *replica)
 
 bool replica_may_offer_snapshot(const struct replica *replica)
 {
-    if (loss_offered_end(replica) > 0) {
+    if (loss_offered_end(replica) > 0 && replica->partition->shard->allows_new_formats) {
         return replica->state.is_known && !awaits_repair(replica) && !loss_may_return(replica);
     }
     return replica_may_snapshot(replica);

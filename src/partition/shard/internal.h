@@ -228,6 +228,7 @@ struct shard {
     struct wal *wal;
     struct prefault prefault;
     bool is_recovering;
+    bool allows_new_formats; /* See shard_allow_new_formats(). */
     bool is_stopping;
     char describe[192];
 

@@ -185,8 +185,9 @@ uint64_t shard_written_bytes(const struct shard *shard)
     return counters.bytes_entries + counters.bytes_bypassed;
 }
 
-void shard_allow_compression(struct shard *shard)
+void shard_allow_new_formats(struct shard *shard)
 {
+    shard->allows_new_formats = true;
     wal_allow_compression(shard->wal);
 }
 

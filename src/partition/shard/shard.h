@@ -139,8 +139,9 @@ void shard_age_cache(struct shard *shard);
  * nothing, if a WAL write is in progress. */
 bool shard_release_buffers(struct shard *shard);
 
-/** Let the WAL of @shard compress batches; see wal_allow_compression(). */
-void shard_allow_compression(struct shard *shard);
+/** Let @shard use the formats that version 0.4.0 cannot read: compressed batches in the WAL, and
+ * snapshots that record a gap. */
+void shard_allow_new_formats(struct shard *shard);
 
 /** Return the number of deleted logs whose directories still exist. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
