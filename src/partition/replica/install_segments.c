@@ -479,6 +479,8 @@ static void request_retry(struct replica_install *install)
     }
     install_abandon(install);
     if (!install->is_repair) {
+        /* This copy takes the place of any repair, which the leader's offers cancel. */
+        replica->has_repair_failed = replica->damage >= 0;
         return;
     }
     resolve_conflict(install);
