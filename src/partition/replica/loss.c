@@ -373,11 +373,11 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no damage is known in log '%s'", name);
     }
     if (!loss && replica->has_repair_failed) {
-        return err_set(
-            reterr, PYR_ERR_UNSUPPORTED,
-            "another replica of log '%s' may have the damaged records; start any that "
-            "is down, with an empty directory if its disk is lost, and retry in a minute",
-            name);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "another replica of log '%s' may have the damaged records; start any node "
+                       "that is down (with an empty data directory if its disk is lost), and retry "
+                       "in a minute",
+                       name);
     }
     if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined", name);
