@@ -12,6 +12,15 @@
 #include "sim/scenarios/node/shared_loss_fixture.h"
 #include "txn/host/coordinator.h"
 
+/* Create the topics that transactions need, and make their partition the log of @scene. */
+static void create_txn_topics(struct scene *scene)
+{
+    CHECK_INT(ask_create(scene->cluster, NODES, txn_client_topic(SIM_TXN_LEFT), 2), PYR_OK);
+    CHECK_INT(ask_create(scene->cluster, NODES, TXN_TOPIC, 3), PYR_OK);
+    wait_s(scene, 2);
+    scene->log = txn_client_log_at(scene->cluster, 0, SIM_TXN_LEFT);
+}
+
 /* Send @request until it succeeds, as a Kafka client does. */
 static void call_kafka(struct txn_client *client, const struct sim_txn_request *request)
 {
@@ -91,10 +100,7 @@ static void check_abort_after_rebuild(uint64_t delay_s)
     struct scene scene;
     scene_start(&scene, NODES);
     struct txn_client client = {.cluster = scene.cluster, .nodes = NODES, .prng = prng_of(1, 0)};
-    CHECK_INT(ask_create(scene.cluster, NODES, txn_client_topic(SIM_TXN_LEFT), 2), PYR_OK);
-    CHECK_INT(ask_create(scene.cluster, NODES, TXN_TOPIC, 3), PYR_OK);
-    wait_s(&scene, 2);
-    scene.log = txn_client_log_at(scene.cluster, 0, SIM_TXN_LEFT);
+    create_txn_topics(&scene);
 
     struct sim_txn_request aborts[2];
     int64_t offsets[3];
@@ -193,10 +199,7 @@ TEST(shared_loss, a_follower_that_copies_a_gap_doubts_the_same_transactions_as_i
     struct scene scene;
     scene_start(&scene, NODES);
     struct txn_client client = {.cluster = scene.cluster, .nodes = NODES, .prng = prng_of(1, 0)};
-    CHECK_INT(ask_create(scene.cluster, NODES, txn_client_topic(SIM_TXN_LEFT), 2), PYR_OK);
-    CHECK_INT(ask_create(scene.cluster, NODES, TXN_TOPIC, 3), PYR_OK);
-    wait_s(&scene, 2);
-    scene.log = txn_client_log_at(scene.cluster, 0, SIM_TXN_LEFT);
+    create_txn_topics(&scene);
     damage_only_marker(&scene, &client);
     const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.log = scene.log};
     const struct replica *follower = replica_on(&scene, 1);
