@@ -10,6 +10,10 @@ project('pyralog', 'c',
 
 cc = meson.get_compiler('c')
 python = find_program(run_command('tools/python.sh', check: true).stdout().strip())
+if not cc.compiles(files('tools/c23_probe.c'), args: '-std=c2x', name: 'C23')
+  error('Pyralog needs GCC 16, or clang 19 or later, but @0@ @1@ lacks features of C23.'.format(cc.get_id(), cc.version()),
+    'On Debian, tools/setup.sh installs clang. Then configure a new directory: CC=$(tools/compiler.sh) meson setup DIRECTORY')
+endif
 if cc.sizeof('void *') < 8
   error('Pyralog needs a 64-bit machine: offsets, mappings and WAL positions are 64 bits wide.')
 endif

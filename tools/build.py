@@ -3,7 +3,8 @@
 """Configure one kind of build and compile it.
 
 The kind `release` has meson's defaults, and is in build/. Every other kind has the options in tools/meson/KIND.ini, and is in
-build/KIND. With CI=true, warnings are errors in that directory from then on.
+build/KIND. Unless that file names a compiler, tools/compiler.sh chooses one. With CI=true, warnings are errors in that directory
+from then on.
 """
 
 import argparse
@@ -76,30 +77,43 @@ def suites_of(test):
     return {suite.split(":")[-1] for suite in test["suite"]}
 
 
+def reset_if_changed(directory, inputs):
+    """Remove the configuration of the build in @directory, unless it was made from the text @inputs."""
+    stamp = directory / ".configured-from"
+    if not stamp.exists() or stamp.read_text() != inputs:
+        # Meson's own --wipe would also delete the other builds in build/.
+        shutil.rmtree(directory / "meson-private", ignore_errors=True)
+        (directory / "build.ninja").unlink(missing_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
+        stamp.write_text(inputs)
+
+
 def configure(kind, with_tests=True):
     """Set up the build @kind, or bring it up to date. Raises CalledProcessError."""
     directory = directory_of(kind)
-    options = {"c_std": "c2x"}  # A directory of an earlier version would keep that version's default.
+    options = {}
     if with_tests:
         options["tests"] = "enabled"
     if os.environ.get("CI") == "true":
         options["werror"] = "true"
     command = ["meson", "setup", *(f"-D{name}={value}" for name, value in options.items()), directory, ROOT]
 
+    # Meson looks at the compiler and at the options of a machine file only once.
+    compiler = subprocess.check_output(["bash", ROOT / "tools" / "compiler.sh"], text=True).strip()
+    inputs = subprocess.check_output(f"{compiler} -dumpversion", shell=True, text=True) + compiler + "\n"
     if kind != "release":
-        machine_file, stamp = ROOT / "tools" / "meson" / f"{kind}.ini", directory / ".machine-file"
+        machine_file = ROOT / "tools" / "meson" / f"{kind}.ini"
+        inputs += machine_file.read_text()
         if kind in EMULATORS:
             command += ["--cross-file", f"{sysroot_of(kind)}.ini", "--cross-file", machine_file]
         else:
             command += ["--native-file", machine_file]
-        # Meson reads the options of a machine file only once, so a changed file needs a new directory.
-        if not stamp.exists() or stamp.read_text() != machine_file.read_text():
-            shutil.rmtree(directory, ignore_errors=True)
-            directory.mkdir(parents=True)
-            stamp.write_text(machine_file.read_text())
+    reset_if_changed(directory, inputs)
 
     if not (directory / "build.ninja").exists():
-        subprocess.run(command, check=True)
+        if shutil.which("ccache") and not os.environ.get("CC"):
+            compiler = f"ccache {compiler}"  # As meson would, if it chose the compiler.
+        subprocess.run(command, env=dict(os.environ, CC=compiler), check=True)
     elif options.items() - {(row["name"], str(row["value"]).lower()) for row in introspect(directory, "buildoptions")}:
         subprocess.run([*command, "--reconfigure"], check=True)
     else:

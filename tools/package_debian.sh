@@ -21,7 +21,7 @@ bash "$root/tools/setup.sh" package </dev/null
 # As debuild does, use only Debian's tools. Another compiler may link to libraries that no package has.
 export PATH=/usr/sbin:/usr/bin
 if [ ! -e "$build/build.ninja" ]; then
-    meson setup --prefix=/usr \
+    CC=$(bash "$root/tools/compiler.sh") meson setup --prefix=/usr \
         --libdir="lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)" \
         -Dtests=disabled -Dzstd=enabled -Dsnappy=enabled -Dsqlite=enabled "$build" "$root"
 fi

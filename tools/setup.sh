@@ -20,6 +20,9 @@
 #   peers      test, plus the systems that the benchmarks compare against
 #   optional   only the packages that the other levels can do without
 #
+# Every level also installs clang, unless tools/compiler.sh finds a C23 compiler. Debian's GCC is too old for Pyralog itself, but
+# compiles the programs that use its library.
+#
 # Debian's CMake, Go, JDK, Maven, Node.js and Rust are too old for the levels package, clients and interop.
 # Install the versions that tools/toolchains.py lists.
 #
@@ -29,8 +32,9 @@
 # package that cannot be installed is reported, and is not an error.
 set -euo pipefail
 export LC_ALL=C
-# This script's tests set PYRALOG_SETUP_ROOT to redirect the two system files that it writes.
+# This script's tests set PYRALOG_SETUP_ROOT to redirect the system files that it writes or runs.
 policy=${PYRALOG_SETUP_ROOT-}/usr/sbin/policy-rc.d
+ccache_links=${PYRALOG_SETUP_ROOT-}/usr/sbin/update-ccache-symlinks
 lock=${PYRALOG_SETUP_ROOT-}/run/pyralog-setup.lock
 
 packages_run=(
@@ -49,7 +53,8 @@ packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 libtcmalloc-minimal4 valgrind libuv1-dev
 )
-packages_ci=(abigail-tools ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_ci=(abigail-tools ccache cppcheck spin chromium prometheus)
+packages_ci+=(clang-22 clang-format-22 clang-tidy-22 libclang-rt-22-dev llvm-22) # The sanitizers' reports need llvm-symbolizer.
 packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from PyPI.
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
@@ -86,7 +91,7 @@ declare -A provides=(
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
     [libuv1-dev]="header uv.h" [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
     [python3-venv]="module ensurepip"
-    [llvm]=unchecked [libclang-rt-dev]=unchecked [ca-certificates]=unchecked
+    [llvm-22]=unchecked [libclang-rt-22-dev]=unchecked [ca-certificates]=unchecked
     [mkdocs-material]="module material" [python3-pymdownx]="module pymdownx"
 )
 
@@ -112,6 +117,13 @@ level_packages() {
     optional) printf '%s\n' "${!optional[@]}" ;;
     *) usage ;;
     esac
+}
+
+# Print the package of a C23 compiler, unless the machine has one. It is the newest clang that apt knows, which is older on Ubuntu.
+compiler_package() {
+    if ! bash "$(dirname "${BASH_SOURCE[0]}")/compiler.sh" >/dev/null 2>&1; then
+        apt-cache pkgnames clang- 2>/dev/null | grep -xE 'clang-(19|2[0-2])' | sort | tail -n 1 | grep . || echo clang-22
+    fi
 }
 
 # Print those of the given packages that are not installed. A name also counts as installed if another package
@@ -213,6 +225,8 @@ install_as_root() {
         trap 'rm -f "$policy"' EXIT
     fi
     install_available "$@"
+    # Installing clang does not add its links to /usr/lib/ccache, which .ci/run uses.
+    [ ! -x "$ccache_links" ] || "$ccache_links"
     if [ "$has_made_policy" = true ]; then
         rm -f "$policy"
         trap - EXIT
@@ -236,7 +250,7 @@ main() {
 
     local wanted missing
     level_packages "$level" >/dev/null
-    mapfile -t wanted < <(level_packages "$level")
+    mapfile -t wanted < <(level_packages "$level" && compiler_package)
     if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
         check_without_dpkg "${wanted[@]}"
         return

@@ -79,7 +79,7 @@ def build(names):
 
     if not (BUILD / "build.ninja").exists():
         log_progress(f"setting up {BUILD}")
-        execute(["meson", "setup", BUILD])
+        execute(["meson", "setup", BUILD], environment={"CC": execute([ROOT / "tools" / "compiler.sh"]).strip()})
     elif unknown():  # A dependency may have been installed since.
         execute(["meson", "setup", "--reconfigure", BUILD])
     missing = unknown()

@@ -55,7 +55,8 @@ def build_library():
     archive = build / "src" / "lib" / "libpyralog.a"
     if not os.environ.get("PYRALOG_BUILD"):
         if not (build / "build.ninja").exists():
-            run("meson", "setup", "-Dtests=disabled", build, ROOT)
+            compiler = run("bash", ROOT / "tools" / "compiler.sh").strip()
+            run("env", f"CC={compiler}", "meson", "setup", "-Dtests=disabled", build, ROOT)
         run("ninja", "-C", build, "src/lib/libpyralog.a")
     if not archive.exists():
         sys.exit(f"pyralog: {archive} does not exist. Build it, or unset PYRALOG_BUILD to have it built.")

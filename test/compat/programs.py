@@ -16,9 +16,10 @@ SOURCES = (".python-version", "bench", "bindings", "configs", "docs", "examples"
 
 def build(tree, build_type="plain"):
     """Build the source @tree, and return its program. By default it is not optimized, which is quicker."""
-    has_flag = subprocess.run(["cc", ZERO_UNIONS, "-E", "-"], input=b"", capture_output=True, check=False).returncode == 0
+    compiler = subprocess.check_output([harness.ROOT / "tools" / "compiler.sh"], text=True).strip()
+    has_flag = subprocess.run(f"{compiler} {ZERO_UNIONS} -E -", shell=True, input=b"", capture_output=True, check=False).returncode == 0
     options = [f"-Dbuildtype={build_type}", f"-Dc_args=-w {ZERO_UNIONS if has_flag else ''}", "-Dtests=disabled"]
-    subprocess.run(["meson", "setup", *options, "build"], cwd=tree, stdout=2, check=True)
+    subprocess.run(["env", f"CC={compiler}", "meson", "setup", *options, "build"], cwd=tree, stdout=2, check=True)
     subprocess.run(["ninja", "--quiet", "-C", "build", TARGET], cwd=tree, stdout=2, check=True)
     return tree / "build" / TARGET
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of tools/setup.sh, with fake dpkg-query, apt-get, sudo and id programs."""
+"""Tests of tools/setup.sh, with fake dpkg-query, apt, sudo, id and compiler programs."""
 
 import os
 import shutil
@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 
 SETUP = Path(__file__).resolve().parent.parent / "setup.sh"
+COMPILERS = ["cc", "gcc-16", "clang", "clang-19", "clang-20", "clang-21", "clang-22"]
 FAKES = {
     # Every package in the file `known` is installed, except those in `missing`. `extra` has further lines of output.
     "dpkg-query": """[ "$3" != libc-bin ] || exec cat "$STATE/libc"
@@ -19,7 +20,10 @@ case "$*" in *update*) exec rm -f "$STATE/stale" ;; esac
 [ ! -e "$STATE/stale" ] || exit 100
 for word; do ! grep -qxFe "$word" "$STATE/unavailable" || exit 100; done
 for word; do sed -i "/^$word$/d" "$STATE/missing"; done""",
+    "apt-cache": 'cat "$STATE/clangs"',
     "id": 'cat "$STATE/id"',
+    # Of all compilers, only those in the file `c23` know C23.
+    **dict.fromkeys(COMPILERS, 'grep -qxF "${0##*/}" "$STATE/c23"'),
     "sudo": """[ -e "$STATE/sudo" ] || exit 1
 echo 0 >"$STATE/id"; shift; exec "$@" """,
 }
@@ -38,10 +42,11 @@ class Setup(unittest.TestCase):
             path.chmod(0o755)
         (self.state / "usr/sbin").mkdir(parents=True)
         (self.state / "run").mkdir()
-        for name in ("missing", "unavailable", "extra"):
+        for name in ("missing", "unavailable", "extra", "clangs"):
             self.put(name, "")
         self.put("libc", "2.36-9+deb12u10")
         self.put("id", "0\n")
+        self.put("c23", "cc\n")
         self.path = f"{directory}:{os.environ['PATH']}"
         self.put("known", self.run_setup("--list", "peers")[1])
 
@@ -49,7 +54,7 @@ class Setup(unittest.TestCase):
         (self.state / name).write_text(text)
 
     def run_setup(self, *arguments):
-        env = dict(os.environ, STATE=str(self.state), PYRALOG_SETUP_ROOT=str(self.state), PATH=str(self.path))
+        env = dict(os.environ, STATE=str(self.state), PYRALOG_SETUP_ROOT=str(self.state), PATH=str(self.path), CC="")
         done = subprocess.run(
             ["bash", str(SETUP), *arguments],
             env=env,
@@ -77,6 +82,18 @@ class Setup(unittest.TestCase):
         self.assertEqual(len(self.apt()), 1)
         self.assertIn("--no-install-recommends meson", self.apt()[0])
         self.assertIn("DPkg::Lock::Timeout", self.apt()[0])
+
+    def test_compiler(self):
+        """without a C23 compiler, the newest clang that apt knows is installed, or Debian's if apt has no lists yet"""
+        self.put("c23", "")
+        self.put("known", self.run_setup("--list", "run")[1] + "clang-20\nclang-22\n")
+        for known, expected in (("clang-20\nclang-9\nclang-19\nclang-tidy-21\n", "clang-20"), ("clang-14\n", "clang-22"), ("", "clang-22")):
+            self.put("clangs", known)
+            self.put("missing", "clang-20\nclang-22\n")
+            self.assertEqual(self.run_setup("run"), (0, f"setup: installing {expected}\n"))
+        self.put("c23", "clang-19\n")
+        self.put("missing", "clang-20\nclang-22\n")
+        self.assertEqual(self.run_setup("run"), (0, ""))
 
     def test_no_service(self):
         """services cannot start during the installation, and policy-rc.d is removed afterward"""
@@ -161,7 +178,8 @@ class Setup(unittest.TestCase):
         """without dpkg, the script lists only what is missing, and succeeds once that is installed"""
         self.path = directory = self.state / "other"
         directory.mkdir()
-        (directory / "bash").symlink_to(shutil.which("bash"))
+        for name in ("bash", "dirname"):
+            (directory / name).symlink_to(shutil.which(name))
         for name in ("meson", "pkg-config", "python3", "openssl", "cc"):
             (directory / name).write_text("#!/bin/sh\n")
             (directory / name).chmod(0o755)
