@@ -40,9 +40,7 @@ RELEASE = build.directory_under_test()
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pyralog", "lint")
 CACHE_SECONDS = 14 * 24 * 3600  # An entry is removed once it has not been used for this long.
 CLANG_TIDY = "clang-tidy"
-CLANG_FORMAT = "clang-format"
-# Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
-FORMAT_VERSION = "version 14."
+CLANG_FORMAT = "clang-format-22"  # Other versions lay out a few macros and casts differently.
 RUFF_VERSION = "0.17.9"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 # Only gcc knows the first two of these flags. The others do not change any finding, and differ between checkouts.
@@ -106,15 +104,11 @@ def check_format(tap):
     def check(some):
         return run([CLANG_FORMAT, "--dry-run", "-Werror", *some])
 
-    is_binding = FORMAT_VERSION in run([CLANG_FORMAT, "--version"])[1]
     paths = files(".c", ".h")
     chunks = [paths[first : first + FORMAT_CHUNK] for first in range(0, len(paths), FORMAT_CHUNK)]
     for chunk, (status, _) in zip(chunks, parallel_map(check, chunks)):
         for path in chunk:
             own_status, output = check([path]) if status != 0 else (0, "")
-            if own_status != 0 and not is_binding:
-                tap.case(f"{name_of(path)} # SKIP this clang-format would change it, but CI uses {FORMAT_VERSION}")
-                continue
             advice = f"{output}\nrun {CLANG_FORMAT} -i on it"
             tap.case(name_of(path), advice if own_status != 0 else "")
 

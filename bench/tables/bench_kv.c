@@ -16,7 +16,7 @@
 #include "tables/contender.h"
 
 #define DIR_NAME         "kv"
-#define TABLE_BYTES(k)   ((k)*400 + ((uint64_t)64 << 20))
+#define TABLE_BYTES(k)   ((k) * 400 + ((uint64_t)64 << 20))
 #define LOG_BYTES_A_KEY  200
 #define WARM_BYTES_A_KEY 180
 #define SETTLE_NS        500000000 /* Time for a new store to create its reserve WAL files. */

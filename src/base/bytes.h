@@ -64,4 +64,4 @@ static inline uint64_t align_down(uint64_t value, uint64_t alignment)
 }
 
 #define container_of(pointer, type, member) \
-    ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+    ((type *)(void *)((char *)(pointer) - offsetof(type, member)))

@@ -14,6 +14,6 @@
 
 #undef static_assert /* <assert.h> may have defined it. */
 #define static_assert(...) _Static_assert(__VA_ARGS__)
-#define thread_local _Thread_local
-#define typeof __typeof__
+#define thread_local       _Thread_local
+#define typeof             __typeof__
 #endif

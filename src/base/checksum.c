@@ -14,7 +14,7 @@
 
 enum { SLICES = 8, BYTE_VALUES = 256 };
 
-#define BIT(index, bit, entry) (((index) >> (bit)&1U) ? (entry) : 0U)
+#define BIT(index, bit, entry) (((index) >> (bit) & 1U) ? (entry) : 0U)
 #define ENTRY(n, a, b, c, d, e, f, g, h)                                                       \
     (BIT(n, 0, a) ^ BIT(n, 1, b) ^ BIT(n, 2, c) ^ BIT(n, 3, d) ^ BIT(n, 4, e) ^ BIT(n, 5, f) ^ \
      BIT(n, 6, g) ^ BIT(n, 7, h))

@@ -14,7 +14,7 @@ struct unit {
 };
 
 static const struct unit byte_units[] = {
-    {"B", 1},     {"KiB", KIB}, {"MiB", MIB},    {"GiB", GIB},       {"TiB", GIB *KIB},
+    {"B", 1},     {"KiB", KIB}, {"MiB", MIB},    {"GiB", GIB},       {"TiB", GIB * KIB},
     {"kB", 1000}, {"KB", 1000}, {"MB", 1000000}, {"GB", 1000000000}, {"TB", INT64_C(1000000000000)},
 };
 

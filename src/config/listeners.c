@@ -9,11 +9,11 @@
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
-#define FIELD(name)                                                                                \
-    {                                                                                              \
-        .path = #name, .type = CONFIG_TYPE_TEXT, .offset = offsetof(struct config_listener, name), \
-        CONFIG_FROM(0, CONFIG_TEXT_BYTES_MAX - 1)                                                  \
-    }
+#define FIELD(name)                                    \
+    {.path = #name,                                    \
+     .type = CONFIG_TYPE_TEXT,                         \
+     .offset = offsetof(struct config_listener, name), \
+     CONFIG_FROM(0, CONFIG_TEXT_BYTES_MAX - 1)}
 
 static const struct config_key listener_fields[] = {
     FIELD(name),       FIELD(address),     FIELD(advertised_address), FIELD(security_protocol),

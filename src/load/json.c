@@ -280,8 +280,8 @@ void report_json(const struct load_report *report, FILE *out)
 
 void report_csv(const struct load_report *report, FILE *out)
 {
-    const char *const names[] =
-        {[LANE_ROLE_WRITER] = report->table ? "all" : "append", [LANE_ROLE_READER] = "read"};
+    const char *const names[] = {[LANE_ROLE_WRITER] = report->table ? "all" : "append",
+                                 [LANE_ROLE_READER] = "read"};
 
     (void)fprintf(out, "role,end_s,duration_s,records,bytes,records_per_second,bytes_per_second,"
                        "p50_us,p99_us,max_us\n");

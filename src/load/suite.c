@@ -61,7 +61,7 @@ static enum pyr_err measure_row(const struct load_options *given,
 {
     struct load_options options = *given;
     char topic[2 * LOG_NAME_BYTES_MAX]; /* A name that is too long must stay so. */
-    char(*reports)[PATH_MAX] = calloc(given->reports.count + 1, sizeof *reports);
+    char (*reports)[PATH_MAX] = calloc(given->reports.count + 1, sizeof *reports);
     if (!reports) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the names of the reports");
     }

@@ -47,7 +47,7 @@ void builder_init_from(struct builder *builder,
     builder_init(builder, memory);
     builder->base_timestamp = header->base_timestamp;
     builder->original_offset_delta = header->last_offset_delta;
-    builder->attributes = header->attributes & (uint16_t) ~(BATCH_ATTRIBUTE_CODEC_MASK);
+    builder->attributes = header->attributes & (uint16_t)~(BATCH_ATTRIBUTE_CODEC_MASK);
     /* With LogAppendTime, the max timestamp applies to every record, so it must be preserved. */
     if (batch_has_append_time(header)) {
         builder->max_timestamp = header->max_timestamp;

@@ -26,8 +26,9 @@ enum { TIMEOUT_S = 10, RESPONSE_HEADER_BYTES = KIB };
 enum { CONNECTION_BYTES = 80 * KIB };
 
 /* Concurrent requests of each kind. The remaining connections are left for probes. */
-static const uint32_t requests_max[] =
-    {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LONG] = 16, [HTTP_ROUTE_SCRAPE] = 8};
+static const uint32_t requests_max[] = {[HTTP_ROUTE_NORMAL] = 48,
+                                        [HTTP_ROUTE_LONG] = 16,
+                                        [HTTP_ROUTE_SCRAPE] = 8};
 
 #define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 

@@ -105,7 +105,7 @@ static bool taken(void *ctx, const struct client_assignment *shares, uint32_t co
     struct reader *reader = ctx;
     for (uint32_t index = 0; index < count; index++) {
         CHECK((reader->owned >> shares[index].number & 1) != 0); /* CLG-1 */
-        reader->owned &= (uint8_t) ~(1U << shares[index].number);
+        reader->owned &= (uint8_t)~(1U << shares[index].number);
     }
     reader->was_lost = is_lost;
     CHECK_INT(reader->owned, 0);

@@ -124,7 +124,7 @@ static int64_t damage_each_block(bool has_checkpoint, bool is_flushed)
     struct store store = store_make(has_checkpoint, is_flushed);
     int64_t lost_max = 0;
     int64_t blocks = store.wal_end / BLOCK_BYTES + 2;
-    for (int64_t turn = 0; turn<blocks * DAMAGE_END; turn += case_step()> 1 ? 4 : 1) {
+    for (int64_t turn = 0; turn < blocks * DAMAGE_END; turn += case_step() > 1 ? 4 : 1) {
         struct sim_disk *disk =
             damaged_copy(&store, (enum damage)(turn % DAMAGE_END), turn / DAMAGE_END * BLOCK_BYTES);
         int64_t lost = count_lost(&store, disk, true);
@@ -230,7 +230,7 @@ TEST(wal_holes, cost_no_more_if_recovery_crashes)
     sim_record_stop(disk);
     shard_case_crash(&fixture);
 
-    for (size_t event = 0; event<sim_record_count(disk); event += case_step()> 1 ? 3 : 1) {
+    for (size_t event = 0; event < sim_record_count(disk); event += case_step() > 1 ? 3 : 1) {
         uint64_t mark = 0;
         struct sim_disk *image =
             sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(event), &mark);

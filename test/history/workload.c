@@ -5,10 +5,7 @@
 
 enum { NUMBER_BYTES = 8, HEADER_BYTES = NUMBER_BYTES + 2, KEY_BYTES = WORKLOAD_PREFIX_BYTES + 1 };
 
-#define GROUP(tag)                                                 \
-    {                                                              \
-        "{" #tag "}0", "{" #tag "}1", "{" #tag "}2", "{" #tag "}3" \
-    }
+#define GROUP(tag) {"{" #tag "}0", "{" #tag "}1", "{" #tag "}2", "{" #tag "}3"}
 static const char key_names[WORKLOAD_GROUPS_MAX][HISTORY_KEYS][KEY_BYTES + 1] = {
     GROUP(0), GROUP(1), GROUP(2), GROUP(3), GROUP(4),
     GROUP(5), GROUP(6), GROUP(7), GROUP(8), GROUP(9)};

@@ -85,7 +85,7 @@ struct saved_path {
         struct tier_entry entry;
         struct bytes_mut data; /* The whole page or object. */
         struct tier_index index;
-    } * steps;
+    } *steps;
 };
 
 /** Add the partition that @manifest describes to @scan. The scan keeps its own copy of

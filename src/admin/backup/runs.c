@@ -44,7 +44,7 @@ static enum pyr_err list_files(const struct backup *backup,
                                struct numbers *numbers,
                                struct pyr_error *reterr)
 {
-    char(*keys)[OBJECT_KEY_BYTES] = calloc(OBJECT_LIST_MAX, sizeof *keys);
+    char (*keys)[OBJECT_KEY_BYTES] = calloc(OBJECT_LIST_MAX, sizeof *keys);
     struct object_request request = {.verb = OBJECT_LIST,
                                      .data = {(uint8_t *)keys, OBJECT_LIST_MAX * sizeof *keys}};
     enum pyr_err err;

@@ -53,7 +53,7 @@ static enum pyr_err check_properties(const struct center *center, struct pyr_err
 
     (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
     (void)librdkafka_set(rd, conf, "bootstrap.servers", NULL, NULL);
-    rd_kafka_t *client = rd->new (RD_KAFKA_PRODUCER, conf, problem, sizeof problem);
+    rd_kafka_t *client = rd->new(RD_KAFKA_PRODUCER, conf, problem, sizeof problem);
     if (!client) {
         rd->conf_destroy(conf);
         return err_set(reterr, PYR_ERR_INVALID, "--to-config: %s", problem);

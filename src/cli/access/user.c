@@ -455,7 +455,7 @@ static enum pyr_err run_user_list(struct cli_session *session, struct pyr_error 
 #define FIELD(name) .field = offsetof(struct user_options, name)
 #define USER_COMMAND(table, placeholder, function)                                \
     OPTIONS(table, struct user_options), .initial_values = &initial_user_options, \
-                                         .operand = (placeholder), .run = (function)
+        .operand = (placeholder), .run = (function)
 
 static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 

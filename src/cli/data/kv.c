@@ -562,8 +562,9 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
 
 /* -- Options and help -- */
 
-static const char *const levels[] =
-    {[PYR_LEVEL_LEADER] = "leader", [PYR_LEVEL_LOCAL] = "local", [PYR_LEVEL_QUORUM] = "quorum"};
+static const char *const levels[] = {[PYR_LEVEL_LEADER] = "leader",
+                                     [PYR_LEVEL_LOCAL] = "local",
+                                     [PYR_LEVEL_QUORUM] = "quorum"};
 
 /* clang-format off */
 #define FIELD(name) .field = offsetof(struct kv_options, name)

@@ -197,10 +197,12 @@ static enum pyr_err choose_format(const struct schema_cli *cli,
                                   enum schema_format *ret_format,
                                   struct pyr_error *reterr)
 {
-    static const char *const types[SCHEMA_FORMAT_COUNT] =
-        {[SCHEMA_AVRO] = "avro", [SCHEMA_PROTOBUF] = "protobuf", [SCHEMA_JSON] = "json"};
-    static const char *const extensions[SCHEMA_FORMAT_COUNT] =
-        {[SCHEMA_AVRO] = ".avsc", [SCHEMA_PROTOBUF] = ".proto", [SCHEMA_JSON] = ".json"};
+    static const char *const types[SCHEMA_FORMAT_COUNT] = {[SCHEMA_AVRO] = "avro",
+                                                           [SCHEMA_PROTOBUF] = "protobuf",
+                                                           [SCHEMA_JSON] = "json"};
+    static const char *const extensions[SCHEMA_FORMAT_COUNT] = {[SCHEMA_AVRO] = ".avsc",
+                                                                [SCHEMA_PROTOBUF] = ".proto",
+                                                                [SCHEMA_JSON] = ".json"};
     const char *extension = strrchr(path, '.');
 
     for (*ret_format = 0; *ret_format < SCHEMA_FORMAT_COUNT; ++*ret_format) {

@@ -30,8 +30,9 @@ static const char *const forward_states[] = {[FORWARD_CONNECTING] = "connecting"
 
 static void print_forward_notice(void *ctx, enum notice_kind kind, const struct pyr_error *notice)
 {
-    static const char *const prefixes[] =
-        {[NOTICE_WARNING] = "", [NOTICE_FAILURE] = "error: ", [NOTICE_RETRY] = "retrying: "};
+    static const char *const prefixes[] = {[NOTICE_WARNING] = "",
+                                           [NOTICE_FAILURE] = "error: ",
+                                           [NOTICE_RETRY] = "retrying: "};
     (void)ctx;
 
     (void)fprintf(stderr, "%spyralog forward: %s%s\n",

@@ -17,12 +17,10 @@ struct field {
 
 /* Define a struct field that maps the member @inner to the member @wire. If their sizes differ, the
  * macro divides by zero, which does not compile. */
-#define FIELD(inner, wire)                                                                    \
-    {                                                                                         \
-        offsetof(struct consensus_message, as.inner), offsetof(struct wire_message, as.wire), \
-            BYTES_OF(wire_message, wire) /                                                    \
-                (BYTES_OF(wire_message, wire) == BYTES_OF(consensus_message, inner))          \
-    }
+#define FIELD(inner, wire)                                                                 \
+    {offsetof(struct consensus_message, as.inner), offsetof(struct wire_message, as.wire), \
+     BYTES_OF(wire_message, wire) /                                                        \
+         (BYTES_OF(wire_message, wire) == BYTES_OF(consensus_message, inner))}
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): the arguments name members. */
 #define POSITION(inner, wire) FIELD(inner.epoch, wire.epoch), FIELD(inner.end, wire.end)
 

@@ -217,8 +217,9 @@ static uint32_t operations_on(const struct session *session,
 {
     /* The operations that Kafka defines for each type of resource, as one bit per enum
      * acl_operation. */
-    static const uint32_t defined[ACL_RESOURCE_END] =
-        {[ACL_TOPIC] = 0xdf8, [ACL_GROUP] = 0xd48, [ACL_CLUSTER] = 0x1fa0};
+    static const uint32_t defined[ACL_RESOURCE_END] = {[ACL_TOPIC] = 0xdf8,
+                                                       [ACL_GROUP] = 0xd48,
+                                                       [ACL_CLUSTER] = 0x1fa0};
     uint32_t allowed = 0;
 
     for (enum acl_operation operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {

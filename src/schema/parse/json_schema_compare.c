@@ -120,10 +120,10 @@ static uint32_t types_named(const struct json_node *name)
 
 static uint32_t type_of_value(const struct json_node *value)
 {
-    static const uint32_t types[] = {
-        [JSON_NULL] = TYPE_NULL,       [JSON_FALSE] = TYPE_BOOLEAN, [JSON_TRUE] = TYPE_BOOLEAN,
-        [JSON_NUMBER] = TYPE_FRACTION, [JSON_STRING] = TYPE_STRING, [JSON_ARRAY] = TYPE_ARRAY,
-        [JSON_OBJECT] = TYPE_OBJECT};
+    static const uint32_t types[] = {[JSON_NULL] = TYPE_NULL,     [JSON_FALSE] = TYPE_BOOLEAN,
+                                     [JSON_TRUE] = TYPE_BOOLEAN,  [JSON_NUMBER] = TYPE_FRACTION,
+                                     [JSON_STRING] = TYPE_STRING, [JSON_ARRAY] = TYPE_ARRAY,
+                                     [JSON_OBJECT] = TYPE_OBJECT};
     int64_t integer = 0;
 
     return json_int(value, &integer) ? TYPE_INTEGER : types[value->kind];

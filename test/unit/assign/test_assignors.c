@@ -127,8 +127,8 @@ static void check_assignment(const struct table *table, bool is_even)
 /* Random subscriptions and previous owners. */
 TEST(assign, gives_each_partition_one_owner)
 {
-    static void (*const assignors[])(struct assign * assign) = {assign_range, assign_round_robin,
-                                                                assign_sticky};
+    static void (*const assignors[])(struct assign *assign) = {assign_range, assign_round_robin,
+                                                               assign_sticky};
     static struct table table;
     for (uint64_t seed = 0; seed < case_scale(2000); seed++) {
         struct prng prng = prng_of(case_seed(seed), 0);

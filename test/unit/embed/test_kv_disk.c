@@ -335,7 +335,7 @@ static struct fixture make_large_fixture(enum pyr_sync sync)
 static void write_keys(struct fixture *fixture, int count, uint8_t fill)
 {
     uint8_t value[VALUE_BYTES];
-    char(*keys)[KEY_BYTES + 1] = calloc((size_t)count, sizeof *keys);
+    char (*keys)[KEY_BYTES + 1] = calloc((size_t)count, sizeof *keys);
     struct pyr_kv_write *writes = calloc((size_t)count, sizeof *writes);
     CHECK(keys && writes);
     memset(value, fill, sizeof value);

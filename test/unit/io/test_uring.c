@@ -44,7 +44,7 @@ int io_uring_submit(struct io_uring *ring)
         kernel.submit_count--;
         return kernel.submit_result;
     }
-    static int (*real)(struct io_uring * ring);
+    static int (*real)(struct io_uring *ring);
     if (!real) {
         *(void **)(void *)&real = dlsym(RTLD_NEXT, "io_uring_submit");
     }
@@ -75,7 +75,7 @@ int enter_ring(unsigned fd,
 
 unsigned io_uring_peek_batch_cqe(struct io_uring *ring, struct io_uring_cqe **cqes, unsigned count)
 {
-    static unsigned (*real)(struct io_uring * ring, struct io_uring_cqe * *cqes, unsigned count);
+    static unsigned (*real)(struct io_uring *ring, struct io_uring_cqe **cqes, unsigned count);
     if (!real) {
         *(void **)(void *)&real = dlsym(RTLD_NEXT, "io_uring_peek_batch_cqe");
     }

@@ -13,12 +13,9 @@
 enum { UNCOMPRESSED = PACK_FORMAT_COUNT };
 
 /* Two records with the value "v", at times 100 and 105. Only the first has a key. */
-#define FIRST  "\x10\0\0\0\2k\2v\0"
-#define SECOND "\x0e\0\x0a\2\1\2v\0"
-#define RECORDS(text)                             \
-    {                                             \
-        (const uint8_t *)(text), sizeof(text) - 1 \
-    }
+#define FIRST         "\x10\0\0\0\2k\2v\0"
+#define SECOND        "\x0e\0\x0a\2\1\2v\0"
+#define RECORDS(text) {(const uint8_t *)(text), sizeof(text) - 1}
 
 struct sample {
     struct bytes records;

@@ -216,10 +216,7 @@ static uint32_t rejoin(struct sim_member_request *member)
     return member->owned;
 }
 
-#define CLASSIC_MEMBER(...)                                     \
-    {                                                           \
-        .is_classic = true, .topics = 1 << SIM_DLQ, __VA_ARGS__ \
-    }
+#define CLASSIC_MEMBER(...) {.is_classic = true, .topics = 1 << SIM_DLQ, __VA_ARGS__}
 
 static int commit_classic(struct sim_member_request member, int64_t offset)
 {

@@ -270,7 +270,7 @@ static void sample_fetch(struct run *run, int32_t index)
 
 static int compare_samples(const void *left, const void *right)
 {
-    int64_t difference = (int64_t) * (const uint32_t *)left - *(const uint32_t *)right;
+    int64_t difference = (int64_t)*(const uint32_t *)left - *(const uint32_t *)right;
     return (difference > 0) - (difference < 0);
 }
 

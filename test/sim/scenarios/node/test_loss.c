@@ -500,7 +500,7 @@ TEST(loss, a_damaged_index_does_not_add_to_the_loss)
 {
     static const enum damage damages[] = {DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT};
 
-    for (int turn = 0; turn<2 * 3 * 3 * INDEX_DAMAGE_COUNT; turn += case_step()> 1 ? 7 : 1) {
+    for (int turn = 0; turn < 2 * 3 * 3 * INDEX_DAMAGE_COUNT; turn += case_step() > 1 ? 7 : 1) {
         bool has_wal = turn % 2 == 1;
         enum damage damage = damages[turn / 2 % 3];
         enum index_damage index_damage = (enum index_damage)(turn / 18);
