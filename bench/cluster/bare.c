@@ -151,7 +151,7 @@ static void write_requests(struct server *server)
 }
 
 /* Serve until the process is killed. */
-static _Noreturn void serve(struct server *server)
+[[noreturn]] static void serve(struct server *server)
 {
     for (;;) {
         poll_connections(server);
@@ -167,10 +167,10 @@ static _Noreturn void serve(struct server *server)
 }
 
 /* Serve @listener and @device in this process, and replicate to the @count @followers. */
-static _Noreturn void run_replica(int listener,
-                                  const struct device *device,
-                                  const struct sockaddr_in *followers,
-                                  uint32_t count)
+[[noreturn]] static void run_replica(int listener,
+                                     const struct device *device,
+                                     const struct sockaddr_in *followers,
+                                     uint32_t count)
 {
     static struct server server;
 

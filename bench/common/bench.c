@@ -301,7 +301,7 @@ void bench_must(enum pyr_err err, const struct pyr_error *error, const char *wha
     }
 }
 
-_Noreturn void bench_fail(const char *format, ...)
+[[noreturn]] void bench_fail(const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);

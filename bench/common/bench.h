@@ -102,7 +102,7 @@ void bench_remove(const struct bench_options *options, const char *name);
 void bench_must(enum pyr_err err, const struct pyr_error *error, const char *what);
 
 /** Print a formatted message and exit with a failure status. */
-_Noreturn void bench_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void bench_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /** Return the environment variable @name, or exit if it is not set. */
 const char *bench_setting(const char *name);

@@ -11,8 +11,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 #include "common/bench.h"
 
 #define CONTENDER_KEY_BYTES     ((size_t)16)

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-_Noreturn void assert_fail(const char *condition, const char *file, int line)
+[[noreturn]] void assert_fail(const char *condition, const char *file, int line)
 {
     (void)fprintf(stderr, "pyralog: assertion failed: %s, at %s:%d\n", condition, file, line);
     abort();

@@ -11,7 +11,7 @@
 #include "base/macros.h"
 
 /** Print the failed @condition and its source location, then abort. */
-_Noreturn void assert_fail(const char *condition, const char *file, int line);
+[[noreturn]] void assert_fail(const char *condition, const char *file, int line);
 
 #define ASSERT(condition) ((condition) ? (void)0 : assert_fail(#condition, __FILE__, __LINE__))
 

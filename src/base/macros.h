@@ -5,8 +5,6 @@
  */
 #pragma once
 
-#include "base/c23.h"
-
 #define MIN(left, right) ((left) < (right) ? (left) : (right))
 #define MAX(left, right) ((left) > (right) ? (left) : (right))
 

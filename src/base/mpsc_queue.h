@@ -15,11 +15,8 @@
 #pragma once
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-
-#include "base/c23.h"
 
 /* Cache line size, to avoid false sharing. */
 #define MPSC_CACHE_LINE_BYTES 64

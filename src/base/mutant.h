@@ -16,8 +16,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 enum mutant {
     MUTANT_NONE = 0,
 

@@ -54,7 +54,7 @@ static enum pyr_err check_schema(struct outbuf *result, struct pyr_error *reterr
     return schema_check(&options, job, result, reterr);
 }
 
-_Noreturn void http_worker_run(const char *name)
+[[noreturn]] void http_worker_run(const char *name)
 {
     struct pyr_error outcome = {.code = PYR_OK};
     struct outbuf result = {.count = 0};

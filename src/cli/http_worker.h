@@ -12,4 +12,4 @@ MUST_CHECK enum pyr_err http_worker_read_job(struct worker_header *ret_header,
                                              struct pyr_error *reterr);
 
 /** Run a job of the kind @name, and exit. */
-_Noreturn void http_worker_run(const char *name);
+[[noreturn]] void http_worker_run(const char *name);

@@ -7,7 +7,6 @@
  * the host's own libraries, and would crash this program.
  */
 #include <nss.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <unistd.h>
 

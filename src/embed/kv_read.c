@@ -218,7 +218,7 @@ static inline __attribute__((always_inline)) enum pyr_err get_inline(struct pyr_
         struct pyr_kv_entry *ret_entry, struct pyr_error *reterr)        \
     {                                                                    \
         if (key_bytes - (least) > (most) - (least)) {                    \
-            __builtin_unreachable();                                     \
+            unreachable();                                               \
         }                                                                \
         return get_inline(reader, key, key_bytes, ret_entry, reterr);    \
     }

@@ -10,7 +10,6 @@
 #pragma once
 
 #include <sched.h>
-#include <stdbool.h>
 
 #include "base/err.h"
 

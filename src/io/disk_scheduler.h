@@ -27,7 +27,6 @@
 #pragma once
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Without a backlog, background work gets a quarter of the device's time. At half of the full

@@ -131,7 +131,7 @@ static inline struct kv_entry *kv_index_first_candidate(const struct kv_index *i
     /* The writer fills a slot before it sets the tag, and never clears a slot, so the entry is not
      * NULL. Telling the compiler so removes a NULL check from the inlined caller. */
     if (!entry) {
-        __builtin_unreachable();
+        unreachable();
     }
     /* Half of all values start in the cache line after the entry's header. Using the length of @key
      * gives the value's address without waiting for that header. */

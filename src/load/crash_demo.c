@@ -72,7 +72,7 @@ static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
 /* -- The child process -- */
 
 /* Append until killed. Errors are reported through the shared statistics. */
-_Noreturn static void child_main(struct demo *demo, int ack_fd)
+[[noreturn]] static void child_main(struct demo *demo, int ack_fd)
 {
     struct load_workers workers;
     struct pyr_error error;

@@ -37,7 +37,7 @@ int watch_signals_block(void);
 int watch_signal_read(int signal_fd);
 
 /** Unblock and raise signal @number, so that the shell sees the process die of it. */
-_Noreturn void watch_signal_die(int number);
+[[noreturn]] void watch_signal_die(int number);
 
 /** Collect statistics until the run ends. @reterr is set for WATCH_END_ERROR, and *@ret_signal for
  * WATCH_END_SIGNAL. */

@@ -37,7 +37,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "quorum/joint.h"

@@ -5,7 +5,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The part of an object's key that makes it unique. Later uploads have higher stamps. */

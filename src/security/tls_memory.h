@@ -10,7 +10,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /** Add @bytes, which may be negative, to OpenSSL's memory. This must not call OpenSSL. */

@@ -49,8 +49,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/limits.h"

@@ -4,8 +4,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 #include "base/own_topics.h"
 
 /* Partitions of TXN_TOPIC, the topic of the transaction coordinators. A transactional id belongs to

@@ -22,7 +22,6 @@
 
 #include "pyralog.h"
 
-#include "base/c23.h"
 #include "lib/slow_resolver.h"
 
 enum { RECORDS_MAX = 1 << 20, TICK_MS = 5, RECORDS_PER_TICK = 10, PARTITIONS_MAX = 16 };

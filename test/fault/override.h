@@ -11,7 +11,7 @@
 
 /** Set @field to @value until the end of the enclosing or next CHECK_WITH. The result is true. */
 #define OVERRIDE(field, value) \
-    (override_save(&(field), sizeof(__typeof__(field))), (field) = (value), true)
+    (override_save(&(field), sizeof(typeof(field))), (field) = (value), true)
 
 /** Check @condition while @field has @value, and then restore all overridden fields. */
 #define CHECK_WITH(field, value, condition) \

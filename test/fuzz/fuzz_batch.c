@@ -6,7 +6,6 @@
  * corrected CRC, which a fuzzer would not find by chance. There must be no out-of-bounds access,
  * and a batch that parses must re-encode to the same records.
  */
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -16,7 +16,6 @@
 #include <fcntl.h>
 #include <linux/fuse.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -28,7 +27,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/c23.h"
 #include "base/time_units.h"
 
 enum {

@@ -169,7 +169,7 @@ bool case_has_fixed_seeds(void)
     return seed_offset() == 0;
 }
 
-_Noreturn void case_skip(const char *reason)
+[[noreturn]] void case_skip(const char *reason)
 {
     (void)printf(SKIP_MARK "%s\n", reason);
     skip();

@@ -23,7 +23,6 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -70,7 +69,7 @@ uint64_t case_seed(uint64_t seed);
 bool case_has_fixed_seeds(void);
 
 /** End the current test and report it as skipped, with @reason. */
-_Noreturn void case_skip(const char *reason);
+[[noreturn]] void case_skip(const char *reason);
 
 #define CASE_DEFINE(name, is_slow)                                     \
     static void name(void **cmocka_state);                             \

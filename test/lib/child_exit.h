@@ -10,7 +10,7 @@
 void save_coverage(void) __asm__("__gcov_dump") __attribute__((weak));
 
 /** Like _exit(), which runs none of the parent's exit handlers, but save the coverage counters. */
-static inline _Noreturn void child_exit(int status)
+[[noreturn]] static inline void child_exit(int status)
 {
     if (save_coverage) {
         save_coverage();

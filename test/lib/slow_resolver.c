@@ -3,7 +3,6 @@
 
 #include <dlfcn.h>
 #include <netdb.h>
-#include <stdbool.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -87,9 +87,7 @@ SHARED_HEADERS = {"partition/partition_limits.h", "node/node_limits.h", "node/in
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
 # (the heap, exit) is among the banned calls of rules_code.py.
 PURE_HEADERS = {
-    "stdalign.h",
     "stdarg.h",
-    "stdbool.h",
     "stddef.h",
     "stdint.h",
     "inttypes.h",

@@ -139,9 +139,9 @@ static void show(struct sampler *sampler, const struct signals *signals)
 }
 
 /* Run the live view, then exit the process. */
-static _Noreturn void live_run(struct cli_session *session,
-                               const struct top_options *options,
-                               const struct signals *signals)
+[[noreturn]] static void live_run(struct cli_session *session,
+                                  const struct top_options *options,
+                                  const struct signals *signals)
 {
     /* Never freed: the thread runs until exit. */
     struct sampler *sampler = calloc(1, sizeof *sampler);

@@ -14,4 +14,4 @@ void sql_put_array(struct json *json,
                    size_t count);
 
 /** Run the job on standard input, and send its outcome and result to standard output. */
-_Noreturn void sql_worker_run(void);
+[[noreturn]] void sql_worker_run(void);

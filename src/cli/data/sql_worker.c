@@ -178,7 +178,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
     return err;
 }
 
-_Noreturn void sql_worker_run(void)
+[[noreturn]] void sql_worker_run(void)
 {
     struct worker worker = {.deadline_ns = UINT64_MAX};
     const struct pyr_sql_result *result = &worker.result;

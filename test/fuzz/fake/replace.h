@@ -5,7 +5,5 @@
  */
 #pragma once
 
-#include "base/c23.h"
-
 /* Declare fake_NAME as the replacement of @name, with the same type. */
 #define REPLACE(name) typeof(name) fake_##name __asm__("__wrap_" #name)

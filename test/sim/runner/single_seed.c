@@ -25,7 +25,7 @@
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 
 /* Run @seed with its history on stdout, then exit. */
-static _Noreturn void history_child_main(const struct sim_options *options, uint64_t seed)
+[[noreturn]] static void history_child_main(const struct sim_options *options, uint64_t seed)
 {
     struct sim_outcome outcome;
     int64_t seconds = options->seed_timeout_ns / NS_PER_S + 1;

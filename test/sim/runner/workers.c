@@ -101,7 +101,7 @@ void sim_workers_run(const struct sim_options *options,
 }
 
 /* Run seeds until the parent closes the pipe. */
-static _Noreturn void worker_loop(const struct sim_options *options, int seed_fd, int outcome_fd)
+[[noreturn]] static void worker_loop(const struct sim_options *options, int seed_fd, int outcome_fd)
 {
     uint64_t seed = 0;
     while (read(seed_fd, &seed, sizeof seed) == (ssize_t)sizeof seed) {
@@ -167,9 +167,9 @@ struct ends {
     int errors_fd;
 };
 
-static _Noreturn void worker_child_main(const struct sim_options *options,
-                                        const struct ends *ends,
-                                        pid_t parent)
+[[noreturn]] static void worker_child_main(const struct sim_options *options,
+                                           const struct ends *ends,
+                                           pid_t parent)
 {
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent || dup2(ends->errors_fd, STDERR_FILENO) < 0) {

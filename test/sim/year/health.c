@@ -13,8 +13,6 @@
     type replaced_##name(__VA_ARGS__) __asm__("__wrap_" #name); \
     type replaced_##name(__VA_ARGS__)
 
-#define UNUSED_CLIENT struct client *client __attribute__((unused))
-
 /* Give @call a copy of @response that outlives the next request. */
 static void keep_response(struct client_call *call, const struct wire_message *response)
 {
@@ -31,7 +29,7 @@ static void keep_response(struct client_call *call, const struct wire_message *r
 
 REPLACE(enum pyr_err,
         client_get_metadata,
-        UNUSED_CLIENT,
+        struct client *,
         const char *name,
         struct client_call *call,
         struct pyr_error *reterr)
@@ -45,7 +43,11 @@ REPLACE(enum pyr_err,
     return PYR_OK;
 }
 
-REPLACE(void, client_call_sync_all, UNUSED_CLIENT, struct client_request *requests, uint32_t count)
+REPLACE(void,
+        client_call_sync_all,
+        struct client *,
+        struct client_request *requests,
+        uint32_t count)
 {
     for (uint32_t index = 0; index < count; index++) {
         struct client_call *call = &requests[index].call;
@@ -59,39 +61,39 @@ REPLACE(void, client_call_sync_all, UNUSED_CLIENT, struct client_request *reques
     }
 }
 
-REPLACE(void, client_call_release, UNUSED_CLIENT, struct client_call *call)
+REPLACE(void, client_call_release, struct client *, struct client_call *call)
 {
     free(call->response_rows);
 }
 
 /* Only the search for the client of a long transaction opens a topic. */
-REPLACE(enum pyr_err, client_topic_open, UNUSED_CLIENT, ...)
+REPLACE(enum pyr_err, client_topic_open, struct client *, ...)
 {
     return PYR_ERR_BUSY;
 }
 
-REPLACE(enum client_refusal, client_refusal_of, UNUSED_CLIENT, struct node_id node)
+REPLACE(enum client_refusal, client_refusal_of, struct client *, struct node_id node)
 {
     return cluster_sim_is_up(year.cluster, node.value - 1) ? CLIENT_NOT_REFUSED
                                                            : CLIENT_REFUSED_BY_HOST;
 }
 
-REPLACE(uint64_t, client_deadline_ns, UNUSED_CLIENT, uint32_t timeout_ms)
+REPLACE(uint64_t, client_deadline_ns, struct client *, uint32_t timeout_ms)
 {
     return cluster_sim_now_ns(year.cluster) + (timeout_ms * NS_PER_MS);
 }
 
-REPLACE(uint32_t, client_wait_ms, UNUSED_CLIENT, uint32_t timeout_ms)
+REPLACE(uint32_t, client_wait_ms, struct client *, uint32_t timeout_ms)
 {
     return timeout_ms;
 }
 
-REPLACE(uint32_t, client_request_timeout_ms, const UNUSED_CLIENT)
+REPLACE(uint32_t, client_request_timeout_ms, const struct client *)
 {
     return VIEW_NODE_MS;
 }
 
-REPLACE(struct io *, client_io, UNUSED_CLIENT)
+REPLACE(struct io *, client_io, struct client *)
 {
     return io_loop_io(broker_loop(year_broker()));
 }

@@ -83,10 +83,10 @@ struct model {
 
 static struct model *model;
 
-__attribute__((noreturn, format(printf, 3, 4))) static void abort_at(int line,
-                                                                     const char *condition,
-                                                                     const char *format,
-                                                                     ...)
+[[noreturn]] __attribute__((format(printf, 3, 4))) static void abort_at(int line,
+                                                                        const char *condition,
+                                                                        const char *format,
+                                                                        ...)
 {
     va_list arguments;
 

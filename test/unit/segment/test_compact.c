@@ -67,7 +67,7 @@ static struct bytes compress_batch(struct builder *builder,
                                    const struct batch_identity *stamp,
                                    struct bytes_mut out)
 {
-    static uint8_t workspace[1 << 17] __attribute__((aligned(16)));
+    alignas(16) static uint8_t workspace[1 << 17];
     size_t count = 0;
     assert_true(compress_encode_workspace_bytes() <= sizeof workspace);
     count = compress_records(
@@ -217,7 +217,7 @@ static void check_record(const struct fixture *fixture, const struct record_view
 static void check_batch(const struct fixture *fixture, struct bytes data, bool *seen)
 {
     static uint8_t unpacked[BATCH_CAPACITY];
-    static uint8_t workspace[1 << 17] __attribute__((aligned(16)));
+    alignas(16) static uint8_t workspace[1 << 17];
     struct batch_header header;
     struct record_iter walk;
     struct record_view view;
