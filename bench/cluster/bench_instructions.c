@@ -56,19 +56,17 @@ struct workload {
     int64_t read_count;
 };
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
     ASSERT(false);
 }
 
 /* -- The producer -- */
 
-static void on_produced(void *ctx, const struct kafka_header *header, union kafka_response *all)
+static void on_produced(void *ctx, const struct kafka_header *, union kafka_response *all)
 {
     struct workload *workload = ctx;
     const struct kafka_produce_response_topic *topic = all->produce.responses;
-    (void)header;
 
     for (uint32_t index = 0; index < topic->partition_responses_count; index++) {
         ASSERT(topic->partition_responses[index].error_code == KAFKA_NONE);
@@ -170,11 +168,10 @@ static void consume(struct consumer *consumer, const struct kafka_fetch_response
     }
 }
 
-static void on_fetched(void *ctx, const struct kafka_header *header, union kafka_response *all)
+static void on_fetched(void *ctx, const struct kafka_header *, union kafka_response *all)
 {
     struct consumer *consumer = ctx;
     const struct kafka_fetch_response *response = &all->fetch;
-    (void)header;
     ASSERT(response->error_code == KAFKA_NONE && response->session_id != 0);
 
     consumer->session_id = response->session_id;

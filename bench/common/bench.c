@@ -277,11 +277,8 @@ void bench_path(const struct bench_options *options, const char *name, char *pat
     }
 }
 
-static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static int remove_entry(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)info;
-    (void)kind;
-    (void)walk;
     return remove(path);
 }
 

@@ -62,11 +62,9 @@ static void peer_close(struct peer *peer, const struct bench_options *options)
     bench_remove(options, DIR_NAME);
 }
 
-static void put_one(void *ctx, uint64_t member, uint64_t round)
+static void put_one(void *ctx, uint64_t, uint64_t)
 {
     struct peer *peer = ctx;
-    (void)member;
-    (void)round;
     char key[KEY_BYTES];
     put_be64(key, atomic_fetch_add(&peer->next_key, 1));
     char *message = NULL;

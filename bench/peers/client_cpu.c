@@ -100,12 +100,9 @@ static void native_open_producer(struct application *application)
                &error, "open a producer");
 }
 
-static void native_on_delivery(void *ctx,
-                               const struct pyr_receipt *receipt,
-                               const struct pyr_error *error)
+static void native_on_delivery(void *ctx, const struct pyr_receipt *, const struct pyr_error *error)
 {
     struct application *application = ctx;
-    (void)receipt;
     bench_must(error->code, error, "append");
     application->acknowledged++;
 }

@@ -276,9 +276,8 @@ static uint64_t consume_some(rd_kafka_topic_t *topic, bool *ret_is_last)
 }
 
 /* Read partition 0 once, from its first record to its last. */
-static void consume(const char *name, const struct bench_options *options)
+static void consume(const char *name, const struct bench_options *)
 {
-    (void)options;
     rd_kafka_conf_t *config = rd_kafka_conf_new();
     configure(config, "enable.partition.eof", "true");
     configure(config, "fetch.wait.max.ms", "1");

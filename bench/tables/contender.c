@@ -154,9 +154,8 @@ static double load_rate(const struct bench_options *options, uint64_t threads, b
     return rate;
 }
 
-static void writers(const char *name, const struct bench_options *options)
+static void writers(const char *, const struct bench_options *options)
 {
-    (void)name;
     (void)load_rate(options, 1, false); /* The first load of a process is slower. */
     double single = load_rate(options, 1, false);
     print("put, one thread", single, 0, "os");
@@ -166,9 +165,8 @@ static void writers(const char *name, const struct bench_options *options)
     print("put, two threads on one table", load_rate(options, THREADS, false), single, "os");
 }
 
-static void unordered(const char *name, const struct bench_options *options)
+static void unordered(const char *, const struct bench_options *options)
 {
-    (void)name;
     void *store = open_unsynced(options, MILLION, false);
     print("put", fill(store, MILLION), 0, "os");
     (void)get_rate(store, options->seconds); /* Warm the store's cache, if it has one. */
@@ -176,9 +174,8 @@ static void unordered(const char *name, const struct bench_options *options)
     contender->close(store, options);
 }
 
-static void ordered(const char *name, const struct bench_options *options)
+static void ordered(const char *, const struct bench_options *options)
 {
-    (void)name;
     void *store = open_unsynced(options, MILLION, true);
     print("put", fill(store, MILLION), 0, "os");
     print("scan", scan_rate(store, MILLION), 0, NULL);
@@ -211,9 +208,8 @@ static void report_memory(const struct contender *chosen, const struct bench_opt
     chosen->close(store, options);
 }
 
-static void memory_after_load(const char *name, const struct bench_options *options)
+static void memory_after_load(const char *, const struct bench_options *options)
 {
-    (void)name;
     contender_run_in_child(report_memory, contender, options);
 }
 
@@ -337,15 +333,13 @@ uint64_t contender_draw(uint64_t *state, uint64_t end)
     return draw(state, end);
 }
 
-static void write_through(const char *name, const struct bench_options *options)
+static void write_through(const char *, const struct bench_options *options)
 {
-    (void)name;
     contender_write_through(contender, options);
 }
 
-static void disk_space(const char *name, const struct bench_options *options)
+static void disk_space(const char *, const struct bench_options *options)
 {
-    (void)name;
     contender_space(contender, options);
 }
 

@@ -57,12 +57,9 @@ static void widen_to_value(struct columns *columns,
     }
 }
 
-static enum pyr_err learn_event(struct sink *sink,
-                                const struct event *event,
-                                struct pyr_error *reterr)
+static enum pyr_err learn_event(struct sink *sink, const struct event *event, struct pyr_error *)
 {
     struct learner *learner = container_of(sink, struct learner, sink);
-    (void)reterr;
 
     if (event_is_end(event->kind)) {
         *(learner->text_depth > 0 ? &learner->text_depth : &learner->depth) -= 1;

@@ -179,10 +179,9 @@ struct completion_options {
     int64_t shell;
 };
 
-static enum pyr_err completion_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err completion_run(struct cli_session *session, struct pyr_error *)
 {
     const struct completion_options *options = session->options;
-    (void)reterr;
     if (options->shell == 0) {
         print_bash(stdout);
     } else {

@@ -94,10 +94,8 @@ static enum pyr_err print_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
-static enum pyr_err schema_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err schema_run(struct cli_session *, struct pyr_error *)
 {
-    (void)session;
-    (void)reterr;
     page_print(NULL);
     return PYR_OK;
 }

@@ -47,11 +47,10 @@ static void log_created(void *ctx, const void *result)
     LOG(deployer->logger, LOGGER_INFO, "deployment_created", LOGGER_STRING("item", result));
 }
 
-static void log_difference(void *ctx, enum notice_kind kind, const struct pyr_error *notice)
+static void log_difference(void *ctx, enum notice_kind, const struct pyr_error *notice)
 {
     const struct deployer *deployer = ctx;
 
-    (void)kind;
     LOG(deployer->logger, LOGGER_WARNING, "deployment_differs",
         LOGGER_STRING("text", notice->message));
 }

@@ -77,13 +77,9 @@ struct listener_tree {
     size_t string_bytes;
 };
 
-static struct json_node *alloc_listener_node(void *ctx,
-                                             enum json_kind kind,
-                                             const struct json_span *span)
+static struct json_node *alloc_listener_node(void *ctx, enum json_kind, const struct json_span *)
 {
     struct listener_tree *tree = ctx;
-    (void)kind;
-    (void)span;
 
     if (tree->node_count == COUNT_OF(tree->nodes)) {
         return NULL;

@@ -139,9 +139,8 @@ void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
     store_unlock(log->store);
 }
 
-static bool sleep_in_caller(void *ctx, uint32_t ms)
+static bool sleep_in_caller(void *, uint32_t ms)
 {
-    (void)ctx;
     (void)poll(NULL, 0, (int)ms); /* A signal may end the wait early, which does no harm. */
     return true;
 }

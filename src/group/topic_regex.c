@@ -19,10 +19,8 @@ static void *allocate(size_t bytes, void *region)
     return region_alloc(region, bytes, 1);
 }
 
-static void leave_to_region(void *memory, void *region)
+static void leave_to_region(void *, void *)
 {
-    (void)memory;
-    (void)region;
 }
 
 static bool is_one_of(struct bytes text, size_t at, const char *characters)

@@ -24,17 +24,13 @@ enum {
 
 /* -- Names -- */
 
-static int file_posix_rename(struct io *io, const char *from, const char *to)
+static int file_posix_rename(struct io *, const char *from, const char *to)
 {
-    (void)io;
-
     return rename(from, to) == 0 ? 0 : errno;
 }
 
-static int file_posix_remove(struct io *io, const char *path)
+static int file_posix_remove(struct io *, const char *path)
 {
-    (void)io;
-
     if (unlink(path) == 0) {
         return 0;
     }
@@ -49,10 +45,8 @@ static int file_posix_remove(struct io *io, const char *path)
     return errno == ENOTDIR ? error : errno;
 }
 
-static int file_posix_create_dir(struct io *io, const char *path)
+static int file_posix_create_dir(struct io *, const char *path)
 {
-    (void)io;
-
     if (mkdir(path, DIR_MODE) != 0) {
         return errno;
     }
@@ -65,9 +59,8 @@ static int file_posix_create_dir(struct io *io, const char *path)
     return 0;
 }
 
-static int file_posix_sync_dir(struct io *io, const char *path)
+static int file_posix_sync_dir(struct io *, const char *path)
 {
-    (void)io;
     int fd = (int)TEMP_FAILURE_RETRY(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (fd < 0) {
         return errno;
@@ -253,9 +246,8 @@ static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_
     return 0;
 }
 
-static int file_posix_look_up(struct io *io, const char *path, struct io_file *file)
+static int file_posix_look_up(struct io *, const char *path, struct io_file *file)
 {
-    (void)io;
     struct stat named;
     struct stat opened;
 
@@ -272,9 +264,8 @@ static int file_posix_look_up(struct io *io, const char *path, struct io_file *f
     return named.st_dev == opened.st_dev && named.st_ino == opened.st_ino ? 0 : ESTALE;
 }
 
-static int file_posix_space(struct io *io, const char *path, struct io_space *ret_space)
+static int file_posix_space(struct io *, const char *path, struct io_space *ret_space)
 {
-    (void)io;
     struct statfs info;
     if (TEMP_FAILURE_RETRY(statfs(path, &info)) != 0) {
         return errno;

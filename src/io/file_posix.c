@@ -160,9 +160,8 @@ static void close_run(struct io_job *job)
     io_free(file->base.io, file);
 }
 
-static void file_posix_close(struct io *io, struct io_file *file)
+static void file_posix_close(struct io *, struct io_file *file)
 {
-    (void)io;
     struct io_job *job = &container_of(file, struct file_posix, base)->close_job;
     struct io_loop *loop = io_turn_loop();
     struct stat info;
@@ -179,9 +178,8 @@ static void file_posix_close(struct io *io, struct io_file *file)
 
 /* -- Data -- */
 
-static int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
+static int file_posix_bytes(struct io *, struct io_file *file, int64_t *ret_bytes)
 {
-    (void)io;
     struct stat info;
 
     if (fstat(file_posix_fd(file), &info) != 0) {
@@ -191,9 +189,8 @@ static int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_by
     return 0;
 }
 
-static bool file_posix_is_last_reference(struct io *io, struct io_file *file)
+static bool file_posix_is_last_reference(struct io *, struct io_file *file)
 {
-    (void)io;
     struct stat info;
     int fd = file_posix_fd(file);
 
@@ -203,13 +200,12 @@ static bool file_posix_is_last_reference(struct io *io, struct io_file *file)
            fcntl(fd, F_SETLEASE, F_WRLCK) == 0 && fcntl(fd, F_SETLEASE, F_UNLCK) == 0;
 }
 
-static int file_posix_read_at(struct io *io,
+static int file_posix_read_at(struct io *,
                               struct io_file *file,
                               struct bytes_mut span,
                               int64_t position,
                               size_t *ret_count)
 {
-    (void)io;
     ssize_t count = TEMP_FAILURE_RETRY(pread(file_posix_fd(file), span.data, span.count, position));
     if (count < 0) {
         return errno;
@@ -218,13 +214,12 @@ static int file_posix_read_at(struct io *io,
     return 0;
 }
 
-static int file_posix_read_resident(struct io *io,
+static int file_posix_read_resident(struct io *,
                                     struct io_file *file,
                                     struct bytes_mut span,
                                     int64_t position,
                                     size_t *ret_count)
 {
-    (void)io;
     size_t done = 0;
 
     while (done < span.count) {
@@ -360,12 +355,8 @@ static int file_posix_truncate(struct io *io, struct io_file *file, int64_t byte
 
 /* -- Mappings -- */
 
-static int file_posix_map(struct io *io,
-                          struct io_file *file,
-                          size_t count,
-                          const uint8_t **ret_data)
+static int file_posix_map(struct io *, struct io_file *file, size_t count, const uint8_t **ret_data)
 {
-    (void)io;
     void *data = mmap(NULL, count, PROT_READ, MAP_SHARED, file_posix_fd(file), 0);
 
     if (data == MAP_FAILED) {
@@ -375,10 +366,8 @@ static int file_posix_map(struct io *io,
     return 0;
 }
 
-static void file_posix_unmap(struct io *io, const uint8_t *data, size_t count)
+static void file_posix_unmap(struct io *, const uint8_t *data, size_t count)
 {
-    (void)io;
-
     int result = munmap(bytes_unconst(data), count);
     ASSERT(result == 0);
 }
@@ -394,9 +383,8 @@ static bool pages_are_resident(const unsigned char *pages, uint64_t count)
     return true;
 }
 
-static bool file_posix_map_is_resident(struct io *io, struct bytes span)
+static bool file_posix_map_is_resident(struct io *, struct bytes span)
 {
-    (void)io;
     unsigned char pages[RESIDENT_PAGES_MAX];
     uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t begin = align_down((uint64_t)(uintptr_t)span.data, page_bytes);

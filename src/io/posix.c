@@ -467,9 +467,9 @@ static int posix_prepare_watch(struct io_loop *base)
     return 0;
 }
 
-static void posix_reap(struct io_loop *loop)
+static void posix_reap(struct io_loop *)
 {
-    (void)loop; /* execute() has already added each operation to the completed list. */
+    /* execute() has already added each operation to the completed list. */
 }
 
 const struct io_ops posix_ops = {

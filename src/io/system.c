@@ -38,9 +38,8 @@ struct sched_attributes {
 
 /* -- Backend operations -- */
 
-uint64_t kernel_now_mono_ns(struct io *io)
+uint64_t kernel_now_mono_ns(struct io *)
 {
-    (void)io;
     struct timespec now;
 
     int result = clock_gettime(CLOCK_MONOTONIC, &now);
@@ -48,9 +47,8 @@ uint64_t kernel_now_mono_ns(struct io *io)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-static uint64_t kernel_now_boot_ns(struct io *io)
+static uint64_t kernel_now_boot_ns(struct io *)
 {
-    (void)io;
     struct timespec now;
 
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
@@ -58,9 +56,8 @@ static uint64_t kernel_now_boot_ns(struct io *io)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-int64_t kernel_now_wall_ms(struct io *io)
+int64_t kernel_now_wall_ms(struct io *)
 {
-    (void)io;
     struct timespec now;
 
     int result = clock_gettime(CLOCK_REALTIME, &now);

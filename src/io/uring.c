@@ -107,10 +107,8 @@ static struct uring_loop *uring_of(struct io_loop *loop)
 
 /* -- Probing -- */
 
-static int match_valgrind_library(struct dl_phdr_info *library, size_t bytes, void *ctx)
+static int match_valgrind_library(struct dl_phdr_info *library, size_t, void *)
 {
-    (void)bytes;
-    (void)ctx;
     return strstr(library->dlpi_name, "/vgpreload_core-") != NULL;
 }
 
@@ -545,9 +543,8 @@ static void uring_kick(struct io_loop *loop)
     (void)!write(uring_of(loop)->wake_fd, &one, sizeof one);
 }
 
-static int uring_prepare_watch(struct io_loop *base)
+static int uring_prepare_watch(struct io_loop *)
 {
-    (void)base;
     return 0;
 }
 

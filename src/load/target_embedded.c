@@ -86,10 +86,10 @@ static enum pyr_err store_sync(struct load_target *target,
 static enum pyr_err store_bounds(struct load_target *target,
                                  uint32_t partition,
                                  struct target_bounds *ret_bounds,
-                                 struct pyr_error *reterr)
+                                 struct pyr_error *)
 {
     struct pyr_log_stat stat;
-    (void)reterr; /* It cannot fail. */
+    /* It cannot fail. */
     pyr_log_stat(store_of(target)->logs[partition], &stat);
     ASSERT(stat.offset_first <= stat.offset_committed);
     *ret_bounds = (struct target_bounds){stat.offset_first, stat.offset_committed};
@@ -129,9 +129,8 @@ static void store_reader_close(struct target_reader *reader)
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature of target_ops.memory. */
-static void store_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
+static void store_memory(struct load_target *target, int32_t *, uint64_t *bytes)
 {
-    (void)nodes;
     *bytes = host_anonymous_bytes();
     for (int64_t index = 0; index < store_of(target)->options->partitions; index++) {
         struct pyr_log_stat stat;

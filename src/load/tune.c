@@ -42,9 +42,8 @@ struct tuner {
     int signal;
 };
 
-static void node_failed(void *ctx)
+static void node_failed(void *)
 {
-    (void)ctx;
     (void)fputs("pyralog-load: a temporary node failed; check the disk of --scratch\n", stderr);
     _exit(1);
 }

@@ -126,9 +126,9 @@ static void start(struct object_store *store, struct io_loop *loop, struct objec
     (void)pthread_cond_signal(&lane->arrived);
 }
 
-static void cancel(struct object_store *store, struct io_loop *loop)
+static void cancel(struct object_store *store, struct io_loop *)
 {
-    (void)loop; /* The shards of a node stop together. */
+    /* The shards of a node stop together. */
     client_of(store)->is_canceled = true;
 }
 

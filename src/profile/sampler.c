@@ -51,9 +51,8 @@ static struct {
     } slots[SAMPLERS_MAX];
 } samplers = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static void on_sigprof(int number, siginfo_t *info, void *context)
+static void on_sigprof(int, siginfo_t *info, void *context)
 {
-    (void)number;
     if (info->si_code != SI_TIMER || (unsigned)info->si_value.sival_int >= SAMPLERS_MAX) {
         return;
     }

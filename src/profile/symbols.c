@@ -106,9 +106,8 @@ static void read_file(struct symbols symbols, const char *path, uintptr_t base)
     }
 }
 
-static int resolve_object(struct dl_phdr_info *object, size_t object_bytes, void *ctx)
+static int resolve_object(struct dl_phdr_info *object, size_t, void *ctx)
 {
-    (void)object_bytes;
     bool is_program = object->dlpi_name[0] == '\0';
     const char *file_name =
         is_program ? program_invocation_short_name : basename(object->dlpi_name);

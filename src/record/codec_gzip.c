@@ -43,10 +43,8 @@ static void *workspace_alloc(void *opaque, unsigned count, unsigned bytes_each)
     return memory;
 }
 
-static void workspace_free(void *opaque, void *address)
+static void workspace_free(void *, void *)
 {
-    (void)opaque;
-    (void)address;
 }
 
 static size_t gzip_workspace_bytes(void)

@@ -124,12 +124,11 @@ static enum pyr_err lz4_bytes_max(struct bytes compressed,
 }
 
 static enum pyr_err lz4_decompress(struct bytes compressed,
-                                   struct bytes_mut workspace,
+                                   struct bytes_mut,
                                    struct bytes_mut out,
                                    size_t *ret_bytes,
                                    struct pyr_error *reterr)
 {
-    (void)workspace;
     struct frame frame = {0};
     enum pyr_err err = frame_open(&frame, compressed, reterr);
     if (err == PYR_OK) {

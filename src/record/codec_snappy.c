@@ -94,12 +94,11 @@ static enum pyr_err snappy_bytes_max(struct bytes compressed,
 }
 
 static enum pyr_err snappy_decompress(struct bytes compressed,
-                                      struct bytes_mut workspace,
+                                      struct bytes_mut,
                                       struct bytes_mut out,
                                       size_t *ret_bytes,
                                       struct pyr_error *reterr)
 {
-    (void)workspace;
     ASSERT(out.data);
     if (compressed.count == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "input is empty");

@@ -35,10 +35,8 @@ static int64_t block_bytes(void *block)
     return block ? (int64_t)(malloc_usable_size(block) + sizeof(size_t)) : 0;
 }
 
-static void counted_free(void *block, const char *file, int line)
+static void counted_free(void *block, const char *, int)
 {
-    (void)file;
-    (void)line;
     count_change(-block_bytes(block));
     free(block);
 }

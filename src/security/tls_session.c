@@ -127,11 +127,8 @@ static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *ret_bytes
     return 1;
 }
 
-static long bio_control(BIO *bio, int command, long number, void *pointer)
+static long bio_control(BIO *, int command, long, void *)
 {
-    (void)bio;
-    (void)number;
-    (void)pointer;
     return command == BIO_CTRL_FLUSH;
 }
 
@@ -213,19 +210,9 @@ static int on_verify(int is_valid, X509_STORE_CTX *check)
 
 /* A flood of key updates would keep SSL_read from returning. */
 /* NOLINTNEXTLINE(readability-function-size): the parameters are OpenSSL's. */
-static void on_message(int is_sent,
-                       int version,
-                       int type,
-                       const void *data,
-                       size_t bytes,
-                       SSL *ssl,
-                       void *ctx)
+static void on_message(int is_sent, int, int type, const void *, size_t, SSL *, void *ctx)
 {
     struct tls_session *session = ctx;
-    (void)version;
-    (void)data;
-    (void)bytes;
-    (void)ssl;
     if (!is_sent && type == SSL3_RT_HANDSHAKE && session->is_established &&
         ++session->key_updates > KEY_UPDATES_MAX + session->data_bytes / KEY_UPDATE_BYTES) {
         (void)fail(session, "the other end sent too many key updates");

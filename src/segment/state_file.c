@@ -12,12 +12,11 @@
 
 static const char *const state_file_suffixes[] = {"", IO_MIRROR_SUFFIX};
 
-static enum pyr_err state_file_check(void *ctx,
+static enum pyr_err state_file_check(void *,
                                      struct bytes data,
                                      const char *path,
                                      struct pyr_error *reterr)
 {
-    (void)ctx;
     if (data.count > sizeof(uint32_t)) {
         const struct bytes checked = {data.data, data.count - sizeof(uint32_t)};
         if (get_le32(data.data + checked.count) == checksum_crc32c(0, checked)) {

@@ -70,9 +70,8 @@ static enum pyr_err tick_output(struct channel *channel, struct pyr_error *reter
                          reterr);
 }
 
-static void release_nothing(struct response *response)
+static void release_nothing(struct response *)
 {
-    (void)response;
 }
 
 void channel_tick(struct channel *channel)

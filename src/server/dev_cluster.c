@@ -434,11 +434,8 @@ const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int6
 /* The most directories that nftw() keeps open. */
 enum { DIRS_OPEN_MAX = 16 };
 
-static int entry_remove(const char *path, const struct stat *stat, int kind, struct FTW *place)
+static int entry_remove(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)stat;
-    (void)kind;
-    (void)place;
     return remove(path);
 }
 

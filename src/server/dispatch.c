@@ -409,9 +409,8 @@ static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_spac
     return true;
 }
 
-static void buffer_release(void *ctx, const struct send_buffer *space)
+static void buffer_release(void *, const struct send_buffer *space)
 {
-    (void)ctx;
     transport_buffer_release(space->handle);
 }
 
@@ -482,9 +481,8 @@ static bool peer_is_gone(void *ctx, struct node_id node)
     return transport_peer_is_gone(shard->network->transport, node);
 }
 
-static void frame_release(void *ctx, void *handle)
+static void frame_release(void *, void *handle)
 {
-    (void)ctx;
     transport_buffer_release(handle);
 }
 

@@ -123,11 +123,9 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
 }
 
 /* libmicrohttpd closes the new connection unless this returns MHD_YES. */
-static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *address, socklen_t bytes)
+static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *, socklen_t)
 {
     struct http *http = ctx;
-    (void)address;
-    (void)bytes;
     if (process_lacks_files(http->options.files_reserved)) {
         http->refusal = "too many open files; close some connections, or raise ulimit -n";
         return MHD_NO;
@@ -294,14 +292,12 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
     return exchange;
 }
 
-static void on_completed(void *ctx,
+static void on_completed(void *,
                          struct MHD_Connection *connection,
                          void **request_ctx,
-                         enum MHD_RequestTerminationCode code)
+                         enum MHD_RequestTerminationCode)
 {
     struct exchange *exchange = *request_ctx;
-    (void)ctx;
-    (void)code;
     if (!exchange) {
         return;
     }
@@ -479,11 +475,10 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
 
 /* -- Responses -- */
 
-static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_max)
+static ssize_t on_read(void *ctx, uint64_t, char *buffer, size_t bytes_max)
 {
     struct exchange *exchange = ctx;
     struct http_request *request = &exchange->request;
-    (void)position;
     while (exchange->sent_bytes == exchange->page.count) {
         if (!request->next || !http_sleep(request, 0)) {
             return MHD_CONTENT_READER_END_OF_STREAM;
@@ -561,19 +556,16 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
 
 /* libmicrohttpd calls this after the headers, for each part of the body, and at the end. */
 /* NOLINTNEXTLINE(readability-function-size): the parameters are libmicrohttpd's. */
-static enum MHD_Result on_request(void *ctx,
+static enum MHD_Result on_request(void *,
                                   struct MHD_Connection *connection,
-                                  const char *path,
+                                  const char *,
                                   const char *method,
-                                  const char *version,
+                                  const char *,
                                   const char *upload,
                                   size_t *upload_bytes,
                                   void **request_ctx)
 {
     struct exchange *exchange = *request_ctx;
-    (void)ctx;
-    (void)path;
-    (void)version;
     if (!exchange) {
         return MHD_NO;
     }

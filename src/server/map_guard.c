@@ -22,11 +22,8 @@ static void on_sigbus(int number)
     (void)raise(number);
 }
 
-static size_t guarded_copy(const struct segment_guard *guard,
-                           struct bytes_mut to,
-                           const uint8_t *from)
+static size_t guarded_copy(const struct segment_guard *, struct bytes_mut to, const uint8_t *from)
 {
-    (void)guard;
     if (!this_thread.is_unblocked) { /* A node's threads start with all signals blocked. */
         sigset_t set;
         (void)sigemptyset(&set);

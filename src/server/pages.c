@@ -130,18 +130,16 @@ static enum pyr_err respond_probe(struct http_request *request, const char *prob
     return PYR_OK;
 }
 
-static enum pyr_err get_health(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_health(struct http_request *request, struct pyr_error *)
 {
     const struct pages *pages = request->ctx;
-    (void)reterr;
     return respond_probe(request, pages->health(pages->ctx));
 }
 
-static enum pyr_err get_ready(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_ready(struct http_request *request, struct pyr_error *)
 {
     struct pages *pages = request->ctx;
     struct stats_report report = {0};
-    (void)reterr;
     pages_lock(pages, &report);
     enum pyr_err err =
         respond_probe(request, report.node.is_ready ? NULL : report.node.unready_reason);
@@ -150,12 +148,11 @@ static enum pyr_err get_ready(struct http_request *request, struct pyr_error *re
 }
 
 /* Serve the effective configuration, with sizes and durations as plain numbers. */
-static enum pyr_err get_config(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_config(struct http_request *request, struct pyr_error *)
 {
     const struct pages *pages = request->ctx;
     const struct config_table *table = config_table();
     /* The longest value is the node list, or a text in which each byte is escaped as six. */
-    (void)reterr;
     struct json json = json_start(request->out);
     json.indented_levels = 1;
     for (size_t index = 0; index < table->count; index++) {
@@ -175,13 +172,12 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
     return PYR_OK;
 }
 
-static enum pyr_err get_host(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_host(struct http_request *request, struct pyr_error *)
 {
     const struct pages *pages = request->ctx;
     uint32_t shards = (uint32_t)stats_slot_count(pages->stats);
     const struct memory_plan plan = memory_plan(pages->config, &pages->host);
     struct utsname system = {.release = ""};
-    (void)reterr;
     (void)uname(&system);
     struct json json = json_start(request->out);
     json_put_uint(&json, "time_ns", io_now_mono_ns(pages->io));
@@ -232,11 +228,10 @@ static enum pyr_err read_store_id(const struct pages *pages,
     return err == PYR_ERR_EXISTS ? object_store_call(pages->store, &request, reterr) : err;
 }
 
-static enum pyr_err get_store(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_store(struct http_request *request, struct pyr_error *)
 {
     const struct pages *pages = request->ctx;
     struct pyr_error error;
-    (void)reterr;
     uint8_t id[sizeof(uint32_t)];
     put_le32(id, (uint32_t)io_random_seed(pages->io));
     bool has_failed =

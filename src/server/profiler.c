@@ -75,14 +75,13 @@ void profiler_start(struct profiler *profiler)
     }
 }
 
-enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *reterr)
+enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *)
 {
     static const char *const pages[][2] = {
         {"profile", "CPU time in the next 10 seconds; also takes seconds= and hz="},
         {"heap", "memory in use, by the stack that allocated it"},
         {"mutex", "time spent waiting for locks since startup, by stack"},
     };
-    (void)reterr;
     (void)fputs("<!doctype html><html lang=en><title>Profiles</title><h1>Profiles</h1>\n",
                 request->out);
     for (size_t index = 0; index < COUNT_OF(pages); index++) {

@@ -154,9 +154,8 @@ static bool has_seccomp(void)
     return false;
 }
 
-static enum pyr_err restrict_calls(struct pyr_error *reterr)
+static enum pyr_err restrict_calls(struct pyr_error *)
 {
-    (void)reterr;
     return PYR_OK;
 }
 

@@ -335,9 +335,8 @@ static void follow_yield(struct program *program, struct instruction *instructio
     }
 }
 
-static void follow_end_coroutine(struct program *program, struct instruction *instruction)
+static void follow_end_coroutine(struct program *program, struct instruction *)
 {
-    (void)instruction;
     for (int number = 0; number < program->yielded.count; number++) {
         merge_at(program, &program->registers, number, flow_at(&program->yielded, number));
     }

@@ -99,13 +99,12 @@ static void visit_sampled(void *ctx, const char *field, bool is_nested)
 
 /* Take a note if @field may be the wanted column. SQLite reports both t.a and "t.a" as t.a, so a
  * suffix matches too. If that is the wrong field, the next search goes past it. */
-static void visit_searched(void *ctx, const char *field, bool is_nested)
+static void visit_searched(void *ctx, const char *field, bool)
 {
     struct sql_vtab *vtab = ctx;
     struct sql_catalog *catalog = vtab->catalog;
     size_t count = catalog->note_count;
 
-    (void)is_nested;
     for (const char *name = catalog->wanted; *name; name += *name == '.') {
         if (sqlite3_stricmp(name, field) == 0) {
             (void)sql_catalog_note(catalog, vtab->name, field, true);

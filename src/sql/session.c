@@ -235,15 +235,13 @@ static int authorize(void *ctx,
                      int action,
                      const char *first,
                      const char *second,
-                     const char *database,
-                     const char *view)
+                     const char *,
+                     const char *)
 {
     static const char *const patterns[] = {"random%", "%date%", "%time%", "julianday", "unixepoch"};
     struct pyr_sql *sql = ctx;
     const char *function = action == SQLITE_FUNCTION ? second : "";
 
-    (void)database;
-    (void)view;
     if (action == SQLITE_PRAGMA && sqlite3_stricmp(first, "writable_schema") == 0 &&
         sqlite3_stricmp(second, "RESET") == 0) {
         return SQLITE_OK; /* It only reloads the schema; see sql_prepare. */

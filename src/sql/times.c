@@ -34,7 +34,7 @@ struct bytes sql_time_key(struct bytes text, char buffer[SQL_TIME_KEY_BYTES])
     return bytes_of_text(buffer);
 }
 
-static int collate_times(void *ctx,
+static int collate_times(void *,
                          int left_bytes,
                          const void *left,
                          int right_bytes,
@@ -46,7 +46,6 @@ static int collate_times(void *ctx,
     bool is_left_time = logical_parse_iso_time(texts[0], &instants[0]);
     bool is_right_time = logical_parse_iso_time(texts[1], &instants[1]);
 
-    (void)ctx;
     if (is_left_time && is_right_time) { /* This is the order of their keys. */
         if (instants[0].seconds != instants[1].seconds) {
             return instants[0].seconds < instants[1].seconds ? -1 : 1;
@@ -60,13 +59,12 @@ static int collate_times(void *ctx,
     return kv_compare(texts[0], texts[1]);
 }
 
-static int collate_bytes(void *ctx,
+static int collate_bytes(void *,
                          int left_bytes,
                          const void *left,
                          int right_bytes,
                          const void *right)
 {
-    (void)ctx;
     return kv_compare((struct bytes){left, (size_t)left_bytes},
                       (struct bytes){right, (size_t)right_bytes});
 }

@@ -503,7 +503,7 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
 }
 
 /* @words are the names of the module, the database and the table, followed by the arguments. */
-static int vtab_connect(sqlite3 *db,
+static int vtab_connect(sqlite3 *,
                         void *ctx,
                         int count,
                         const char *const *words,
@@ -514,7 +514,6 @@ static int vtab_connect(sqlite3 *db,
     struct pyr_error error;
     struct sql_vtab *vtab = sqlite3_malloc64(sizeof *vtab);
 
-    (void)db;
     if (!vtab) {
         return SQLITE_NOMEM;
     }

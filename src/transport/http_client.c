@@ -84,10 +84,9 @@ static void load_libcurl(void)
                      curl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
 }
 
-static CURLcode on_tls(CURL *easy, void *ssl_context, void *ctx)
+static CURLcode on_tls(CURL *, void *ssl_context, void *ctx)
 {
     const struct transfer *transfer = ctx;
-    (void)easy;
     bool is_set = tls_context_configure_client(transfer->call->tls,
                                                address_host(&transfer->address), ssl_context);
     return is_set ? CURLE_OK : CURLE_SSL_CERTPROBLEM;

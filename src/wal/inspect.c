@@ -26,9 +26,8 @@ struct wal_inspect {
 };
 
 /* The default payload verifier, which accepts everything. */
-static bool accept_payload(void *ctx, const struct wal_replay_entry *entry)
+static bool accept_payload(void *, const struct wal_replay_entry *entry)
 {
-    (void)ctx;
     return entry != NULL;
 }
 

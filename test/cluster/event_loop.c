@@ -145,12 +145,9 @@ static void mark(const struct pyr_record *record, uint8_t state)
     loop.states[number] |= state;
 }
 
-static void on_delivered(void *ctx,
-                         const struct pyr_receipt *receipt,
-                         const struct pyr_error *error)
+static void on_delivered(void *ctx, const struct pyr_receipt *, const struct pyr_error *error)
 {
     uint8_t *state = ctx;
-    (void)receipt;
 
     require(error->code == PYR_OK, error->message);
     *state |= ACKNOWLEDGED;

@@ -44,9 +44,8 @@ struct reader {
     int revocations; /* Number of times its partitions were revoked. */
 };
 
-static void failed(void *ctx)
+static void failed(void *)
 {
-    (void)ctx;
     (void)fputs("a node has failed\n", stderr);
     abort();
 }
@@ -761,10 +760,8 @@ static void append_with(struct fixture *fixture,
     pyr_producer_close(producer);
 }
 
-static uint32_t last_partition(void *ctx, const struct pyr_record *record, uint32_t count)
+static uint32_t last_partition(void *, const struct pyr_record *, uint32_t count)
 {
-    (void)ctx;
-    (void)record;
     return count - 1;
 }
 

@@ -38,9 +38,8 @@ struct reader {
     int32_t assignment_count;    /* Number of assignments received. */
 };
 
-static void failed(void *ctx)
+static void failed(void *)
 {
-    (void)ctx;
     (void)fputs("a node has failed\n", stderr);
     abort();
 }

@@ -906,9 +906,8 @@ static void check_deleted_table(struct fixture *fixture, const char *dir)
     CHECK_INT(pyr_kv_scan_error(fixture->reader, NULL), PYR_ERR_NOT_FOUND);
 }
 
-static void failed(void *ctx)
+static void failed(void *)
 {
-    (void)ctx;
     (void)fputs("a node has failed\n", stderr);
     abort();
 }

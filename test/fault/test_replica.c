@@ -23,11 +23,8 @@
 
 /* -- The cases -- */
 
-static void nothing_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+static void nothing_send(void *, const struct replica_id *, const struct peer_msg *)
 {
-    (void)ctx;
-    (void)to;
-    (void)msg;
 }
 
 /* The basic path: elect a leader, append, commit on all replicas, and keep the record when all of

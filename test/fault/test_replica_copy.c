@@ -66,11 +66,10 @@ static void prepare_repair(struct copy *copy)
     sim_damage_delete_wal(node->disk);
 }
 
-static bool step_copy(void *ctx, bool is_first)
+static bool step_copy(void *ctx, bool)
 {
     const struct test_replica *node = node_of(((struct copy *)ctx)->number);
     int leader = trio_leader();
-    (void)is_first;
 
     trio_tick();
     return leader >= 0 && node->log->offset_committed == node_of(leader)->log->offset_end &&

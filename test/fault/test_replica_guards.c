@@ -755,9 +755,8 @@ TEST(replica_guards, pass_on_a_turn_that_is_no_longer_needed)
     trio_deinit();
 }
 
-static bool is_watched(void *ctx)
+static bool is_watched(void *)
 {
-    (void)ctx;
     return true;
 }
 
@@ -816,11 +815,8 @@ TEST(replica_guards, remember_a_lost_tail_if_a_forced_election_changes_nothing)
 }
 
 /* Stands for an owner that stops the leader from a callback. */
-static void stop_during_step(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+static void stop_during_step(void *, const struct replica_id *, const struct peer_msg *)
 {
-    (void)ctx;
-    (void)to;
-    (void)msg;
     CHECK(leader->is_processing);
     leader->is_stopping = true;
     io_timer_stop(node->fixture.loop, &leader->timer);

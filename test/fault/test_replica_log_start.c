@@ -617,11 +617,10 @@ TEST(replica_log_start, ignores_a_snapshot_from_before_the_log_start)
 /* -- Failures -- */
 
 /* Return whether the replica *@ctx has caught up with a leader. */
-static bool step_catch_up(void *ctx, bool is_first)
+static bool step_catch_up(void *ctx, bool)
 {
     const struct test_replica *node = node_of(*(int *)ctx);
     int leader = trio_leader();
-    (void)is_first;
 
     trio_tick();
     return leader >= 0 && node->log->offset_committed == node_of(leader)->log->offset_end &&

@@ -15,9 +15,8 @@ enum { NOTHING = -1 };
 /* The last message to the observer. */
 static struct consensus_message sent;
 
-static void keep_message(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+static void keep_message(void *, const struct replica_id *to, const struct peer_msg *msg)
 {
-    (void)ctx;
     if (to->node.value > REPLICAS) {
         sent = msg->message;
     }

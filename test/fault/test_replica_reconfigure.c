@@ -262,10 +262,9 @@ static void prepare_replacement(void)
     trio_replace_disk(2);
 }
 
-static bool step_replacement(void *ctx, bool is_first)
+static bool step_replacement(void *ctx, bool)
 {
     int leader = trio_leader();
-    (void)is_first;
 
     trio_tick();
     return leader >= 0 && replica_reconfigure(trio.nodes[leader].replica, ctx, -1, NULL) == PYR_OK;

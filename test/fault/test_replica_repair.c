@@ -620,10 +620,9 @@ TEST(replica_repair, is_retried_after_a_lack_of_descriptors)
 }
 
 /* Check the whole log of replica 0, and repair it. */
-static bool step_check(void *ctx, bool is_first)
+static bool step_check(void *, bool is_first)
 {
     struct replica *replica = trio.nodes[0].replica;
-    (void)ctx;
 
     if (is_first) {
         replica_check_log(replica);
@@ -632,9 +631,8 @@ static bool step_check(void *ctx, bool is_first)
     return replica->damage < 0 && !replica->is_config_unknown && !replica->damage_queue.has_marks;
 }
 
-static void check_is_repaired(void *ctx)
+static void check_is_repaired(void *)
 {
-    (void)ctx;
     CHECK_INT(repair_case_find_damage(0), -1);
 }
 

@@ -14,10 +14,8 @@
 /* More than run in one step of a shard. */
 enum { LOGS = 520, TIMEOUT_TICKS = 10 };
 
-static void drop_message(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+static void drop_message(void *ctx, const struct replica_id *, const struct peer_msg *)
 {
-    (void)to;
-    (void)msg;
     *(bool *)ctx = true;
 }
 

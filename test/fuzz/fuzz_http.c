@@ -31,13 +31,12 @@ static const struct http_table tables[] = {
 REPLACE(relay_open);
 
 /* An SQL worker needs its relay first. */
-enum pyr_err fake_relay_open(struct io *io,
-                             struct client *client,
-                             struct relay **ret_relay,
+enum pyr_err fake_relay_open(struct io *,
+                             struct client *,
+                             struct relay **,
                              int *ret_fd,
                              struct pyr_error *reterr)
 {
-    (void)io, (void)client, (void)ret_relay;
     *ret_fd = -1;
     return err_set(reterr, PYR_ERR_BUSY, "the fuzzer starts no process");
 }

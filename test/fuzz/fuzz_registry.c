@@ -24,13 +24,12 @@ enum { LINES_MAX = 40, WORKER_BYTES = 8 << 20 };
 REPLACE(worker_call_run);
 
 enum pyr_err fake_worker_call_run(struct http_api *api,
-                                  struct http_request *request,
+                                  struct http_request *,
                                   struct worker_call *call,
                                   struct pyr_error *reterr)
 {
     const struct check_options options = {api->io, WORKER_BYTES, pyr_protobuf_compile};
 
-    (void)request;
     return schema_check(&options, call->job, call->result, reterr);
 }
 
@@ -110,9 +109,8 @@ static void check_row(const struct fake_row *row, struct region *region)
 
 /* -- Requests -- */
 
-static bool charge_nothing(void *ctx, int64_t bytes)
+static bool charge_nothing(void *, int64_t)
 {
-    (void)ctx, (void)bytes;
     return true;
 }
 

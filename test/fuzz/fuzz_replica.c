@@ -54,9 +54,8 @@ struct world {
     int64_t committed; /* Largest high watermark seen so far. */
 };
 
-static void send_nowhere(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
+static void send_nowhere(void *, const struct replica_id *to, const struct peer_msg *msg)
 {
-    (void)ctx;
     ASSERT(to);
     ASSERT(msg->message.kind < CONSENSUS_MESSAGE_KINDS);
 }

@@ -52,9 +52,8 @@ enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-void http_disconnect(void *connection)
+void http_disconnect(void *)
 {
-    (void)connection;
 }
 
 /* With any other @initial, the credentials come from the instance role. */

@@ -32,11 +32,8 @@ static struct {
 } table;
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): nftw's signature. */
-static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *walk)
+static int remove_entry(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)status;
-    (void)type;
-    (void)walk;
     return remove(path);
 }
 
@@ -93,12 +90,10 @@ static void table_create(void)
 }
 
 /* Cancel by the amount of work instead of by time, so that an input always does the same. */
-static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
+static bool on_progress(void *ctx, uint64_t, uint64_t)
 {
     uint32_t *calls = ctx;
 
-    (void)rows;
-    (void)rows_estimated;
     return ++*calls < PROGRESS_CALLS_MAX;
 }
 

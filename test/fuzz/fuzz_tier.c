@@ -125,25 +125,16 @@ static struct {
 REPLACE(hosted_wake);
 REPLACE(health_on_job);
 
-void fake_hosted_wake(struct hosted_partition *hosted)
+void fake_hosted_wake(struct hosted_partition *)
 {
-    (void)hosted;
 }
 
-void fake_health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
+void fake_health_on_job(void *, const struct log_id *, const char *, const char *)
 {
-    (void)ctx;
-    (void)log;
-    (void)job;
-    (void)error;
 }
 
-static void start_request(struct object_store *store,
-                          struct io_loop *loop,
-                          struct object_request *request)
+static void start_request(struct object_store *, struct io_loop *, struct object_request *request)
 {
-    (void)store;
-    (void)loop;
     request->next = fake.pending;
     fake.pending = request;
 }

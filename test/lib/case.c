@@ -71,11 +71,8 @@ bool case_aborts(void (*body)(void *ctx), void *ctx)
     return WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT;
 }
 
-static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static int remove_entry(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)info;
-    (void)kind;
-    (void)walk;
     (void)chmod(path, 0700);
     return remove(path);
 }
@@ -110,10 +107,8 @@ static unsigned long percent_wanted(void)
 
 static uint64_t disk_bytes_total;
 
-static int add_disk_bytes(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static int add_disk_bytes(const char *, const struct stat *info, int kind, struct FTW *)
 {
-    (void)path;
-    (void)walk;
     disk_bytes_total += kind == FTW_NS ? 0 : (uint64_t)info->st_blocks * 512;
     return 0;
 }
@@ -125,9 +120,8 @@ uint64_t case_disk_bytes(const char *path)
     return disk_bytes_total;
 }
 
-static int remove_wal_file(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static int remove_wal_file(const char *path, const struct stat *, int kind, struct FTW *walk)
 {
-    (void)info;
     return kind == FTW_F && strstr(path + walk->base, ".wal") ? unlink(path) : 0;
 }
 

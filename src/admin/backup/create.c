@@ -357,10 +357,9 @@ static void rewind_group_offsets(const struct creation *creation)
 
 static enum pyr_err copy_config_page(void *groups,
                                      const struct wire_group_config_response *list,
-                                     struct pyr_error *reterr)
+                                     struct pyr_error *)
 {
     cJSON *group = NULL;
-    (void)reterr;
 
     for (uint32_t index = 0; index < list->row_count; index++) {
         const struct wire_group_setting *row = &list->rows[index];

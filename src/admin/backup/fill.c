@@ -340,11 +340,8 @@ static enum pyr_err check_restored(struct fill *fill, struct pyr_error *reterr)
         fill, "the two share no batch after the damage, which would prove a restore", reterr);
 }
 
-static enum pyr_err count_copy(struct fill *fill,
-                               const struct batch_iter *iter,
-                               struct pyr_error *reterr)
+static enum pyr_err count_copy(struct fill *fill, const struct batch_iter *iter, struct pyr_error *)
 {
-    (void)reterr;
     fill->copied_count += count_copied(fill, &iter->header);
     return PYR_OK;
 }

@@ -94,14 +94,12 @@ static enum pyr_err put_declared_references(struct deployment_reader *reader,
 
 static enum pyr_err load_declared(void *ctx,
                                   struct bytes subject,
-                                  int64_t version,
+                                  int64_t,
                                   struct json_node **ret_schema,
-                                  struct pyr_error *reterr)
+                                  struct pyr_error *)
 {
     const struct declared_schema *schema = deployment_find_schema(ctx, subject);
 
-    (void)version;
-    (void)reterr;
     ASSERT(schema); /* put_declared_references has checked each reference. */
     *ret_schema = schema->request;
     return PYR_OK;

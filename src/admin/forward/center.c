@@ -95,37 +95,29 @@ void center_deinit(struct center *center)
 }
 
 /* NOLINTNEXTLINE(readability-function-size): librdkafka dictates the parameters. */
-static rd_kafka_resp_err_t count_request(rd_kafka_t *client,
-                                         int socket,
-                                         const char *broker,
-                                         int32_t broker_id,
-                                         int16_t api,
-                                         int16_t version,
-                                         int32_t correlation,
+static rd_kafka_resp_err_t count_request(rd_kafka_t *,
+                                         int,
+                                         const char *,
+                                         int32_t,
+                                         int16_t,
+                                         int16_t,
+                                         int32_t,
                                          size_t bytes,
                                          void *ctx)
 {
     struct center *center = ctx;
-    (void)client;
-    (void)socket;
-    (void)broker;
-    (void)broker_id;
-    (void)api;
-    (void)version;
-    (void)correlation;
 
     atomic_fetch_add(&center->sent_bytes, bytes);
     return RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 
 static rd_kafka_resp_err_t start_counting(rd_kafka_t *client,
-                                          const rd_kafka_conf_t *conf,
+                                          const rd_kafka_conf_t *,
                                           void *ctx,
                                           char *problem,
                                           size_t problem_bytes)
 {
     struct center *center = ctx;
-    (void)conf;
 
     rd_kafka_resp_err_t code =
         center->rd.interceptor_add_on_request_sent(client, "pyralog", count_request, center);

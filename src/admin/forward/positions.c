@@ -20,22 +20,13 @@ enum {
 
 /* -- The group -- */
 
-static void on_group_joined(void *ctx, const struct client_assignment *assignments, uint32_t count)
+static void on_group_joined(void *, const struct client_assignment *, uint32_t)
 {
-    (void)ctx;
-    (void)assignments;
-    (void)count;
 }
 
-static bool on_group_lost(void *ctx,
-                          const struct client_assignment *assignments,
-                          uint32_t count,
-                          bool is_lost)
+static bool on_group_lost(void *ctx, const struct client_assignment *, uint32_t, bool)
 {
     struct forwarder *forwarder = ctx;
-    (void)assignments;
-    (void)count;
-    (void)is_lost;
 
     forwarder->has_lost_group = true;
     return true;

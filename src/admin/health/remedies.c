@@ -9,9 +9,8 @@
 #include "metadata/topics.h"
 #include "wire/topic_row.h"
 
-static bool has_peers(const struct diagnosis *diagnosis, const struct finding *finding)
+static bool has_peers(const struct diagnosis *diagnosis, const struct finding *)
 {
-    (void)finding;
     return diagnosis->readings->count > 1;
 }
 

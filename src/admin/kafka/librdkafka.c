@@ -10,9 +10,8 @@
 #include "base/macros.h"
 
 #ifdef PYR_STATIC
-enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *reterr)
+enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *)
 {
-    (void)reterr;
 #define FUNCTION(name) rd->name = rd_kafka_##name;
 #include "admin/kafka/librdkafka.def"
 #undef FUNCTION

@@ -303,9 +303,8 @@ static bool on_rows(void *ctx, const struct pyr_sql_result *part)
 
 static const int exit_signals[] = {SIGINT, SIGTERM};
 
-static void on_exit_signal(int number)
+static void on_exit_signal(int)
 {
-    (void)number;
     (void)alarm(3); /* Exit even if the statement cannot be interrupted. */
 }
 

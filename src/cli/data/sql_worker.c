@@ -34,12 +34,10 @@ struct worker {
     struct pyr_sql_result result;
 };
 
-static bool on_worker_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
+static bool on_worker_progress(void *ctx, uint64_t, uint64_t)
 {
     const struct worker *worker = ctx;
 
-    (void)rows;
-    (void)rows_estimated;
     return kernel_now_mono_ns(NULL) < worker->deadline_ns &&
            poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0) <= 0;
 }
@@ -70,14 +68,13 @@ static void load_system_files(void)
 }
 
 /* A worker cannot reach an external schema registry, so the node asks it. */
-static enum pyr_err fetch_from_node(void *ctx,
+static enum pyr_err fetch_from_node(void *,
                                     const struct schema_query *query,
                                     int32_t *ret_id,
                                     struct outbuf *out,
                                     struct pyr_error *reterr)
 {
     struct layout_response response;
-    (void)ctx;
 
     if (query->subject) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the SQL worker looks schemas up only by id");

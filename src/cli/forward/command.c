@@ -7,9 +7,8 @@
 #include "cli/common/options_file.h"
 
 #ifdef WITHOUT_RDKAFKA
-enum pyr_err forward_command_run(struct cli_session *session, struct pyr_error *reterr)
+enum pyr_err forward_command_run(struct cli_session *, struct pyr_error *reterr)
 {
-    (void)session;
     return err_set(reterr, PYR_ERR_UNSUPPORTED,
                    "this program was built without librdkafka; install librdkafka-dev and rebuild");
 }

@@ -28,12 +28,11 @@ static const char *const forward_states[] = {[FORWARD_CONNECTING] = "connecting"
                                              [FORWARD_WAITING] = "waiting",
                                              [FORWARD_STOPPING] = "stopping"};
 
-static void print_forward_notice(void *ctx, enum notice_kind kind, const struct pyr_error *notice)
+static void print_forward_notice(void *, enum notice_kind kind, const struct pyr_error *notice)
 {
     static const char *const prefixes[] = {[NOTICE_WARNING] = "",
                                            [NOTICE_FAILURE] = "error: ",
                                            [NOTICE_RETRY] = "retrying: "};
-    (void)ctx;
 
     (void)fprintf(stderr, "%spyralog forward: %s%s\n",
                   terminal_can_redraw(stderr) ? "\r\x1b[K" : "", prefixes[kind],

@@ -7,9 +7,8 @@
 static const char *const codecs[] = {"none", "gzip", "snappy", "lz4", "zstd"};
 
 #ifdef WITHOUT_RDKAFKA
-enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
+enum pyr_err migrate_run(struct cli_session *, struct pyr_error *reterr)
 {
-    (void)session;
     return err_set(reterr, PYR_ERR_UNSUPPORTED,
                    "this program was built without librdkafka; install librdkafka-dev and rebuild");
 }

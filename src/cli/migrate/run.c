@@ -104,10 +104,9 @@ static void print_migrate_result(void *ctx, const void *report)
     }
 }
 
-static bool has_pressed_enter(void *ctx)
+static bool has_pressed_enter(void *)
 {
     struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
-    (void)ctx;
     return poll(&input, 1, 0) > 0;
 }
 

@@ -123,9 +123,8 @@ static enum pyr_err create_finish(struct client_group *group, struct pyr_error *
 
 /* -- Joining -- */
 
-static enum pyr_err member_id_choose(struct client_group *group, struct pyr_error *reterr)
+static enum pyr_err member_id_choose(struct client_group *group, struct pyr_error *)
 {
-    (void)reterr;
     (void)pthread_mutex_lock(&group->lock);
     (void)snprintf(group->id, sizeof group->id, "pyralog-%016" PRIx64 "%016" PRIx64,
                    prng_next(&group->prng), prng_next(&group->prng));
@@ -448,9 +447,8 @@ static void revoke_if_needed(struct client_group *group)
     }
 }
 
-static enum pyr_err assignment_revoke(struct client_group *group, struct pyr_error *reterr)
+static enum pyr_err assignment_revoke(struct client_group *group, struct pyr_error *)
 {
-    (void)reterr;
     if (!group->options.on_revoked(group->options.ctx, group->assignments, group->assignment_count,
                                    group->is_revoked_as_lost)) { /* CLG-1 */
         return PYR_ERR_TIMEOUT;
@@ -470,9 +468,8 @@ static enum pyr_err leave_send(struct client_group *group, struct pyr_error *ret
 }
 
 /* If the request was lost, the coordinator removes the member when its session expires. */
-static enum pyr_err leave_finish(struct client_group *group, struct pyr_error *reterr)
+static enum pyr_err leave_finish(struct client_group *group, struct pyr_error *)
 {
-    (void)reterr;
     group->phase = GROUP_PHASE_LEFT;
     return PYR_OK;
 }

@@ -641,14 +641,11 @@ struct served_snapshot served_snapshot_decode(int64_t version)
     return (struct served_snapshot){MAX(start, 0), end};
 }
 
-static struct wire_table_query *version_prepare(struct served_reader *reader,
-                                                uint32_t partition,
+static struct wire_table_query *version_prepare(struct served_reader *,
+                                                uint32_t,
                                                 struct wire_message *message,
-                                                void *arg)
+                                                void *)
 {
-    (void)reader;
-    (void)partition;
-    (void)arg;
     *message = (struct wire_message){.kind = WIRE_TABLE_READ};
     return &message->as.table_read.query;
 }

@@ -104,22 +104,19 @@ static enum pyr_err open_group_partition(struct hosted_partition *hosted, struct
     return coordinator_host_open(&groups->host, &group_coordinator, hosted, reterr);
 }
 
-static bool poll_group_partition(struct hosted_partition *hosted, void *state)
+static bool poll_group_partition(struct hosted_partition *, void *state)
 {
-    (void)hosted;
     return coordinator_host_poll(state);
 }
 
-static void stop_group_partition(struct hosted_partition *hosted, void *state)
+static void stop_group_partition(struct hosted_partition *, void *state)
 {
-    (void)hosted;
     coordinator_host_stop(state);
 }
 
-static void close_group_partition(struct hosted_partition *hosted, void *state)
+static void close_group_partition(struct hosted_partition *, void *state)
 {
     struct groups *groups = state;
-    (void)hosted;
 
     list_remove(&groups->link);
     coordinator_host_close(&groups->host);
@@ -134,10 +131,9 @@ static void open_group_shard(struct broker_shard *broker, void *state)
     kv_map_init(&shard->time_lags.samples, broker->io, broker->now_ns, bytes_max);
 }
 
-static void close_group_shard(struct broker_shard *broker, void *state)
+static void close_group_shard(struct broker_shard *, void *state)
 {
     struct group_shard *shard = state;
-    (void)broker;
 
     kv_map_clear(&shard->time_lags.samples);
 }

@@ -389,10 +389,9 @@ enum task_result task_job(struct task *task, void (*run)(struct task *task))
     return TASK_NEXT;
 }
 
-static void on_task_read(struct hosted_partition *hosted, struct log_read *read)
+static void on_task_read(struct hosted_partition *, struct log_read *read)
 {
     struct task *task = read->ctx;
-    (void)hosted;
 
     if (task_is_in_scope(task)) {
         task->read_consume(task, read);

@@ -223,9 +223,8 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
 
 /* -- Step 2: the WAL -- */
 
-bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
+bool recovery_verify(void *, const struct wal_replay_entry *entry)
 {
-    (void)ctx;
     struct bytes batch = entry->entry.parts[0];
     struct batch_header header;
     return batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count;

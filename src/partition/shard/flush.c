@@ -486,9 +486,8 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     return true;
 }
 
-static void prepare_apply(struct shard *shard, struct work *work)
+static void prepare_apply(struct shard *, struct work *work)
 {
-    (void)shard;
     segment_prepare_apply(work->partition->segments, &work->as.prepare);
 }
 

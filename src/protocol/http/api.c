@@ -99,7 +99,7 @@ void http_api_close(struct http_api *api)
 
 /* -- The cluster -- */
 
-static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *)
 {
     /* The schema TopicConfigs gets its properties from the table of settings. */
     static const char marker[] = "\"TopicConfigs\": {";
@@ -108,7 +108,6 @@ static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *
     struct json json = json_to_file(request->out);
     ASSERT(schema);
 
-    (void)reterr;
     (void)fprintf(request->out, "%.*s%s\"properties\": ", (int)(schema - document), document,
                   marker);
     topic_put_schemas(&json);

@@ -533,9 +533,8 @@ void http_login_end(struct http_logins *logins, struct http_request *request)
 
 /* -- Sessions -- */
 
-static enum pyr_err get_session(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err get_session(struct http_request *request, struct pyr_error *)
 {
-    (void)reterr;
     if (!request->login) {
         json_print_one(request->out, "user", NULL);
         return PYR_OK;
@@ -602,10 +601,9 @@ static enum pyr_err create_session(struct http_request *request, struct pyr_erro
     return get_session(request, reterr);
 }
 
-static enum pyr_err delete_session(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err delete_session(struct http_request *request, struct pyr_error *)
 {
     struct http_logins *logins = request->ctx;
-    (void)reterr;
     if (logins) {
         (void)pthread_mutex_lock(&logins->lock);
         struct cookie_session *session = session_find(logins, request);

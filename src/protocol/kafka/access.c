@@ -66,10 +66,9 @@ static void changes_add(struct kafka_call *call,
     changes->outcomes[changes->count++] = outcome;
 }
 
-static void on_access_altered(struct kafka_call *call, struct op *op, void *ctx)
+static void on_access_altered(struct kafka_call *, struct op *op, void *ctx)
 {
     const struct changes *changes = ctx;
-    (void)call;
     for (uint32_t index = 0; index < changes->count; index++) {
         kafka_report(changes->outcomes[index], (const struct topic_op *)op);
     }

@@ -377,10 +377,9 @@ static bool waits_for_memory(struct kafka_call *call)
     return waits;
 }
 
-static void on_turn(struct metadata_op *op, struct broker_shard *broker)
+static void on_turn(struct metadata_op *op, struct broker_shard *)
 {
     struct call_state *state = ((struct call_op *)op->op.ctx)->state;
-    (void)broker;
 
     if (!state->is_aborted && !waits_for_memory(&state->call)) {
         state->step = state->later_step;
@@ -388,9 +387,8 @@ static void on_turn(struct metadata_op *op, struct broker_shard *broker)
     }
 }
 
-static void on_turn_end(struct kafka_call *call, struct op *op, void *ctx)
+static void on_turn_end(struct kafka_call *call, struct op *op, void *)
 {
-    (void)ctx;
     if (op->status != STATUS_OK) {
         call->has_no_response = true;
         kafka_disconnect(call, op->message);

@@ -115,9 +115,8 @@ void kafka_handle_describe_quorum(struct kafka_call *call)
 
 /* -- UnregisterBroker -- */
 
-static void on_unregistered(struct kafka_call *call, struct op *op, void *ctx)
+static void on_unregistered(struct kafka_call *call, struct op *op, void *)
 {
-    (void)ctx;
     report(KAFKA_OUTCOME(&call->response.unregister_broker), op, KAFKA_POLICY_VIOLATION);
 }
 

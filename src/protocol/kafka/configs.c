@@ -461,11 +461,10 @@ static struct topic_config_changes changes_for_broker(struct kafka_call *call,
     return (struct topic_config_changes){.items = items, .count = count};
 }
 
-static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
+static void on_altered(struct kafka_call *, struct op *op, void *ctx)
 {
     struct kafka_alter_configs_result *result = ctx;
 
-    (void)call;
     kafka_report(KAFKA_OUTCOME(result), (const struct topic_op *)op);
     if (result->resource_type == RESOURCE_BROKER && result->error_code == KAFKA_INVALID_CONFIG) {
         result->error_code = KAFKA_INVALID_REQUEST; /* As in Kafka. */

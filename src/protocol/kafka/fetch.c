@@ -615,11 +615,10 @@ static bool admit_watch(struct kafka_call *call, const struct fetch_op *watch)
     return true;
 }
 
-void fetch_on_watch(struct kafka_call *call, struct op *op, void *ctx)
+void fetch_on_watch(struct kafka_call *call, struct op *, void *ctx)
 {
     struct watch_result *result = ctx;
     struct fetch_entry *entry = result->entry;
-    (void)op;
 
     if (!admit_watch(call, &result->watch)) {
         start_read(call, entry->topic, &entry->wanted, entry, create_row(call));

@@ -4,9 +4,8 @@
  */
 #include "protocol/kafka/groups.h"
 
-void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx)
+void kafka_store_group_error(struct kafka_call *, struct op *op, void *ctx)
 {
-    (void)call;
     *(int16_t *)ctx = kafka_group_error(op);
 }
 

@@ -484,12 +484,11 @@ static void await_leaders(struct kafka_call *call)
     kafka_run_large(call, respond);
 }
 
-static void on_auto_created(struct kafka_call *call, struct op *op, void *ctx)
+static void on_auto_created(struct kafka_call *, struct op *op, void *ctx)
 {
     struct wanted *wanted = ctx;
     const struct cluster_topic *topic = ((const struct topic_op *)op)->result;
     enum pyr_err err = status_error(op->status);
-    (void)call;
 
     wanted->is_new = err == PYR_OK || err == PYR_ERR_EXISTS;
     if (!wanted->is_new) {

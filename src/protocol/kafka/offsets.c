@@ -111,12 +111,11 @@ void kafka_handle_list_offsets(struct kafka_call *call)
 
 /* -- OffsetForLeaderEpoch -- */
 
-static void on_epoch_end(struct kafka_call *call, struct op *op, void *ctx)
+static void on_epoch_end(struct kafka_call *, struct op *op, void *ctx)
 {
     const struct find_offset_op *find = container_of(op, struct find_offset_op, op);
     struct kafka_offset_for_leader_epoch_response_partition *row = ctx;
 
-    (void)call;
     row->error_code = kafka_error_of(op->status);
     if (op->status == STATUS_OK) {
         row->leader_epoch = find->epoch;
@@ -165,11 +164,10 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
  * wait for a log write even then. */
 enum { DELETE_RECORDS_MS_MIN = 5000 };
 
-static void on_records_deleted(struct kafka_call *call, struct op *op, void *ctx)
+static void on_records_deleted(struct kafka_call *, struct op *op, void *ctx)
 {
     struct kafka_delete_records_response_partition *row = ctx;
 
-    (void)call;
     row->error_code = kafka_error_of(op->status);
     if (op->status == STATUS_OK) {
         row->low_watermark = container_of(op, struct produce_op, op)->bounds.start.value;

@@ -50,11 +50,10 @@ static struct selection select_partitions(struct kafka_call *call,
 
 /* -- AlterPartitionReassignments -- */
 
-static void on_reassigned(struct kafka_call *call, struct op *op, void *ctx)
+static void on_reassigned(struct kafka_call *, struct op *op, void *ctx)
 {
     struct kafka_reassignable_partition_response *row = ctx;
 
-    (void)call;
     kafka_report(KAFKA_OUTCOME(row), (const struct topic_op *)op);
 }
 
@@ -518,11 +517,10 @@ static void describe_log_dir(struct kafka_call *call)
     }
 }
 
-static void on_usage(struct kafka_call *call, struct op *op, void *ctx)
+static void on_usage(struct kafka_call *call, struct op *op, void *)
 {
     struct log_usage_op *usage = (struct log_usage_op *)op;
 
-    (void)ctx;
     if (op->status != STATUS_OK) {
         call->response.describe_log_dirs.results->error_code = KAFKA_KAFKA_STORAGE_ERROR;
     } else if (usage->count > 0) {

@@ -244,11 +244,10 @@ void kafka_handle_delete_topics(struct kafka_call *call)
 
 /* -- CreatePartitions -- */
 
-static void on_grown(struct kafka_call *call, struct op *op, void *ctx)
+static void on_grown(struct kafka_call *, struct op *op, void *ctx)
 {
     struct kafka_create_partitions_result *row = ctx;
 
-    (void)call;
     kafka_report(KAFKA_OUTCOME(row), (const struct topic_op *)op);
 }
 

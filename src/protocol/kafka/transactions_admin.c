@@ -290,9 +290,8 @@ void kafka_handle_describe_producers(struct kafka_call *call)
 
 /* -- WriteTxnMarkers. The leader accepts only aborts from a client. -- */
 
-static void on_marker_written(struct kafka_call *call, struct op *op, void *ctx)
+static void on_marker_written(struct kafka_call *, struct op *op, void *ctx)
 {
-    (void)call;
     *(int16_t *)ctx = kafka_error_of(op->status);
 }
 

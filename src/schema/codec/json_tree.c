@@ -9,11 +9,9 @@
 /* -- Parsing into a region -- */
 
 static struct json_node *alloc_node_in_region(void *region,
-                                              enum json_kind kind,
-                                              const struct json_span *span)
+                                              enum json_kind,
+                                              const struct json_span *)
 {
-    (void)kind;
-    (void)span;
     return region_alloc(region, 1, sizeof(struct json_node));
 }
 

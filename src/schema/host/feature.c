@@ -12,13 +12,11 @@ static const struct op_handler schema_handlers[] = {
 };
 
 /* Nobody has chosen the replicas of the registry's table, so they grow with the cluster. */
-static enum pyr_err replicate_registry(struct broker_shard *broker,
+static enum pyr_err replicate_registry(struct broker_shard *,
                                        const struct controller_ctx *ctx,
                                        struct controller_result *change,
-                                       struct pyr_error *reterr)
+                                       struct pyr_error *)
 {
-    (void)broker;
-    (void)reterr;
     cluster_replicate_internal_topic(ctx, REGISTRY_TOPIC, change);
     return PYR_OK;
 }

@@ -37,9 +37,8 @@ static bool may_read_subject(const struct lookup_task *lookup, struct bytes subj
 
 /* -- Entries -- */
 
-static void visit_guid(struct task *task, struct bytes key, struct bytes value)
+static void visit_guid(struct task *task, struct bytes, struct bytes value)
 {
-    (void)key;
     ((struct lookup_task *)task)->op->result.schema_lookup_response.id = key_number(value);
 }
 

@@ -351,24 +351,21 @@ enum pyr_err registry_list_schema_versions(struct registry_call *call, struct py
 
 /* -- What the registry has -- */
 
-enum pyr_err registry_list_types(struct registry_call *call, struct pyr_error *reterr)
+enum pyr_err registry_list_types(struct registry_call *call, struct pyr_error *)
 {
-    (void)reterr;
     outbuf_put_text(&call->response, "[\"JSON\",\"PROTOBUF\",\"AVRO\"]");
     return PYR_OK;
 }
 
-enum pyr_err registry_list_contexts(struct registry_call *call, struct pyr_error *reterr)
+enum pyr_err registry_list_contexts(struct registry_call *call, struct pyr_error *)
 {
-    (void)reterr;
     outbuf_put_text(&call->response, "[\".\"]");
     return PYR_OK;
 }
 
 /* New clients ask for associations by default, and go on if they get 404 with this body. */
-enum pyr_err registry_refuse_left_out(struct registry_call *call, struct pyr_error *reterr)
+enum pyr_err registry_refuse_left_out(struct registry_call *, struct pyr_error *reterr)
 {
-    (void)call;
     return err_set(
         reterr, PYR_ERR_NOT_FOUND,
         "Pyralog's schema registry has no contexts, associations, exporters or encryption keys");

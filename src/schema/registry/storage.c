@@ -191,9 +191,8 @@ static bool try_admit_change(struct http_queue *queue, struct http_ticket *ticke
     return http_queue_account_count(queue, ticket) == 0;
 }
 
-static bool try_admit_commit(struct http_queue *queue, struct http_ticket *ticket)
+static bool try_admit_commit(struct http_queue *queue, struct http_ticket *)
 {
-    (void)ticket;
     return queue->admitted_count == 0;
 }
 

@@ -107,10 +107,9 @@ static void open_share_shard(struct broker_shard *broker, void *state)
     kv_map_init(&shard->sessions.map, broker->io, 0, UINT64_MAX);
 }
 
-static void close_share_shard(struct broker_shard *broker, void *state)
+static void close_share_shard(struct broker_shard *, void *state)
 {
     struct share_shard *shard = state;
-    (void)broker;
     ASSERT(shard->copying.holder_count == 0);
 
     share_sessions_clear(&shard->sessions);
@@ -133,12 +132,11 @@ static bool poll_shares(struct hosted_partition *hosted, void *state)
     return !share_store_poll(hosted, state) || needs_poll;
 }
 
-static void report_shares(const struct hosted_partition *hosted,
+static void report_shares(const struct hosted_partition *,
                           const void *state,
                           struct stats_summary *summary)
 {
     const struct partition_shares *shares = state;
-    (void)hosted;
 
     LIST_FOREACH (link, &shares->all) {
         const struct hosted_share *share = container_of(link, struct hosted_share, link);

@@ -234,9 +234,8 @@ static enum task_result search_rows(struct task *task)
     return TASK_NEXT;
 }
 
-static enum task_result end_search(struct task *task)
+static enum task_result end_search(struct task *)
 {
-    (void)task;
     return TASK_REPEAT;
 }
 

@@ -55,7 +55,7 @@ static const struct op_handler table_handlers[] = {
 /* The copy that a migration is writing is not served, because a table takes no restored batches. */
 static enum pyr_err configure_table(struct hosted_partition *hosted,
                                     const struct cluster_topic *topic,
-                                    int32_t number,
+                                    int32_t,
                                     struct pyr_error *reterr)
 {
     struct table_settings settings = {
@@ -63,16 +63,14 @@ static enum pyr_err configure_table(struct hosted_partition *hosted,
             topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0 && !topic_is_migrating(topic),
         .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY),
         .account = topic_account(topic)};
-    (void)number;
 
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 settings.indexes, sizeof settings.indexes);
     return table_configure(hosted, &settings, reterr);
 }
 
-static bool poll_table(struct hosted_partition *hosted, void *state)
+static bool poll_table(struct hosted_partition *, void *state)
 {
-    (void)hosted;
     return table_poll(state);
 }
 
@@ -86,9 +84,8 @@ static void stop_table(struct hosted_partition *hosted, void *state)
     table_reads_fail(table, &error);
 }
 
-static void close_table(struct hosted_partition *hosted, void *state)
+static void close_table(struct hosted_partition *, void *state)
 {
-    (void)hosted;
     table_close(state);
 }
 

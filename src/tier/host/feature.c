@@ -48,9 +48,8 @@ static bool poll_tiering(struct hosted_partition *hosted, void *state)
     return false;
 }
 
-static void stop_tiering(struct hosted_partition *hosted, void *state)
+static void stop_tiering(struct hosted_partition *hosted, void *)
 {
-    (void)state;
     tier_drop_lookups(hosted);
 }
 

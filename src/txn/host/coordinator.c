@@ -707,11 +707,10 @@ static void reset(struct coordinator_host *host, int64_t offset)
     txn_table_reset(&((struct txn_host *)host)->table, offset);
 }
 
-static enum pyr_err open_host(struct coordinator_host *host, struct pyr_error *reterr)
+static enum pyr_err open_host(struct coordinator_host *host, struct pyr_error *)
 {
     struct txn_host *txns = (struct txn_host *)host;
     struct broker_shard *broker = host->hosted->broker;
-    (void)reterr;
 
     txn_table_init(&txns->table, broker->io, prng_next(&broker->prng));
     txns->spare_producer = -1;

@@ -50,12 +50,9 @@ static const struct op_handler txn_handlers[] = {
 
 /* -- Writes -- */
 
-static bool admit_txn_write(struct hosted_partition *hosted,
-                            void *state,
-                            struct produce_op *produce)
+static bool admit_txn_write(struct hosted_partition *hosted, void *, struct produce_op *produce)
 {
     const struct batch_header *header = &produce->validation.header;
-    (void)state;
 
     if (!batch_is_transactional(header)) {
         return false;
@@ -129,12 +126,11 @@ static void close_txns(struct hosted_partition *hosted, void *state)
     io_free(hosted->broker->io, txns->leases);
 }
 
-static void report_txns(const struct hosted_partition *hosted,
+static void report_txns(const struct hosted_partition *,
                         const void *state,
                         struct stats_summary *summary)
 {
     const struct txn_host *coordinator = ((const struct txn_partition *)state)->coordinator;
-    (void)hosted;
 
     if (coordinator && coordinator_host_is_serving(&coordinator->host)) {
         summary->txn_ids += coordinator->table.rows.count;

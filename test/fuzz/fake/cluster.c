@@ -174,24 +174,18 @@ enum pyr_err fake_client_call_start(struct client *client,
 /* The real function waits for the background refresh. */
 enum pyr_err fake_client_topic_open(struct client *client,
                                     const char *name,
-                                    uint32_t timeout_ms,
+                                    uint32_t,
                                     struct client_topic **ret_topic,
                                     struct pyr_error *reterr)
 {
     struct client_call call;
     enum pyr_err err = client_topic_open_fresh(client, name, &call, ret_topic, reterr);
 
-    (void)timeout_ms;
     client_call_release(client, &call);
     return err;
 }
 
-enum pyr_err fake_client_topic_await_leaders(struct client *client,
-                                             const char *name,
-                                             struct pyr_error *reterr)
+enum pyr_err fake_client_topic_await_leaders(struct client *, const char *, struct pyr_error *)
 {
-    (void)client;
-    (void)name;
-    (void)reterr;
     return PYR_OK;
 }

@@ -108,28 +108,23 @@ enum pyr_err fake_object_store_call(struct object_store *base,
     return PYR_OK;
 }
 
-enum pyr_err fake_object_store_open(struct io *io,
-                                    const struct object_store_options *options,
+enum pyr_err fake_object_store_open(struct io *,
+                                    const struct object_store_options *,
                                     struct object_store **ret_store,
-                                    struct pyr_error *reterr)
+                                    struct pyr_error *)
 {
-    (void)io;
-    (void)options;
-    (void)reterr;
     *ret_store = &store.base;
     return PYR_OK;
 }
 
-void fake_object_store_close(struct object_store *base)
+void fake_object_store_close(struct object_store *)
 {
-    (void)base;
 }
 
 /* -- Commands -- */
 
-enum pyr_err fake_cli_connect(struct cli_session *session, struct pyr_error *reterr)
+enum pyr_err fake_cli_connect(struct cli_session *session, struct pyr_error *)
 {
-    (void)reterr;
     session->api = fake_cluster_reset();
     session->client = session->api->client;
     session->io = session->api->io;
@@ -137,9 +132,8 @@ enum pyr_err fake_cli_connect(struct cli_session *session, struct pyr_error *ret
 }
 
 /* All commands share the client of the fake cluster, so it stays open. */
-void fake_pyr_client_close(struct pyr_client *client)
+void fake_pyr_client_close(struct pyr_client *)
 {
-    (void)client;
 }
 
 enum pyr_err fake_cli_open_view(struct cli_session *session,

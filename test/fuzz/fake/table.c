@@ -100,43 +100,38 @@ static struct pyr_kv_entry entry_of(const struct fake_row *row)
 
 /* -- The replacements. Their handles only have to differ from NULL. -- */
 
-enum pyr_err fake_pyr_kv_connect(struct pyr_client *client,
-                                 const char *name,
-                                 const struct pyr_kv_options *options,
+enum pyr_err fake_pyr_kv_connect(struct pyr_client *,
+                                 const char *,
+                                 const struct pyr_kv_options *,
                                  struct pyr_kv **ret_kv,
-                                 struct pyr_error *reterr)
+                                 struct pyr_error *)
 {
-    (void)client, (void)name, (void)options, (void)reterr;
     *ret_kv = (void *)&table;
     return PYR_OK;
 }
 
-void fake_pyr_kv_close(struct pyr_kv *kv)
+void fake_pyr_kv_close(struct pyr_kv *)
 {
-    (void)kv;
 }
 
 enum pyr_err fake_pyr_kv_reader_open(struct pyr_kv *kv,
                                      struct pyr_kv_reader **ret_reader,
-                                     struct pyr_error *reterr)
+                                     struct pyr_error *)
 {
-    (void)reterr;
     *ret_reader = (void *)kv;
     return PYR_OK;
 }
 
-void fake_pyr_kv_reader_close(struct pyr_kv_reader *reader)
+void fake_pyr_kv_reader_close(struct pyr_kv_reader *)
 {
-    (void)reader;
 }
 
-enum pyr_err fake_pyr_kv_get_many(struct pyr_kv_reader *reader,
+enum pyr_err fake_pyr_kv_get_many(struct pyr_kv_reader *,
                                   const struct pyr_kv_key *keys,
                                   size_t count,
                                   struct pyr_kv_entry *ret_entries,
-                                  struct pyr_error *reterr)
+                                  struct pyr_error *)
 {
-    (void)reader, (void)reterr;
     for (size_t index = 0; index < count; index++) {
         const struct fake_row *row =
             fake_table_find((struct bytes){keys[index].data, keys[index].bytes});
@@ -145,21 +140,19 @@ enum pyr_err fake_pyr_kv_get_many(struct pyr_kv_reader *reader,
     return PYR_OK;
 }
 
-enum pyr_err fake_pyr_kv_scan(struct pyr_kv_reader *reader,
+enum pyr_err fake_pyr_kv_scan(struct pyr_kv_reader *,
                               const struct pyr_kv_range *range,
-                              struct pyr_error *reterr)
+                              struct pyr_error *)
 {
-    (void)reader, (void)reterr;
     table.scan_prefix = (struct bytes){range->prefix.data, range->prefix.bytes};
     table.scan_index = seek_row(table.scan_prefix);
     return PYR_OK;
 }
 
-bool fake_pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
+bool fake_pyr_kv_next(struct pyr_kv_reader *, struct pyr_kv_entry *ret_entry)
 {
     const struct fake_row *row = fake_table_row(table.scan_index++);
 
-    (void)reader;
     if (!row || !kv_has_prefix(row->key, table.scan_prefix)) {
         return false;
     }
@@ -167,19 +160,17 @@ bool fake_pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_ent
     return true;
 }
 
-enum pyr_err fake_pyr_kv_scan_error(const struct pyr_kv_reader *reader, struct pyr_error *reterr)
+enum pyr_err fake_pyr_kv_scan_error(const struct pyr_kv_reader *, struct pyr_error *)
 {
-    (void)reader, (void)reterr;
     return PYR_OK;
 }
 
-enum pyr_err fake_pyr_kv_write(struct pyr_kv *kv,
+enum pyr_err fake_pyr_kv_write(struct pyr_kv *,
                                const struct pyr_kv_write *writes,
                                size_t count,
-                               struct pyr_receipt *ret_receipt,
+                               struct pyr_receipt *,
                                struct pyr_error *reterr)
 {
-    (void)kv, (void)ret_receipt;
     if (table.count + count > ROWS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "the fake table is full");
     }

@@ -30,37 +30,32 @@ enum { LOOP_OPS = 64 };
 
 /* -- Broker callbacks -- */
 
-static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
+static bool buffer_acquire(void *, size_t bytes, struct send_buffer *ret_space)
 {
-    (void)ctx;
     uint8_t *data = malloc(bytes);
     *ret_space = (struct send_buffer){.bytes = {data, bytes}, .handle = data};
     return data != NULL;
 }
 
-static void buffer_release(void *ctx, const struct send_buffer *space)
+static void buffer_release(void *, const struct send_buffer *space)
 {
-    (void)ctx;
     free(space->handle);
 }
 
-static void count_heartbeat(void *ctx, uint32_t shard, struct bytes part)
+static void count_heartbeat(void *ctx, uint32_t, struct bytes)
 {
     struct cluster_sim *cluster = ctx;
 
-    (void)shard;
-    (void)part;
     cluster->costs.heartbeats++;
 }
 
 static void peer_send(void *ctx,
                       struct node_id to,
-                      enum broker_priority priority,
+                      enum broker_priority,
                       const struct send_buffer *space)
 {
     const struct cluster_sim_broker *from = ctx;
     struct cluster_sim *cluster = from->node->cluster;
-    (void)priority;
     ASSERT(epoch_node_is_valid(to)); /* As in the real transport. */
     if (to.value > cluster->options.nodes) {
         ASSERT(cluster->has_forged_frames);
@@ -99,10 +94,9 @@ static bool peer_is_gone(void *ctx, struct node_id peer)
 static enum pyr_err peer_set(void *ctx,
                              struct node_id peer,
                              const char *address,
-                             struct pyr_error *reterr)
+                             struct pyr_error *)
 {
     struct cluster_sim_node *node = ((const struct cluster_sim_broker *)ctx)->node;
-    (void)reterr;
     ASSERT(epoch_node_is_valid(peer));
     if (peer.value > node->cluster->options.nodes) {
         ASSERT(node->cluster->has_forged_frames);
@@ -153,11 +147,10 @@ static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
     return true;
 }
 
-void cluster_sim_log(void *ctx, enum event_level level, const char *event, const char *text)
+void cluster_sim_log(void *ctx, enum event_level, const char *event, const char *text)
 {
     const struct cluster_sim_broker *from = ctx;
     const struct cluster_sim *cluster = from->node->cluster;
-    (void)level;
     if (cluster->options.is_verbose) {
         (void)fprintf(stderr, "# [%10.3f] node %d: %s: %s\n", (double)cluster->now_ns / 1e6,
                       from->node->number + 1, event, text);

@@ -33,17 +33,12 @@ struct found_task {
 
 /* -- In the child -- */
 
-static void ignore_frame(void *ctx, struct bytes frame)
+static void ignore_frame(void *, struct bytes)
 {
-    (void)ctx;
-    (void)frame;
 }
 
-static void ignore_exit(void *ctx, int32_t number, const struct pyr_error *error)
+static void ignore_exit(void *, int32_t, const struct pyr_error *)
 {
-    (void)ctx;
-    (void)number;
-    (void)error;
 }
 
 /* The test does not expect what happens next, so it must not see it. */

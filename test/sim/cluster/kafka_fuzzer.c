@@ -357,9 +357,9 @@ static void on_response(void *ctx,
     }
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx; /* kafka_fuzzer_on_log has checked the reason. */
+    /* kafka_fuzzer_on_log has checked the reason. */
 }
 
 void kafka_fuzzer_on_log(void *ctx, int32_t number, const char *event, const char *text)

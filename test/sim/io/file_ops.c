@@ -330,13 +330,11 @@ int sim_file_sync(struct io *io, struct io_file *base)
 }
 
 /* On failure, acts like a failed sync. On success, makes nothing durable. */
-int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, int64_t bytes)
+int sim_file_write_back(struct io *io, struct io_file *base, int64_t, int64_t)
 {
     struct sim *sim = sim_of(io);
     struct sim_file *file = sim_file_of(base);
     int error = decide_path(sim, SIM_WRITE_BACK, file->path);
-    (void)position;
-    (void)bytes;
 
     if (error != 0) {
         disk_sync_end(sim->disk, file->number, disk_sync_begin(sim->disk, file->number), true);
@@ -442,10 +440,8 @@ void sim_file_unmap(struct io *io, const uint8_t *data, size_t count)
     free(mapping);
 }
 
-bool sim_file_map_is_resident(struct io *io, struct bytes span)
+bool sim_file_map_is_resident(struct io *io, struct bytes)
 {
-    (void)span;
-
     return !sim_of(io)->is_cold;
 }
 

@@ -265,10 +265,8 @@ void sim_destroy(struct sim *sim)
 }
 
 /* The simulated page cache does not depend on what was read. */
-static void sim_drop_cached(struct io_file *file, int64_t position, size_t count)
+static void sim_drop_cached(struct io_file *file, int64_t, size_t)
 {
-    (void)position;
-    (void)count;
     sim_of(file->io)->drop_count++;
 }
 

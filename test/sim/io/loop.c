@@ -126,9 +126,9 @@ void sim_submit(struct io_loop *base, struct io_op *op)
     loop->waiting_last = op;
 }
 
-void sim_flush(struct io_loop *loop)
+void sim_flush(struct io_loop *)
 {
-    (void)loop; /* Operations start when they are submitted. */
+    /* Operations start when they are submitted. */
 }
 
 void sim_job_start(struct io_loop *loop, struct io_job *job)
@@ -262,9 +262,9 @@ void sim_turn_end(void)
     ASSERT(!turn || turn->blocking_count == 0);
 }
 
-void sim_kick(struct io_loop *loop)
+void sim_kick(struct io_loop *)
 {
-    (void)loop; /* There is no other thread to wake. */
+    /* There is no other thread to wake. */
 }
 
 /* -- Creating and destroying -- */

@@ -374,9 +374,8 @@ TEST(sim_crash, tears_a_durable_write_in_flight)
     fixture_destroy(&fixture);
 }
 
-static void change_buffer_in_flight(void *ctx)
+static void change_buffer_in_flight(void *)
 {
-    (void)ctx;
     struct fixture fixture = fixture_create();
     struct io_loop *loop = NULL;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 4}, &loop), 0);
@@ -695,9 +694,8 @@ TEST(sim_io, repeats_a_run_from_its_seed)
     CHECK(run_trace(5) != run_trace(6));
 }
 
-static void wait_for_nothing(void *ctx)
+static void wait_for_nothing(void *)
 {
-    (void)ctx;
     struct fixture fixture = fixture_create();
     struct io_loop *loop = NULL;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 3}, &loop), 0);

@@ -17,10 +17,9 @@ struct search {
     bool is_found;
 };
 
-static bool find(void *ctx, const struct batch_header *header, struct bytes batch)
+static bool find(void *ctx, const struct batch_header *header, struct bytes)
 {
     struct search *search = ctx;
-    (void)batch;
     search->is_found |= header->base_offset == search->wanted->offset &&
                         header->epoch == search->wanted->epoch &&
                         header->crc == search->wanted->crc;

@@ -15,9 +15,8 @@
 #include "record/iterator.h"
 #include "sim/replica/internal.h"
 
-void state_model_init(struct world *world, struct world_log *log)
+void state_model_init(struct world *, struct world_log *log)
 {
-    (void)world;
     log->state.ends.token = CONDITION_NONE;
     for (uint32_t producer_index = 0; producer_index < WORLD_PRODUCERS_MAX; producer_index++) {
         log->state.producers[producer_index].epoch = -1;

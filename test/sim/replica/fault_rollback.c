@@ -286,11 +286,8 @@ static bool is_witness_unreachable(const struct world *world, const struct world
     return !replica->asks_witness && !members_is_voter(world, replica->log, replica->witness);
 }
 
-static bool pass(void *ctx, const struct batch_header *header, struct bytes batch)
+static bool pass(void *, const struct batch_header *, struct bytes)
 {
-    (void)ctx;
-    (void)header;
-    (void)batch;
     return true;
 }
 

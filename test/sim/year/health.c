@@ -32,12 +32,11 @@ REPLACE(enum pyr_err,
         struct client *,
         const char *name,
         struct client_call *call,
-        struct pyr_error *reterr)
+        struct pyr_error *)
 {
     const struct wire_message response =
         year_ask(NULL, 0, (struct wire_message){.kind = WIRE_METADATA});
 
-    (void)reterr;
     CHECK(!name);
     keep_response(call, &response);
     return PYR_OK;

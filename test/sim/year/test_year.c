@@ -230,12 +230,11 @@ static void run_day(int day, bool is_nonstop)
 
 /* Start each log as if it had seen an election a minute for ten years, which is five eighths of the
  * limit. */
-static enum pyr_err age_leader_epoch(struct hosted_partition *hosted, struct pyr_error *reterr)
+static enum pyr_err age_leader_epoch(struct hosted_partition *hosted, struct pyr_error *)
 {
     const int32_t round = 10 * 366 * 24 * 60;
     const int32_t promised = hosted->partition->epoch;
 
-    (void)reterr;
     CHECK(promised == EPOCH_NONE || epoch_round(promised) > round);
     replica_set_epoch_floor(hosted->replica, epoch_of(round, hosted->self.node));
     return PYR_OK;

@@ -25,27 +25,23 @@ static rd_kafka_AclPermissionType_t get_permission(const rd_kafka_AclBinding_t *
     return (rd_kafka_AclPermissionType_t)binding->permission;
 }
 
-static const char *get_any(const rd_kafka_AclBinding_t *binding)
+static const char *get_any(const rd_kafka_AclBinding_t *)
 {
-    (void)binding;
     return ACCESS_ANY;
 }
 
-static rd_kafka_ResourceType_t get_resource(const rd_kafka_AclBinding_t *binding)
+static rd_kafka_ResourceType_t get_resource(const rd_kafka_AclBinding_t *)
 {
-    (void)binding;
     return RD_KAFKA_RESOURCE_TOPIC;
 }
 
-static rd_kafka_ResourcePatternType_t get_pattern(const rd_kafka_AclBinding_t *binding)
+static rd_kafka_ResourcePatternType_t get_pattern(const rd_kafka_AclBinding_t *)
 {
-    (void)binding;
     return RD_KAFKA_RESOURCE_PATTERN_LITERAL;
 }
 
-static rd_kafka_AclOperation_t get_operation(const rd_kafka_AclBinding_t *binding)
+static rd_kafka_AclOperation_t get_operation(const rd_kafka_AclBinding_t *)
 {
-    (void)binding;
     return RD_KAFKA_ACL_OPERATION_READ;
 }
 

@@ -17,9 +17,8 @@ static void push_twice(void *ctx)
     list_push_back(ctx ? ctx : &list, &node);
 }
 
-static void remove_unlinked(void *ctx)
+static void remove_unlinked(void *)
 {
-    (void)ctx;
     struct list_node node = {0};
     list_remove(&node);
 }

@@ -113,9 +113,8 @@ TEST(assignment, round_trips)
     CHECK(!subscription_part(&walk, &part));
 }
 
-static void ignore_timer(struct client_timer *timer)
+static void ignore_timer(struct client_timer *)
 {
-    (void)timer;
 }
 
 /* Call group_assignments_compute until the metadata has arrived, or for a second. */

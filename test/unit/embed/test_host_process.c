@@ -131,9 +131,8 @@ TEST(host_process, does_not_change_signal_handlers_or_mask)
 
 static volatile sig_atomic_t interruptions;
 
-static void on_signal(int number)
+static void on_signal(int)
 {
-    (void)number;
     interruptions++;
 }
 

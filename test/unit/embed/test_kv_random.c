@@ -399,11 +399,10 @@ static struct pyr_kv *open_table(struct pyr_store **ret_store)
     return kv;
 }
 
-static void run_child(void *ctx)
+static void run_child(void *)
 {
     struct pyr_store *store = NULL;
     pthread_t thread;
-    (void)ctx;
 
     model->kv = open_table(&store);
     for (int number = 1; number < THREADS; number++) {

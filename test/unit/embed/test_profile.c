@@ -314,10 +314,8 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     close_all(&fixture);
 }
 
-static bool skip_wait(void *ctx, uint32_t ms)
+static bool skip_wait(void *, uint32_t)
 {
-    (void)ctx;
-    (void)ms;
     return true;
 }
 

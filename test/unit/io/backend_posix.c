@@ -10,9 +10,8 @@ struct io *backend_create(const struct backend_options *options)
     return backend_create_real(IO_BACKEND_POSIX, options);
 }
 
-const char *backend_dir(struct io *io)
+const char *backend_dir(struct io *)
 {
-    (void)io;
     return case_dir();
 }
 

@@ -20,9 +20,8 @@ struct io *backend_create(const struct backend_options *options)
                                                    .block_bytes = options->block_bytes}));
 }
 
-const char *backend_dir(struct io *io)
+const char *backend_dir(struct io *)
 {
-    (void)io;
     return "";
 }
 

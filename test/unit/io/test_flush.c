@@ -97,9 +97,8 @@ static long device_flushes(const struct device *device)
 
 /* -- The writes -- */
 
-static void ignore_completion(struct io_op *op)
+static void ignore_completion(struct io_op *)
 {
-    (void)op;
 }
 
 /* Write `WRITES` blocks, one at a time, durably, into a file that was written before. Return 0 or

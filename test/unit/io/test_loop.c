@@ -141,9 +141,8 @@ static void wait_for_release(struct io_job *job)
     }
 }
 
-static void ignore_job(struct io_job *job)
+static void ignore_job(struct io_job *)
 {
-    (void)job;
 }
 
 /* While the job threads are busy, only the other operation completes. */

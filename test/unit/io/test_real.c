@@ -139,9 +139,8 @@ static void read_mask(struct io_job *job)
     (void)pthread_sigmask(SIG_BLOCK, NULL, &container_of(job, struct mask_job, job)->blocked);
 }
 
-static void ignore_done(struct io_job *job)
+static void ignore_done(struct io_job *)
 {
-    (void)job;
 }
 
 /* Count this job as started, then wait until another job sets the counter to -1. */
@@ -597,9 +596,8 @@ struct starter {
     pthread_mutex_t *lock;
 };
 
-static void ignore_fire(struct io_timer *timer)
+static void ignore_fire(struct io_timer *)
 {
-    (void)timer;
 }
 
 static void *start_timer(void *ctx)
@@ -708,9 +706,8 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
 static struct io_loop *signalled_loop;
 static volatile sig_atomic_t errno_after_wake;
 
-static void wake_in_handler(int number)
+static void wake_in_handler(int)
 {
-    (void)number;
     int errno_before = errno;
     errno = 77;
     io_loop_wake(signalled_loop);

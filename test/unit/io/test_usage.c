@@ -115,10 +115,8 @@ TEST(usage, times_only_contended_acquisitions)
     io_destroy(io);
 }
 
-static void receive(struct io_mailbox *mailbox, void *msg)
+static void receive(struct io_mailbox *, void *)
 {
-    (void)mailbox;
-    (void)msg;
 }
 
 TEST(usage, times_the_oldest_item_of_a_mailbox)

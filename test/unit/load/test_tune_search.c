@@ -26,10 +26,9 @@ struct machine {
     char text[512];
 };
 
-static double measure(struct tune_search *search, const struct config *config, const char *text)
+static double measure(struct tune_search *search, const struct config *config, const char *)
 {
     struct machine *machine = search->ctx;
-    (void)text;
     search->elapsed_ns++;
     CHECK(search->elapsed_ns <= search->limit_ns);
     double score = 1;

@@ -559,9 +559,8 @@ static bool wait_for_other_job(struct log_load *load)
 
 static enum pyr_err count_loaded(struct log_load *load,
                                  struct shard_report *report,
-                                 struct pyr_error *reterr)
+                                 struct pyr_error *)
 {
-    (void)reterr;
     CHECK(!load->partition);
     report->segments++;
     return PYR_OK;

@@ -238,11 +238,8 @@ TEST(log_read, leaves_direct_and_mapped_reads_to_a_job)
     shard_case_destroy(&life);
 }
 
-static size_t copy_mapped(const struct segment_guard *guard,
-                          struct bytes_mut to,
-                          const uint8_t *from)
+static size_t copy_mapped(const struct segment_guard *, struct bytes_mut to, const uint8_t *from)
 {
-    (void)guard;
     memcpy(to.data, from, to.count);
     return to.count;
 }

@@ -149,9 +149,8 @@ SLOW_TEST(cpu, overhead_limit_lowers_and_restores_the_rate_and_keeps_the_totals)
     profile_table_destroy(lowered);
 }
 
-static void on_signal(int number)
+static void on_signal(int)
 {
-    (void)number;
 }
 
 TEST(cpu, refuses_what_it_cannot_do)

@@ -48,38 +48,32 @@ static struct world {
 
 /* -- The service and the host -- */
 
-struct io_loop *broker_loop(const struct broker_shard *broker)
+struct io_loop *broker_loop(const struct broker_shard *)
 {
-    (void)broker;
     return world.loop;
 }
 
-const struct broker_node *broker_node_of(const struct broker_shard *broker)
+const struct broker_node *broker_node_of(const struct broker_shard *)
 {
-    (void)broker;
     return NULL;
 }
 
-uint32_t broker_index(const struct broker_shard *broker)
+uint32_t broker_index(const struct broker_shard *)
 {
-    (void)broker;
     return 0;
 }
 
-void kafka_note_arrival(struct kafka_call *call)
+void kafka_note_arrival(struct kafka_call *)
 {
-    (void)call;
 }
 
-void kafka_list_features(struct kafka_call *call)
+void kafka_list_features(struct kafka_call *)
 {
-    (void)call;
 }
 
 /* The handlers of this test do not use the metadata. */
-const struct metadata_view *service_metadata(struct broker_shard *broker)
+const struct metadata_view *service_metadata(struct broker_shard *)
 {
-    (void)broker;
     abort();
 }
 
@@ -89,9 +83,8 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
 }
 
 /* Authentication is off, and there are no quotas. */
-void session_deinit(struct session *session)
+void session_deinit(struct session *)
 {
-    (void)session;
 }
 
 bool session_is_logged_in(const struct session *session)
@@ -109,38 +102,26 @@ void session_refuse(const struct session *session)
     CHECK(!session);
 }
 
-void session_set_client_id(struct session *session, struct bytes id)
+void session_set_client_id(struct session *, struct bytes)
 {
-    (void)session;
-    (void)id;
 }
 
-bool session_has_quota(const struct session *session, enum quota_type type)
+bool session_has_quota(const struct session *, enum quota_type)
 {
-    (void)session;
-    (void)type;
     return false;
 }
 
-bool session_admit_connection(struct session *session)
+bool session_admit_connection(struct session *)
 {
-    (void)session;
     return true;
 }
 
-void session_charge(struct session *session, enum quota_type type, uint64_t amount)
+void session_charge(struct session *, enum quota_type, uint64_t)
 {
-    (void)session;
-    (void)type;
-    (void)amount;
 }
 
-bool session_take_turn(struct session *session,
-                       enum quota_type type,
-                       uint32_t bytes,
-                       uint32_t shard_key)
+bool session_take_turn(struct session *session, enum quota_type type, uint32_t bytes, uint32_t)
 {
-    (void)shard_key;
     session_charge(session, type, bytes);
     return true;
 }
@@ -150,22 +131,19 @@ uint32_t session_throttle_ms(const struct session *session)
     return (uint32_t)session->resume_ns;
 }
 
-const char *const *session_mechanisms(const struct session *session)
+const char *const *session_mechanisms(const struct session *)
 {
     static const char *const none[] = {NULL};
-    (void)session;
     return none;
 }
 
-void service_submit(struct session *session, struct op *op)
+void service_submit(struct session *, struct op *op)
 {
-    (void)session;
     world.ops[world.op_count++] = op;
 }
 
-void service_adopt(struct op *op)
+void service_adopt(struct op *)
 {
-    (void)op;
     ASSERT(false); /* No handler of this test has watches. */
 }
 
@@ -176,9 +154,8 @@ void service_cancel(struct op *op)
     }
 }
 
-void service_release(struct op *op)
+void service_release(struct op *)
 {
-    (void)op;
     world.released_count++;
 }
 
@@ -202,37 +179,32 @@ uint64_t session_account(const struct session *session)
     return account_of_host(session_host(session));
 }
 
-static void on_send(void *connection, struct response *response)
+static void on_send(void *, struct response *response)
 {
-    (void)connection;
     CHECK_TEXT(world.reason, "");
     world.responses[world.response_count++] = response;
 }
 
-static void on_frame_release(void *connection, const struct broker_frame *frame)
+static void on_frame_release(void *, const struct broker_frame *frame)
 {
-    (void)connection;
     memset(frame->handle, 0xEE, frame->bytes.count);
     world.frames_held--;
 }
 
-static void on_disconnect(void *connection, const char *reason)
+static void on_disconnect(void *, const char *reason)
 {
-    (void)connection;
     CHECK_TEXT(world.reason, "");
     (void)snprintf(world.reason, sizeof world.reason, "%s", reason);
 }
 
-static void on_closed(void *connection)
+static void on_closed(void *)
 {
-    (void)connection;
     CHECK(!world.is_closed);
     world.is_closed = true;
 }
 
-static void on_charge(void *connection, int64_t bytes)
+static void on_charge(void *, int64_t bytes)
 {
-    (void)connection;
     world.charged_bytes += bytes;
 }
 
@@ -246,9 +218,8 @@ static void on_charge(void *connection, int64_t bytes)
     }
 #include "protocol/kafka/apis.def"
 
-void share_closers_run(const struct share_closers *closers)
+void share_closers_run(const struct share_closers *)
 {
-    (void)closers;
 }
 
 void fetch_session_close(struct kafka_session *connection)

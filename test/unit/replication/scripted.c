@@ -350,9 +350,8 @@ static void do_cut(struct scripted *scripted, const struct scripted_step *step)
     scripted->model.is_link_broken[step->to][step->from] = true;
 }
 
-static void do_heal(struct scripted *scripted, const struct scripted_step *step)
+static void do_heal(struct scripted *scripted, const struct scripted_step *)
 {
-    (void)step;
     memset(scripted->model.is_link_broken, 0, sizeof scripted->model.is_link_broken);
 }
 

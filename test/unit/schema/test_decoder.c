@@ -90,9 +90,8 @@ TEST(schema_set, finds_a_schema_by_its_number_or_its_guid)
     }
 }
 
-static bool is_always_canceled(void *ctx)
+static bool is_always_canceled(void *)
 {
-    (void)ctx;
     return true;
 }
 

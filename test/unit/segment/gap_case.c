@@ -168,19 +168,14 @@ void gap_case_append_marker(struct gap_case *fixture, int64_t first, bool is_com
     CHECK_INT(log_case_append_batch(&fixture->log, batch), PYR_OK);
 }
 
-static enum pyr_err next_of_no_copies(void *ctx,
-                                      struct intact_batch *ret_batch,
-                                      struct pyr_error *reterr)
+static enum pyr_err next_of_no_copies(void *, struct intact_batch *ret_batch, struct pyr_error *)
 {
-    (void)ctx;
-    (void)reterr;
     *ret_batch = (struct intact_batch){0};
     return PYR_OK;
 }
 
-static void rewind_no_copies(void *ctx)
+static void rewind_no_copies(void *)
 {
-    (void)ctx;
 }
 
 void gap_case_checkpoint(struct gap_case *fixture)

@@ -641,11 +641,8 @@ TEST(direct_reader, works_on_a_file_system_without_direct_io)
     teardown(&fixture);
 }
 
-static size_t copy_unguarded(const struct segment_guard *guard,
-                             struct bytes_mut to,
-                             const uint8_t *from)
+static size_t copy_unguarded(const struct segment_guard *, struct bytes_mut to, const uint8_t *from)
 {
-    (void)guard;
     memcpy(to.data, from, to.count);
     return to.count;
 }
@@ -715,11 +712,10 @@ struct racer {
     struct fixture *fixture; /* NULL once it has read. */
 };
 
-static void racer_on_alloc(struct io_block_watch *watch, struct bytes_mut memory)
+static void racer_on_alloc(struct io_block_watch *watch, struct bytes_mut)
 {
     struct racer *racer = container_of(watch, struct racer, watch);
     struct fixture *fixture = racer->fixture;
-    (void)memory;
 
     if (fixture) {
         racer->fixture = NULL;
@@ -728,9 +724,8 @@ static void racer_on_alloc(struct io_block_watch *watch, struct bytes_mut memory
     }
 }
 
-static void racer_on_free(struct io_block_watch *watch, void *memory)
+static void racer_on_free(struct io_block_watch *, void *memory)
 {
-    (void)watch;
     free(memory);
 }
 

@@ -85,11 +85,9 @@ static void check_and_teardown(void)
 
 /* -- Reassembly -- */
 
-static enum pyr_err copies_next(void *ctx, struct intact_batch *ret_batch, struct pyr_error *reterr)
+static enum pyr_err copies_next(void *, struct intact_batch *ret_batch, struct pyr_error *)
 {
     struct batch_iter *iter = &fixture.copies;
-    (void)ctx;
-    (void)reterr;
 
     *ret_batch = (struct intact_batch){0};
     if (!batch_iter_next(iter)) {
@@ -119,9 +117,8 @@ static enum pyr_err copies_next(void *ctx, struct intact_batch *ret_batch, struc
     return PYR_OK;
 }
 
-static void copies_rewind(void *ctx)
+static void copies_rewind(void *)
 {
-    (void)ctx;
     fixture.copies = (struct batch_iter){
         .rest = {fixture.file + fixture.lost_bytes, fixture.file_bytes - fixture.lost_bytes}};
     fixture.pass++;

@@ -388,11 +388,8 @@ static struct segment_read read_of(int64_t offset, int64_t offset_end)
                                  .buffer = {memory, sizeof memory}};
 }
 
-static size_t copy_bytes(const struct segment_guard *guard,
-                         struct bytes_mut to,
-                         const uint8_t *from)
+static size_t copy_bytes(const struct segment_guard *, struct bytes_mut to, const uint8_t *from)
 {
-    (void)guard;
     memcpy(to.data, from, to.count);
     return to.count;
 }

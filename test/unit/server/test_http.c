@@ -343,9 +343,8 @@ TEST(http, reports_unusable_addresses)
     end(&c);
 }
 
-static bool is_always_canceled(void *ctx)
+static bool is_always_canceled(void *)
 {
-    (void)ctx;
     return true;
 }
 

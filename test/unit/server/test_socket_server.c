@@ -129,20 +129,16 @@ static void respond_to_parked(void)
     }
 }
 
-static enum pyr_err echo_frame_bytes(const uint8_t *prefix,
-                                     size_t *ret_bytes,
-                                     struct pyr_error *reterr)
+static enum pyr_err echo_frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *)
 {
-    (void)reterr;
     *ret_bytes = 4 + (size_t)get_le32(prefix);
     return PYR_OK;
 }
 
-static size_t echo_encode_error(const struct broker_node *unused,
+static size_t echo_encode_error(const struct broker_node *,
                                 const struct pyr_error *error,
                                 struct bytes_mut out)
 {
-    (void)unused;
     return (size_t)snprintf((char *)out.data, out.count, "%s", error->message);
 }
 
@@ -178,17 +174,15 @@ static void echo_close(struct protocol_session *session)
     session_free_if_unused(session);
 }
 
-static void echo_give_way(struct protocol_session *session)
+static void echo_give_way(struct protocol_session *)
 {
-    (void)session;
     respond_to_parked();
 }
 
 /* -- The node -- */
 
-static void on_refusal(struct broker_shard *broker, const char *activity, const char *error)
+static void on_refusal(struct broker_shard *, const char *activity, const char *error)
 {
-    (void)broker;
     (void)snprintf(node.refusal, sizeof node.refusal, "%s: %s", activity, error);
 }
 

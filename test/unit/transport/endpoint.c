@@ -109,10 +109,9 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     }
 }
 
-static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
+static void on_closed(void *ctx, const struct transport_from *, const char *reason)
 {
     struct endpoint *endpoint = ctx;
-    (void)from;
 
     (void)pthread_mutex_lock(&endpoint->lock);
     (void)snprintf(endpoint->reason, sizeof endpoint->reason, "%s", reason);
@@ -120,10 +119,9 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     (void)pthread_mutex_unlock(&endpoint->lock);
 }
 
-static void on_connect_failed(void *ctx, const struct transport_from *from, const char *reason)
+static void on_connect_failed(void *ctx, const struct transport_from *, const char *reason)
 {
     struct endpoint *endpoint = ctx;
-    (void)from;
 
     (void)pthread_mutex_lock(&endpoint->lock);
     (void)snprintf(endpoint->reason, sizeof endpoint->reason, "%s", reason);
@@ -286,10 +284,8 @@ struct transport_buffer *endpoint_frame(struct endpoint *endpoint,
     return frame;
 }
 
-void endpoint_on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
+void endpoint_on_frame(void *, const struct transport_from *, struct transport_buffer *frame)
 {
-    (void)ctx;
-    (void)from;
     transport_buffer_release(frame);
 }
 

@@ -316,9 +316,8 @@ TEST(replay, does_not_take_an_entry_from_another_place)
 }
 
 /* A payload that fails the caller's check invalidates its flush. */
-static bool refuse_two(void *ctx, const struct wal_replay_entry *entry)
+static bool refuse_two(void *, const struct wal_replay_entry *entry)
 {
-    (void)ctx;
     return entry->entry.parts[0].data[0] != '2';
 }
 

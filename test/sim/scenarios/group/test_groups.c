@@ -217,10 +217,8 @@ TEST(groups, are_not_kept_in_a_topic_with_a_similar_name)
     cluster_sim_destroy(cluster);
 }
 
-static void ignore_response(void *ctx, const struct wire_message *response)
+static void ignore_response(void *, const struct wire_message *)
 {
-    (void)ctx;
-    (void)response;
 }
 
 /* Send an offset commit for the memberless group @name, without waiting. */

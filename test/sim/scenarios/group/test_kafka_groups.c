@@ -52,9 +52,8 @@ static void on_response(void *ctx,
         PYR_OK);
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
 }
 
 static struct member *connect_to(uint32_t index, int32_t number)

@@ -70,9 +70,8 @@ static void on_response(void *ctx,
     }
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
     CHECK(false);
 }
 

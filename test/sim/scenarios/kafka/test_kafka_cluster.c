@@ -25,14 +25,11 @@ static struct {
     bool has_response;
 } world;
 
-static void on_response(void *ctx,
-                        const struct kafka_header *header,
-                        union kafka_response *response)
+static void on_response(void *, const struct kafka_header *header, union kafka_response *response)
 {
     struct strbuf text = strbuf_of(world.text, sizeof world.text);
     struct kafka_walk walk;
     char word[64];
-    (void)ctx;
 
     world.has_response = true;
     kafka_walk_start(&walk, kafka_api_of(header->key)->response, header->version, response);
@@ -50,9 +47,8 @@ static void on_response(void *ctx,
     }
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
 }
 
 /* Send @request in its highest version, and return the values of the response's @fields. */

@@ -27,12 +27,9 @@ struct answer {
     } topics[TOPICS_MAX];
 };
 
-static void on_response(void *ctx,
-                        const struct kafka_header *header,
-                        union kafka_response *response)
+static void on_response(void *ctx, const struct kafka_header *, union kafka_response *response)
 {
     struct answer *answer = ctx;
-    (void)header;
     answer->has_response = true;
     answer->broker_count = response->metadata.brokers_count;
     answer->topic_count = response->metadata.topics_count;
@@ -299,13 +296,8 @@ struct polling {
     bool reconnects;
 };
 
-static void ignore_response(void *ctx,
-                            const struct kafka_header *header,
-                            union kafka_response *response)
+static void ignore_response(void *, const struct kafka_header *, union kafka_response *)
 {
-    (void)ctx;
-    (void)header;
-    (void)response;
 }
 
 static enum verdict poll_single_node(struct cluster_sim *cluster, struct polling polling)

@@ -120,9 +120,8 @@ static void on_response(void *ctx,
     }
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
     fail_msg("the node closed the connection");
 }
 

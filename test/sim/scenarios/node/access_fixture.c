@@ -116,15 +116,8 @@ struct wire_access allow(enum acl_operation operation, enum acl_resource type, c
                                 .host = bytes_of_text(ACCESS_ANY)};
 }
 
-static void on_audit(void *ctx,
-                     enum audit_event event,
-                     const char *user,
-                     const char *address,
-                     const char *text)
+static void on_audit(void *, enum audit_event event, const char *, const char *, const char *text)
 {
-    (void)ctx;
-    (void)user;
-    (void)address;
     CHECK(!strstr(text, PASSWORD));
     world.logins += event == AUDIT_LOGIN;
     world.refusals += event == AUDIT_ACCESS_DENIED;

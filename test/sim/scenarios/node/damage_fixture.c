@@ -473,11 +473,9 @@ void damage_fixture_shut_down(struct damage_fixture *fixture, int32_t number)
     }
 }
 
-static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+static void on_log(void *ctx, int32_t, const char *event, const char *)
 {
     struct damage_fixture *fixture = ctx;
-    (void)number;
-    (void)text;
 
     fixture->repair_count += strcmp(event, "log_repaired") == 0;
     fixture->damage_count += strcmp(event, "log_damaged") == 0;

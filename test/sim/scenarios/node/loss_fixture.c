@@ -11,10 +11,9 @@
 #include "partition/replica/internal.h"
 #include "sim/io/damage.h"
 
-static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+static void on_log(void *ctx, int32_t, const char *event, const char *text)
 {
     struct fixture *fixture = ctx;
-    (void)number;
 
     fixture->has_aborted |= strcmp(event, "transactions_lost") == 0;
     fixture->has_lost_wal |= strcmp(event, "wal_lost") == 0;

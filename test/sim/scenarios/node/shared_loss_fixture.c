@@ -10,10 +10,9 @@
 #include "partition/replica/internal.h"
 #include "sim/io/damage.h"
 
-static void note_damage(void *ctx, int32_t number, const char *event, const char *text)
+static void note_damage(void *ctx, int32_t, const char *event, const char *text)
 {
     struct scene *scene = ctx;
-    (void)number;
 
     if (strcmp(event, "log_damaged") == 0) {
         (void)snprintf(scene->message, sizeof scene->message, "%s", text);

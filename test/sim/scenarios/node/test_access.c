@@ -602,10 +602,8 @@ TEST(access, ends_the_login_of_a_deleted_credential)
     kafka_client_deinit(&ann.client);
 }
 
-static void ignore_frame(void *ctx, struct bytes frame)
+static void ignore_frame(void *, struct bytes)
 {
-    (void)ctx;
-    (void)frame;
 }
 
 /* Send @login on 16 connections at once, and do not wait for the refusals. */

@@ -32,9 +32,8 @@ static void start(const struct growing *growing, int32_t number)
     cluster_sim_start(growing->cluster, number);
 }
 
-static void on_exit_of_first(void *ctx, int32_t number, const struct pyr_error *error)
+static void on_exit_of_first(void *, int32_t number, const struct pyr_error *error)
 {
-    (void)ctx;
     CHECK_INT(number, 0);
     CHECK(strstr(error->message, "list the other nodes in node.cluster_nodes"));
 }

@@ -138,10 +138,8 @@ TEST(cluster_sim, sends_heartbeats_only_between_shards_that_can_share_a_log)
     cluster_sim_destroy(cluster);
 }
 
-static void ignore_posted_response(void *ctx, const struct wire_message *response)
+static void ignore_posted_response(void *, const struct wire_message *)
 {
-    (void)ctx;
-    (void)response;
 }
 
 /* With an append every millisecond, the mean number of uncommitted ones is their latency. */

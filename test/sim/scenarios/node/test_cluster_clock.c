@@ -36,10 +36,8 @@ static struct {
     int denial_count; /* How often clock_stepped has said that no data has aged. */
 } site;
 
-static void count_events(void *ctx, int32_t number, const char *event, const char *text)
+static void count_events(void *, int32_t, const char *event, const char *text)
 {
-    (void)ctx;
-    (void)number;
     site.expired_group_count += strcmp(event, "group_expired") == 0 && strstr(text, site.name);
     site.gap_count += strcmp(event, "clock_advanced") == 0;
     site.denial_count += strcmp(event, "clock_stepped") == 0 && strstr(text, "does not count");

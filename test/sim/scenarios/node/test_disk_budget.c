@@ -23,10 +23,9 @@ struct site {
     uint32_t failed_snapshots;
 };
 
-static void count_warning(void *ctx, int32_t number, const char *event, const char *text)
+static void count_warning(void *ctx, int32_t, const char *event, const char *text)
 {
     struct site *site = ctx;
-    (void)number;
 
     site->byte_warnings += strcmp(event, "disk_low") == 0 || strcmp(event, "disk_full") == 0;
     site->inode_warnings += strcmp(event, "inodes_low") == 0 && strstr(text, "days");

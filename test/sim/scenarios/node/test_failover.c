@@ -280,9 +280,8 @@ TEST(failover, a_transfer_between_slow_disks_takes_one_election)
     cluster_sim_destroy(fixture.cluster);
 }
 
-static void ignore_completion(struct op *op)
+static void ignore_completion(struct op *)
 {
-    (void)op;
 }
 
 /* Return the log start offset according to node @number, or -1 if it does not lead or answer. */

@@ -76,10 +76,8 @@ static bool poll_toy(struct hosted_partition *hosted, void *state)
     return false;
 }
 
-static void open_toy_shard(struct broker_shard *broker, void *state)
+static void open_toy_shard(struct broker_shard *, void *)
 {
-    (void)broker;
-    (void)state;
     toy.shard_count++;
 }
 
@@ -101,10 +99,8 @@ struct toy_world {
     int32_t leader;
 };
 
-static void count_retries(void *ctx, int32_t number, const char *event, const char *text)
+static void count_retries(void *, int32_t, const char *event, const char *text)
 {
-    (void)ctx;
-    (void)number;
     if (strcmp(event, "task_retrying") == 0) {
         CHECK_TEXT(text, "log '" ASK_TOPIC "-0': playing: the toy is broken");
         toy.logged_count++;

@@ -22,9 +22,8 @@ struct fixture {
     uint32_t warnings;
 };
 
-static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+static void on_log(void *ctx, int32_t, const char *event, const char *text)
 {
-    (void)number;
     ((struct fixture *)ctx)->warnings +=
         strcmp(event, "disk_low") == 0 && strstr(text, "will refuse");
 }

@@ -21,10 +21,8 @@ struct fixture {
     bool drops_repairs; /* Responses to repair requests are lost. */
 };
 
-static bool on_peer_frame(void *ctx, int32_t from, int32_t to, struct bytes frame)
+static bool on_peer_frame(void *ctx, int32_t, int32_t, struct bytes frame)
 {
-    (void)from;
-    (void)to;
     return !((struct fixture *)ctx)->drops_repairs || frame.count < RECORD_BYTES;
 }
 

@@ -53,11 +53,9 @@ struct overload {
     struct outcome outcome;
 };
 
-static bool on_peer_frame(void *ctx, int32_t from, int32_t to, struct bytes frame)
+static bool on_peer_frame(void *ctx, int32_t, int32_t, struct bytes frame)
 {
     struct overload *overload = ctx;
-    (void)from;
-    (void)to;
 
     overload->outcome.replicated_bytes += frame.count;
     return true;

@@ -136,10 +136,8 @@ TEST(memory, tracks_a_restarted_peer_whose_handshake_found_no_memory)
     cluster_sim_destroy(cluster);
 }
 
-static void check_exit_reason(void *ctx, int32_t number, const struct pyr_error *error)
+static void check_exit_reason(void *, int32_t, const struct pyr_error *error)
 {
-    (void)ctx;
-    (void)number;
     CHECK_INT(error->code, PYR_ERR_NO_MEMORY);
 }
 

@@ -418,11 +418,9 @@ TEST(cluster_sim, restores_a_topic_with_a_corrupt_last_segment)
     cluster_sim_destroy(cluster);
 }
 
-static void count_unreadable(void *ctx, int32_t number, const char *event, const char *text)
+static void count_unreadable(void *ctx, int32_t, const char *event, const char *)
 {
     int *count = ctx;
-    (void)number;
-    (void)text;
     *count += strcmp(event, "metadata_unreadable") == 0;
     CHECK(*count < 30);
 }

@@ -47,10 +47,8 @@ static uint32_t count_topic_dirs(const struct sim_disk *disk, const char *event)
     return count;
 }
 
-static void note_log(void *ctx, int32_t number, const char *event, const char *text)
+static void note_log(void *ctx, int32_t, const char *event, const char *)
 {
-    (void)number;
-    (void)text;
     *(uint32_t *)ctx += strcmp(event, "quarantined") == 0 ? 1 : 0;
 }
 

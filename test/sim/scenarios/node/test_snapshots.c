@@ -25,10 +25,9 @@ struct scene {
     char records[TEXT_BYTES]; /* The values that were acknowledged, one character each. */
 };
 
-static void note_exit(void *ctx, int32_t number, const struct pyr_error *error)
+static void note_exit(void *ctx, int32_t, const struct pyr_error *error)
 {
     struct scene *scene = ctx;
-    (void)number;
 
     (void)snprintf(scene->exit_message, sizeof scene->exit_message, "%s", error->message);
 }

@@ -24,10 +24,8 @@ static struct {
     struct readers readers;
 } gateway;
 
-static void ignore_trickle_response(void *ctx, const struct wire_message *response)
+static void ignore_trickle_response(void *, const struct wire_message *)
 {
-    (void)ctx;
-    (void)response;
 }
 
 /* Start a node with a topic that has @settings. */

@@ -6,11 +6,9 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 
-static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+static void on_log(void *ctx, int32_t, const char *event, const char *)
 {
     struct world *world = ctx;
-    (void)number;
-    (void)text;
     world->snapshots_ignored += strcmp(event, "table_snapshot_ignored") == 0;
     world->snapshots_failed += strcmp(event, "table_snapshot_failed") == 0;
 }

@@ -50,10 +50,8 @@ static void release(struct cluster_sim *cluster, int32_t number, int64_t bytes)
     budget_charge(cluster_sim_broker(cluster, number, 0)->io, ACCOUNT_NODE, MEMORY_OFFSETS, -bytes);
 }
 
-static void ignore_response(void *ctx, const struct wire_message *response)
+static void ignore_response(void *, const struct wire_message *)
 {
-    (void)ctx;
-    (void)response;
 }
 
 static struct cluster_sim *cluster_with(uint64_t memory_bytes)

@@ -393,13 +393,10 @@ static struct tiered *start_wide(void)
     return fixture;
 }
 
-static void on_consumed(void *ctx,
-                        const struct kafka_header *header,
-                        union kafka_response *response)
+static void on_consumed(void *ctx, const struct kafka_header *, union kafka_response *response)
 {
     struct consumer *consumer = ctx;
     const struct kafka_fetch_response_topic *topic = response->fetch.responses;
-    (void)header;
     consumer->is_fetching = false;
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
         const struct kafka_fetch_response_partition *row = &topic->partitions[index];
@@ -681,13 +678,10 @@ struct fetched {
     size_t bytes[2];
 };
 
-static void on_response(void *ctx,
-                        const struct kafka_header *header,
-                        union kafka_response *response)
+static void on_response(void *ctx, const struct kafka_header *, union kafka_response *response)
 {
     struct fetched *fetched = ctx;
     const struct kafka_fetch_response_topic *topic = response->fetch.responses;
-    (void)header;
     fetched->is_done = true;
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
         fetched->errors[index] = topic->partitions[index].error_code;
@@ -835,11 +829,10 @@ struct worker {
     int64_t records, errors; /* Totals. */
 };
 
-static void on_shared(void *ctx, const struct kafka_header *header, union kafka_response *response)
+static void on_shared(void *ctx, const struct kafka_header *, union kafka_response *response)
 {
     struct worker *worker = ctx;
     const struct kafka_share_fetch_response *fetch = &response->share_fetch;
-    (void)header;
     if (worker->epoch == 0) {
         return;
     }

@@ -49,9 +49,8 @@ static void on_response(void *ctx,
               PYR_OK);
 }
 
-static void on_close(void *ctx)
+static void on_close(void *)
 {
-    (void)ctx;
 }
 
 static const union kafka_response *await(struct peer *peer)
