@@ -134,7 +134,7 @@ static void poll_connections(struct server *server)
         if (connection) {
             receive_frames(server, connection);
         } else {
-            add_connection(server, accept4(server->listener, NULL, NULL, SOCK_CLOEXEC));
+            add_connection(server, accept4(server->listener, nullptr, nullptr, SOCK_CLOEXEC));
         }
     }
 }
@@ -179,7 +179,7 @@ static void write_requests(struct server *server)
     server.epoll = epoll_create1(EPOLL_CLOEXEC);
     server.device = *device;
     server.follower_count = count;
-    watch(&server, listener, NULL);
+    watch(&server, listener, nullptr);
     for (uint32_t index = 0; index < count; index++) {
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (connect(fd, (const struct sockaddr *)&followers[index], sizeof *followers) != 0) {
@@ -238,6 +238,6 @@ void bare_stop(const struct bare *bare)
     for (uint32_t index = 0; index < bare->replicas; index++) {
         ASSERT(bare->processes[index] > 0);
         (void)kill(bare->processes[index], SIGKILL);
-        (void)waitpid(bare->processes[index], NULL, 0);
+        (void)waitpid(bare->processes[index], nullptr, 0);
     }
 }

@@ -86,7 +86,7 @@ static struct bytes build_batch(struct kafka_client *client, int32_t sequence)
     identity.base_sequence = sequence;
     builder_init(&builder, (struct bytes_mut){region_alloc(&client->region, bytes, 1), bytes});
     enum pyr_err err = builder_add(
-        &builder, &(struct record){.timestamp = 1, .value = {value, sizeof value}}, NULL);
+        &builder, &(struct record){.timestamp = 1, .value = {value, sizeof value}}, nullptr);
     ASSERT(err == PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &identity);
     return (struct bytes){batch.data, batch.count};
@@ -188,7 +188,7 @@ static void on_fetched(void *ctx, const struct kafka_header *, union kafka_respo
 static void create_topic(struct workload *workload)
 {
     struct cluster_sim *cluster = workload->cluster;
-    const struct view_topic *topic = NULL;
+    const struct view_topic *topic = nullptr;
 
     for (int32_t number = 0; !topic; number++) {
         struct wire_message response;
@@ -254,8 +254,8 @@ static void start(struct workload *workload)
 int main(int argc, char **argv)
 {
     static struct workload workload;
-    long partitions = argc == 3 ? strtol(argv[1], NULL, 10) : 0;
-    long duration_ms = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
+    long partitions = argc == 3 ? strtol(argv[1], nullptr, 10) : 0;
+    long duration_ms = argc == 3 ? strtol(argv[2], nullptr, 10) : 0;
 
     if (partitions < ROUND_RECORDS || partitions > PARTITIONS_MAX || duration_ms < ROUND_MS) {
         (void)fprintf(stderr, "usage: bench_instructions PARTITIONS MILLISECONDS\n");

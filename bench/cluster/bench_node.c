@@ -96,9 +96,9 @@ static void set_partition(struct client *client)
     }
     for (size_t at = 0; at < sizeof client->log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
-        client->log.value[at] = (uint8_t)strtoul(pair, NULL, HEX);
+        client->log.value[at] = (uint8_t)strtoul(pair, nullptr, HEX);
     }
-    client->shard_key = (uint32_t)strtoul(bench_setting("PYRALOG_SHARD_KEY"), NULL, 10);
+    client->shard_key = (uint32_t)strtoul(bench_setting("PYRALOG_SHARD_KEY"), nullptr, 10);
 }
 
 /* Connect to @address, "127.0.0.1:9192". */
@@ -111,7 +111,7 @@ static int connect_to(const char *address)
     }
     memcpy(host, address, (size_t)(port - address));
     struct sockaddr_in to = {.sin_family = AF_INET,
-                             .sin_port = htons((uint16_t)strtoul(port + 1, NULL, 10))};
+                             .sin_port = htons((uint16_t)strtoul(port + 1, nullptr, 10))};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     int on = 1;
     if (fd < 0 || inet_pton(AF_INET, host, &to.sin_addr) != 1 ||
@@ -279,7 +279,7 @@ static void poll_clients(struct run *run, int epoll, uint32_t count)
         run->pace_ns > 0 ? send_due_batches(run, count) : (uint64_t)TIMEOUT_MS * NS_A_MS;
     const struct timespec wait = {.tv_sec = (time_t)(wait_ns / NS_A_SECOND),
                                   .tv_nsec = (long)(wait_ns % NS_A_SECOND)};
-    int ready = epoll_pwait2(epoll, events, CLIENTS_MAX, &wait, NULL);
+    int ready = epoll_pwait2(epoll, events, CLIENTS_MAX, &wait, nullptr);
     if (ready <= 0 && run->pace_ns == 0) {
         bench_fail("no response within %d ms", TIMEOUT_MS);
     }

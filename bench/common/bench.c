@@ -36,7 +36,7 @@ static const char *option_value(const char *argument, const char *name)
 {
     size_t count = strlen(name);
     if (strncmp(argument, name, count) != 0 || argument[count] != '=') {
-        return NULL;
+        return nullptr;
     }
     return argument + count + 1;
 }
@@ -92,7 +92,7 @@ static bool read_argument(const char *argument, struct bench_options *options, c
     if (value) {
         options->seconds = seconds_of(value);
     }
-    return value != NULL;
+    return value != nullptr;
 }
 
 int bench_main(int argument_count,
@@ -101,7 +101,7 @@ int bench_main(int argument_count,
                size_t case_count)
 {
     struct bench_options options = {.dir = ".", .seconds = 2};
-    const char *wanted = NULL;
+    const char *wanted = nullptr;
     if (argument_count == 2 && strcmp(arguments[1], "--list") == 0) {
         for (size_t row = 0; row < case_count; row++) {
             (void)puts(cases[row].name);
@@ -124,12 +124,12 @@ void bench_print(const struct bench_result *figure)
     char line[LINE_BYTES_MAX];
     struct strbuf text = strbuf_of(line, sizeof line);
     strbuf_put(&text, "{\"case\":");
-    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->name));
+    json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text(figure->name));
     strbuf_format(&text, ",\"value\":%.6g,\"unit\":", figure->value);
-    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->unit));
+    json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text(figure->unit));
     if (figure->sync) {
         strbuf_put(&text, ",\"sync\":");
-        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->sync));
+        json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text(figure->sync));
     }
     if (figure->latency && figure->latency->count > 0) {
         strbuf_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
@@ -140,7 +140,7 @@ void bench_print(const struct bench_result *figure)
     }
     if (figure->against) {
         strbuf_put(&text, ",\"against\":");
-        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->against));
+        json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text(figure->against));
         strbuf_format(&text, ",\"against_value\":%.6g", figure->against_value);
     }
     strbuf_put(&text, "}");
@@ -193,7 +193,7 @@ uint8_t *bench_memory(size_t bytes_count)
     bool is_large = bytes_count >= IO_LARGE_PAGE_BYTES / 2;
     size_t alignment = is_large ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES;
     size_t whole = (size_t)align_up(bytes_count, alignment);
-    void *memory = NULL;
+    void *memory = nullptr;
     if (posix_memalign(&memory, alignment, whole) != 0) {
         bench_fail("no memory for %zu bytes", bytes_count);
     }
@@ -240,7 +240,7 @@ void bench_warm_memory(const struct bench_options *options, size_t bytes_count)
     ASSERT(bytes_count >= WARM_PIECE_BYTES);
 
     uint8_t *memory =
-        mmap(NULL, bytes_count, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, bytes_count, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
         bench_fail("no memory for %zu bytes", bytes_count);
     }
@@ -266,7 +266,7 @@ uint64_t bench_io_counter(const char *process, const char *label)
     if (!found) {
         bench_fail("'%s' has no '%s'", path, label);
     }
-    return strtoull(found + strlen(label), NULL, 10);
+    return strtoull(found + strlen(label), nullptr, 10);
 }
 
 void bench_path(const struct bench_options *options, const char *name, char *path, size_t bytes)
@@ -321,7 +321,7 @@ uint64_t bench_server_cpu_ns(void)
 {
     uint64_t sum_ns = 0;
     for (const char *next = bench_setting("PYRALOG_PROCESSES"); *next;) {
-        char *end = NULL;
+        char *end = nullptr;
         pid_t process = (pid_t)strtol(next, &end, 10);
         clockid_t clock = 0;
         struct timespec used;

@@ -36,7 +36,7 @@ static void *member_run(void *ctx)
         histogram_record(member->latency, now_ns - begin_ns, 1);
     }
     member->end_ns = now_ns;
-    return NULL;
+    return nullptr;
 }
 
 uint64_t team_run(const struct team_options *options, struct histogram *ret_latency)
@@ -46,13 +46,14 @@ uint64_t team_run(const struct team_options *options, struct histogram *ret_late
 
     struct team team = {.options = options};
     struct member *members = calloc(options->members, sizeof *members);
-    if (!members || pthread_barrier_init(&team.start, NULL, (unsigned)options->members + 1) != 0) {
+    if (!members ||
+        pthread_barrier_init(&team.start, nullptr, (unsigned)options->members + 1) != 0) {
         bench_fail("no memory for the worker threads");
     }
     for (uint64_t number = 0; number < options->members; number++) {
         members[number] =
             (struct member){.team = &team, .number = number, .latency = bench_histogram()};
-        int err = pthread_create(&members[number].thread, NULL, member_run, &members[number]);
+        int err = pthread_create(&members[number].thread, nullptr, member_run, &members[number]);
         if (err != 0) {
             bench_fail("start a thread: %s", strerror(err));
         }
@@ -62,7 +63,7 @@ uint64_t team_run(const struct team_options *options, struct histogram *ret_late
     (void)pthread_barrier_wait(&team.start);
     uint64_t end_ns = start_ns;
     for (uint64_t number = 0; number < options->members; number++) {
-        (void)pthread_join(members[number].thread, NULL);
+        (void)pthread_join(members[number].thread, nullptr);
         histogram_merge(ret_latency, members[number].latency);
         end_ns = members[number].end_ns > end_ns ? members[number].end_ns : end_ns;
         free(members[number].latency);

@@ -24,7 +24,8 @@ enum { BATCH_RECORDS = 64, VALUE_BYTES = 16352, WARM_UP_BATCHES = 384 };
 static void append(struct pyr_log *log, const struct pyr_record *records)
 {
     struct pyr_error error;
-    bench_must(pyr_log_append_batch(log, records, BATCH_RECORDS, NULL, &error), &error, "append");
+    bench_must(pyr_log_append_batch(log, records, BATCH_RECORDS, nullptr, &error), &error,
+               "append");
 }
 
 /* Return the bytes per second that @log takes. */
@@ -65,8 +66,8 @@ static void large_batches(const char *name, const struct bench_options *options)
     log_options.sync = PYR_SYNC_ALWAYS;
     log_options.retention_bytes = RETENTION_BYTES;
 
-    struct pyr_store *store = NULL;
-    struct pyr_log *log = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
     bench_must(pyr_store_open(path, &store_options, &store, &error), &error, "open");
     bench_must(pyr_store_log(store, "bench", 0, &log_options, &log, &error), &error, "open");

@@ -44,7 +44,7 @@ static void peer_open(struct peer *peer, const struct bench_options *options)
     rocksdb_options_increase_parallelism(peer->options, 2);
     rocksdb_options_set_compression(peer->options, rocksdb_no_compression);
     rocksdb_options_set_write_buffer_size(peer->options, MEMTABLE_BYTES);
-    char *message = NULL;
+    char *message = nullptr;
     peer->db = rocksdb_open(peer->options, path, &message);
     must(message);
     peer->durable = rocksdb_writeoptions_create();
@@ -67,7 +67,7 @@ static void put_one(void *ctx, uint64_t, uint64_t)
     struct peer *peer = ctx;
     char key[KEY_BYTES];
     put_be64(key, atomic_fetch_add(&peer->next_key, 1));
-    char *message = NULL;
+    char *message = nullptr;
     rocksdb_put(peer->db, peer->durable, key, sizeof key, (const char *)peer->value, VALUE_BYTES,
                 &message);
     must(message);

@@ -81,7 +81,7 @@ static struct pyr_client *native_client(struct application *application)
     struct pyr_error error;
     if (!application->client) {
         bench_must(
-            pyr_client_open(bench_setting("PYRALOG_NODE"), NULL, &application->client, &error),
+            pyr_client_open(bench_setting("PYRALOG_NODE"), nullptr, &application->client, &error),
             &error, "open a client");
     }
     return application->client;
@@ -130,8 +130,9 @@ static void native_open_consumer(struct application *application)
     pyr_group_options_init(&options);
     options.topics = &topic;
     options.topic_count = 1;
-    bench_must(pyr_consumer_open(native_client(application), NULL, &application->consumer, &error),
-               &error, "open a consumer");
+    bench_must(
+        pyr_consumer_open(native_client(application), nullptr, &application->consumer, &error),
+        &error, "open a consumer");
     bench_must(pyr_consumer_join(application->consumer, topic, &options, &error), &error, "join");
 }
 
@@ -153,9 +154,9 @@ static void native_close(struct application *application)
     pyr_consumer_close(application->consumer);
     pyr_producer_close(application->producer);
     pyr_client_close(application->client);
-    application->consumer = NULL;
-    application->producer = NULL;
-    application->client = NULL;
+    application->consumer = nullptr;
+    application->producer = nullptr;
+    application->client = nullptr;
 }
 
 /* -- librdkafka -- */
@@ -206,14 +207,14 @@ static void kafka_open_producer(struct application *application)
     application->kafka_producer =
         kafka_client(application, RD_KAFKA_PRODUCER, settings, COUNT_OF(settings));
     application->kafka_topic =
-        rd_kafka_topic_new(application->kafka_producer, application->topic, NULL);
+        rd_kafka_topic_new(application->kafka_producer, application->topic, nullptr);
 }
 
 static bool kafka_start(struct application *application, const struct pyr_record *record)
 {
     if (rd_kafka_produce(application->kafka_topic, RD_KAFKA_PARTITION_UA, RD_KAFKA_MSG_F_COPY,
                          application->value, record->value_bytes, record->key, record->key_bytes,
-                         NULL) == 0) {
+                         nullptr) == 0) {
         return true;
     }
     if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL) {
@@ -272,8 +273,8 @@ static void kafka_close(struct application *application)
         rd_kafka_topic_destroy(application->kafka_topic);
         rd_kafka_destroy(application->kafka_producer);
     }
-    application->kafka_consumer = NULL;
-    application->kafka_producer = NULL;
+    application->kafka_consumer = nullptr;
+    application->kafka_producer = nullptr;
 }
 
 static const struct library native = {"Pyralog",   native_open_producer, native_start,
@@ -295,14 +296,14 @@ static uint64_t cpu_ns(void)
 static void sleep_until(uint64_t time_ns)
 {
     const struct timespec time = {(time_t)(time_ns / NS_PER_S), (long)(time_ns % NS_PER_S)};
-    (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, nullptr);
 }
 
 static void start_record(struct application *application)
 {
     const uint64_t key = application->started++;
     bool has_key = application->load.partitions > 1;
-    const struct pyr_record record = {.key = has_key ? &key : NULL,
+    const struct pyr_record record = {.key = has_key ? &key : nullptr,
                                       .key_bytes = has_key ? sizeof key : 0,
                                       .value = application->value,
                                       .value_bytes = application->load.value_bytes};
@@ -399,7 +400,7 @@ static double measure_consumer(struct application *application, double seconds)
         produce(application, is_paced ? UINT64_MAX : count);
         _exit(0);
     }
-    if (child < 0 || (!is_paced && waitpid(child, NULL, 0) != child)) {
+    if (child < 0 || (!is_paced && waitpid(child, nullptr, 0) != child)) {
         bench_fail("cannot run a producer in another process");
     }
     /* A library may prefetch a whole backlog before it returns the first record, so this counts
@@ -417,7 +418,7 @@ static double measure_consumer(struct application *application, double seconds)
     uint64_t used_ns = cpu_ns() - before_ns;
     if (is_paced) {
         (void)kill(child, SIGKILL);
-        (void)waitpid(child, NULL, 0);
+        (void)waitpid(child, nullptr, 0);
     }
     return (double)used_ns / (double)count;
 }
@@ -487,8 +488,8 @@ static void run_case(const char *name, const struct bench_options *options)
 {
     struct load load = {.partitions = strstr(name, "16 partitions") ? 16 : 1};
     load.value_bytes = strstr(name, "1 KB") ? 1000 : 100;
-    load.is_paced = strstr(name, "5,000 records/s") != NULL;
-    load.is_serial = strstr(name, "one at a time") != NULL;
+    load.is_paced = strstr(name, "5,000 records/s") != nullptr;
+    load.is_serial = strstr(name, "one at a time") != nullptr;
     load.records_per_s = load.is_paced || load.is_serial ? 5000 : 100000000 / load.value_bytes;
 
     if (strstr(name, "produce")) {

@@ -55,7 +55,7 @@ struct producer {
 static void sleep_until(uint64_t time_ns)
 {
     const struct timespec time = {(time_t)(time_ns / NS_A_SECOND), (long)(time_ns % NS_A_SECOND)};
-    (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, nullptr);
 }
 
 static void configure(rd_kafka_conf_t *config, const char *name, const char *value)
@@ -101,7 +101,7 @@ static void send_record(struct producer *producer, uint64_t due_ns)
     /* NOLINTNEXTLINE(performance-no-int-to-ptr): librdkafka has only a pointer for user data. */
     void *opaque = (void *)(uintptr_t)due_ns;
     if (rd_kafka_produce(producer->topic, RD_KAFKA_PARTITION_UA, 0, producer->value,
-                         producer->load.value_bytes, NULL, 0, opaque) != 0) {
+                         producer->load.value_bytes, nullptr, 0, opaque) != 0) {
         bench_fail("produce: %s", rd_kafka_err2str(rd_kafka_last_error()));
     }
     producer->in_flight++;
@@ -132,7 +132,7 @@ static void producer_open(struct producer *producer, struct load load)
     rd_kafka_conf_set_dr_msg_cb(config, on_delivery);
     rd_kafka_conf_set_opaque(config, producer);
     producer->client = client_open(RD_KAFKA_PRODUCER, config);
-    producer->topic = rd_kafka_topic_new(producer->client, bench_setting("PYRALOG_TOPIC"), NULL);
+    producer->topic = rd_kafka_topic_new(producer->client, bench_setting("PYRALOG_TOPIC"), nullptr);
     send_record(producer, 0);
 }
 
@@ -164,7 +164,7 @@ static void *producer_run(void *context)
         }
     }
     flush(producer);
-    return NULL;
+    return nullptr;
 }
 
 static void produce(const char *name, const struct bench_options *options, struct load load)
@@ -183,7 +183,7 @@ static void produce(const char *name, const struct bench_options *options, struc
     for (struct producer *one = producers; one < end; one++) {
         one->counted_from_ns = from_ns;
         one->end_ns = from_ns + span_ns;
-        if (pthread_create(&one->thread, NULL, producer_run, one) != 0) {
+        if (pthread_create(&one->thread, nullptr, producer_run, one) != 0) {
             bench_fail("cannot start a thread");
         }
     }
@@ -195,7 +195,7 @@ static void produce(const char *name, const struct bench_options *options, struc
     struct histogram *latency = bench_histogram();
     uint64_t acknowledged_count = 0;
     for (struct producer *one = producers; one < end; one++) {
-        (void)pthread_join(one->thread, NULL);
+        (void)pthread_join(one->thread, nullptr);
         acknowledged_count += one->acknowledged_count;
         histogram_merge(latency, one->latency);
         producer_close(one);
@@ -285,7 +285,7 @@ static void consume(const char *name, const struct bench_options *)
     configure(config, "queued.min.messages", "10000000");
     configure(config, "queued.max.messages.kbytes", "2000000");
     rd_kafka_t *client = client_open(RD_KAFKA_CONSUMER, config);
-    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, bench_setting("PYRALOG_TOPIC"), NULL);
+    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, bench_setting("PYRALOG_TOPIC"), nullptr);
     int64_t first = 0;
     int64_t end = 0;
     /* The query also connects to the leader before the measurement. */

@@ -71,7 +71,7 @@ static void *ours_open(const struct bench_options *options, struct contender_pla
     }
     bench_remove(options, DIR_NAME);
     open_table(pyralog_table, options, plan.is_cold ? 0 : plan.keys * WARM_BYTES_A_KEY);
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, nullptr);
     bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
     return pyralog_table;
 }
@@ -138,7 +138,7 @@ static void ours_settle(void *store)
 static void *ours_reader_open(void *store)
 {
     const struct pyralog_table *pyralog_table = store;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_error error;
     bench_must(pyr_kv_reader_open(pyralog_table->kv, &reader, &error), &error, "open a reader");
     return reader;
@@ -152,7 +152,7 @@ static void ours_reader_close(void *reader)
 static const uint8_t *ours_get_sized(void *reader, const uint8_t *key, size_t key_bytes)
 {
     struct pyr_kv_entry entry;
-    return pyr_kv_get(reader, key, key_bytes, &entry, NULL) == PYR_OK ? entry.value : NULL;
+    return pyr_kv_get(reader, key, key_bytes, &entry, nullptr) == PYR_OK ? entry.value : nullptr;
 }
 
 static const uint8_t *ours_get(void *reader, const uint8_t *key)
@@ -189,7 +189,7 @@ static void ours_put_batch(void *store,
                                               .value = value,
                                               .value_bytes = value_bytes};
     }
-    bench_must(pyr_kv_write(pyralog_table->kv, writes, count, NULL, &error), &error, "write");
+    bench_must(pyr_kv_write(pyralog_table->kv, writes, count, nullptr, &error), &error, "write");
     free(writes);
 }
 

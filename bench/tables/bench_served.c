@@ -96,7 +96,7 @@ static void native_greet(struct connection *connection)
     struct log_id log = {0};
     for (size_t at = 0; at < sizeof log.value && strlen(digits) == 2 * sizeof log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
-        log.value[at] = (uint8_t)strtoul(pair, NULL, 16);
+        log.value[at] = (uint8_t)strtoul(pair, nullptr, 16);
     }
     bool is_alone = strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0;
     connection->query =
@@ -365,7 +365,7 @@ static void run_open(struct run *run)
     const char *port = strrchr(bench_setting("PYRALOG_NODE"), ':');
     const struct sockaddr_in to = {.sin_family = AF_INET,
                                    .sin_port =
-                                       htons((uint16_t)strtoul(port ? port + 1 : "", NULL, 10)),
+                                       htons((uint16_t)strtoul(port ? port + 1 : "", nullptr, 10)),
                                    .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     run->protocol = protocol_chosen();
     run->prng = prng_of(1, 1);
@@ -409,7 +409,7 @@ static void measure(const char *name, const struct bench_options *options)
 
     struct histogram *latency = bench_histogram();
     run.is_get = name[0] == 'g';
-    run.clients = (uint32_t)strtoul(name + strlen("get, "), NULL, 10);
+    run.clients = (uint32_t)strtoul(name + strlen("get, "), nullptr, 10);
     run.latency = latency;
     run_open(&run);
     serve(&run, bench_now_ns() + WARM_NS);

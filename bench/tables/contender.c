@@ -55,7 +55,7 @@ static void print(const char *name, double rate, double single, const char *sync
                                        .value = rate,
                                        .unit = "keys/s",
                                        .sync = sync,
-                                       .against = single > 0 ? "one thread" : NULL,
+                                       .against = single > 0 ? "one thread" : nullptr,
                                        .against_value = single});
 }
 
@@ -128,7 +128,7 @@ static void *run_loader(void *ctx)
         key_of(number, key);
         contender->put_alone(loader->store, key, value, sizeof value);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Put a million keys into a new store, from @threads threads, and return the rate. */
@@ -142,12 +142,12 @@ static double load_rate(const struct bench_options *options, uint64_t threads, b
     for (uint64_t index = 0; index < threads; index++) {
         uint64_t share = MILLION / threads;
         loaders[index] = (struct loader){tables[index], index * share, (index + 1) * share};
-        if (pthread_create(&running[index], NULL, run_loader, &loaders[index]) != 0) {
+        if (pthread_create(&running[index], nullptr, run_loader, &loaders[index]) != 0) {
             bench_fail("cannot create a thread");
         }
     }
     for (uint64_t index = 0; index < threads; index++) {
-        (void)pthread_join(running[index], NULL);
+        (void)pthread_join(running[index], nullptr);
     }
     double rate = bench_rate(MILLION, bench_end(begin_ns));
     contender->close(store, options);
@@ -170,7 +170,7 @@ static void unordered(const char *, const struct bench_options *options)
     void *store = open_unsynced(options, MILLION, false);
     print("put", fill(store, MILLION), 0, "os");
     (void)get_rate(store, options->seconds); /* Warm the store's cache, if it has one. */
-    print("get", get_rate(store, options->seconds / 2), 0, NULL);
+    print("get", get_rate(store, options->seconds / 2), 0, nullptr);
     contender->close(store, options);
 }
 
@@ -178,7 +178,7 @@ static void ordered(const char *, const struct bench_options *options)
 {
     void *store = open_unsynced(options, MILLION, true);
     print("put", fill(store, MILLION), 0, "os");
-    print("scan", scan_rate(store, MILLION), 0, NULL);
+    print("scan", scan_rate(store, MILLION), 0, nullptr);
     contender->close(store, options);
 }
 
@@ -190,7 +190,7 @@ static double resident_bytes(void)
         bench_fail("cannot read /proc/self/statm");
     }
     (void)fclose(file);
-    return strtod(strchr(text, ' '), NULL) * (double)sysconf(_SC_PAGESIZE);
+    return strtod(strchr(text, ' '), nullptr) * (double)sysconf(_SC_PAGESIZE);
 }
 
 /* Report the resident memory of the whole process, two seconds after a load has settled. */
@@ -198,7 +198,7 @@ static void report_memory(const struct contender *chosen, const struct bench_opt
 {
     void *store = chosen->open(options, (struct contender_plan){.keys = MILLION, .is_cold = true});
     (void)fill(store, MILLION);
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_sec = 2}, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_sec = 2}, nullptr);
     bench_print(&(struct bench_result){
         .name = "memory after the load",
         .value = resident_bytes(),
@@ -242,7 +242,7 @@ static void *overwrite_until_stopped(void *ctx)
         put_sized(sized, draw(&state, MILLION));
     }
     contender->settle(sized->store);
-    return NULL;
+    return nullptr;
 }
 
 static void sized_get(const struct sized_store *sized, void *reader, const uint8_t *key)
@@ -303,17 +303,17 @@ static void key_sizes(const char *name, const struct bench_options *options)
         contender->settle(sized.store);
         double rates[2] = {sized_get_rate(&sized, options->seconds / 2)};
         pthread_t writer;
-        if (pthread_create(&writer, NULL, overwrite_until_stopped, &sized) != 0) {
+        if (pthread_create(&writer, nullptr, overwrite_until_stopped, &sized) != 0) {
             bench_fail("cannot create a thread");
         }
         rates[1] = sized_get_rate(&sized, options->seconds / 2);
         atomic_store(&sized.should_stop, true);
-        (void)pthread_join(writer, NULL);
+        (void)pthread_join(writer, nullptr);
         for (size_t kind = 0; kind < 2; kind++) {
             bench_print(&(struct bench_result){.name = rows[row].names[kind],
                                                .value = rates[kind],
                                                .unit = "keys/s",
-                                               .against = row > 0 ? "keys of 16 B" : NULL,
+                                               .against = row > 0 ? "keys of 16 B" : nullptr,
                                                .against_value = shortest[kind]});
             shortest[kind] = row > 0 ? shortest[kind] : rates[kind];
         }

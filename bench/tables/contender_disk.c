@@ -29,7 +29,7 @@ static uint64_t visit_files(const struct contender *contender,
 {
     char path[PATH_BYTES_MAX];
     bench_path(options, contender->dir_name, path, sizeof path);
-    FTS *tree = fts_open((char *[]){path, NULL}, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    FTS *tree = fts_open((char *[]){path, nullptr}, FTS_PHYSICAL | FTS_NOCHDIR, nullptr);
     if (!tree) {
         bench_fail("cannot list '%s'", path);
     }
@@ -97,7 +97,7 @@ static void report_space(const struct contender *contender,
     bench_print(&(struct bench_result){.name = name,
                                        .value = (double)visit_files(contender, options, false),
                                        .unit = "bytes",
-                                       .against = live_bytes > 0 ? "the live data" : NULL,
+                                       .against = live_bytes > 0 ? "the live data" : nullptr,
                                        .against_value = (double)live_bytes});
 }
 
@@ -156,7 +156,7 @@ static void overwrite_and_die(const struct contender *contender,
 
 static void delete_all(const struct contender *contender, const struct bench_options *options)
 {
-    void *store = open_killed(contender, options, "open after kill -9 amid overwrites", NULL);
+    void *store = open_killed(contender, options, "open after kill -9 amid overwrites", nullptr);
     for (uint64_t number = 0; number < KEYS; number++) {
         uint8_t key[CONTENDER_KEY_BYTES];
         contender_key(number, key);

@@ -46,7 +46,7 @@ static void commit(struct lmdb *lmdb)
     if (lmdb->writing) {
         must(mdb_txn_commit(lmdb->writing));
     }
-    lmdb->writing = NULL;
+    lmdb->writing = nullptr;
     lmdb->puts = 0;
 }
 
@@ -58,9 +58,9 @@ static void lmdb_reopen(void *store, const struct bench_options *options)
     must(mdb_env_create(&lmdb->env));
     must(mdb_env_set_mapsize(lmdb->env, lmdb->plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
     must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | MDB_NOSYNC | MDB_WRITEMAP | MDB_NOTLS, 0600));
-    MDB_txn *txn = NULL;
-    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
-    must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));
+    MDB_txn *txn = nullptr;
+    must(mdb_txn_begin(lmdb->env, nullptr, 0, &txn));
+    must(mdb_dbi_open(txn, nullptr, MDB_CREATE, &lmdb->table));
     must(mdb_txn_commit(txn));
 }
 
@@ -102,7 +102,7 @@ static void lmdb_put_sized(void *store, const uint8_t *key, size_t key_bytes, co
 {
     struct lmdb *lmdb = store;
     if (!lmdb->writing) {
-        must(mdb_txn_begin(lmdb->env, NULL, 0, &lmdb->writing));
+        must(mdb_txn_begin(lmdb->env, nullptr, 0, &lmdb->writing));
     }
     MDB_val name = {key_bytes, bytes_unconst(key)};
     MDB_val data = {CONTENDER_VALUE_BYTES, bytes_unconst(value)};
@@ -125,7 +125,7 @@ static void *lmdb_reader_open(void *store)
         bench_fail("no memory");
     }
     reader->table = lmdb->table;
-    must(mdb_txn_begin(lmdb->env, NULL, MDB_RDONLY, &reader->txn));
+    must(mdb_txn_begin(lmdb->env, nullptr, MDB_RDONLY, &reader->txn));
     return reader;
 }
 
@@ -142,7 +142,7 @@ static const uint8_t *lmdb_get_sized(void *opened, const uint8_t *key, size_t ke
     MDB_val name = {key_bytes, bytes_unconst(key)};
     MDB_val data;
     int error = mdb_get(reader->txn, reader->table, &name, &data);
-    return error == 0 ? data.mv_data : NULL;
+    return error == 0 ? data.mv_data : nullptr;
 }
 
 static const uint8_t *lmdb_get(void *opened, const uint8_t *key)
@@ -157,8 +157,8 @@ static void lmdb_put_batch(void *store,
                            size_t value_bytes)
 {
     const struct lmdb *lmdb = store;
-    MDB_txn *txn = NULL;
-    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
+    MDB_txn *txn = nullptr;
+    must(mdb_txn_begin(lmdb->env, nullptr, 0, &txn));
     for (size_t index = 0; index < count; index++) {
         MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(keys + index * CONTENDER_KEY_BYTES)};
         MDB_val data = {value_bytes, bytes_unconst(value)};
@@ -178,10 +178,10 @@ static void lmdb_put_alone(void *store,
 static void lmdb_remove(void *store, const uint8_t *key)
 {
     const struct lmdb *lmdb = store;
-    MDB_txn *txn = NULL;
+    MDB_txn *txn = nullptr;
     MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
-    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
-    must(mdb_del(txn, lmdb->table, &name, NULL));
+    must(mdb_txn_begin(lmdb->env, nullptr, 0, &txn));
+    must(mdb_del(txn, lmdb->table, &name, nullptr));
     must(mdb_txn_commit(txn));
 }
 
@@ -196,7 +196,7 @@ static void lmdb_refresh(void *opened)
 static uint64_t lmdb_scan(void *opened)
 {
     const struct lmdb_reader *reader = opened;
-    MDB_cursor *cursor = NULL;
+    MDB_cursor *cursor = nullptr;
     must(mdb_cursor_open(reader->txn, reader->table, &cursor));
     MDB_val name;
     MDB_val data;

@@ -42,7 +42,7 @@ static void rocks_reopen(void *store, const struct bench_options *options)
 {
     struct rocks *rocks = store;
     char path[PATH_BYTES_MAX];
-    char *message = NULL;
+    char *message = nullptr;
     bench_path(options, DIR_NAME, path, sizeof path);
     rocks->db = rocksdb_open(rocks->options, path, &message);
     must(message);
@@ -100,7 +100,7 @@ static void rocks_put_alone(void *store,
                             size_t value_bytes)
 {
     const struct rocks *rocks = store;
-    char *message = NULL;
+    char *message = nullptr;
     rocksdb_put(rocks->db, rocks->writing, (const char *)key, CONTENDER_KEY_BYTES,
                 (const char *)value, value_bytes, &message);
     must(message);
@@ -119,7 +119,7 @@ static void rocks_put_batch(void *store,
 {
     const struct rocks *rocks = store;
     rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
-    char *message = NULL;
+    char *message = nullptr;
     for (size_t index = 0; index < count; index++) {
         rocksdb_writebatch_put(batch, (const char *)keys + index * CONTENDER_KEY_BYTES,
                                CONTENDER_KEY_BYTES, (const char *)value, value_bytes);
@@ -132,7 +132,7 @@ static void rocks_put_batch(void *store,
 static void rocks_remove(void *store, const uint8_t *key)
 {
     const struct rocks *rocks = store;
-    char *message = NULL;
+    char *message = nullptr;
     rocksdb_delete(rocks->db, rocks->writing, (const char *)key, CONTENDER_KEY_BYTES, &message);
     must(message);
 }
@@ -141,11 +141,11 @@ static void rocks_settle(void *store)
 {
     const struct rocks *rocks = store;
     rocksdb_flushoptions_t *flush = rocksdb_flushoptions_create();
-    char *message = NULL;
+    char *message = nullptr;
     rocksdb_flush(rocks->db, flush, &message);
     must(message);
     rocksdb_flushoptions_destroy(flush);
-    rocksdb_compact_range(rocks->db, NULL, 0, NULL, 0);
+    rocksdb_compact_range(rocks->db, nullptr, 0, nullptr, 0);
 }
 
 static void *rocks_reader_open(void *store)
@@ -169,13 +169,13 @@ static const uint8_t *rocks_get(void *opened, const uint8_t *key)
 {
     struct rocks_reader *reader = opened;
     rocksdb_pinnableslice_destroy(reader->slice);
-    char *message = NULL;
+    char *message = nullptr;
     reader->slice = rocksdb_get_pinned(reader->rocks->db, reader->rocks->reading, (const char *)key,
                                        CONTENDER_KEY_BYTES, &message);
     must(message);
     size_t bytes = 0;
     return reader->slice ? (const uint8_t *)rocksdb_pinnableslice_value(reader->slice, &bytes)
-                         : NULL;
+                         : nullptr;
 }
 
 static uint64_t rocks_scan(void *opened)

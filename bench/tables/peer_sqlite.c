@@ -43,13 +43,13 @@ static void must(int result)
 
 static void execute(const struct lite *lite, const char *text)
 {
-    must(sqlite3_exec(lite->db, text, NULL, NULL, NULL));
+    must(sqlite3_exec(lite->db, text, nullptr, nullptr, nullptr));
 }
 
 static sqlite3_stmt *prepare(const struct lite *lite, const char *text)
 {
-    sqlite3_stmt *statement = NULL;
-    must(sqlite3_prepare_v2(lite->db, text, -1, &statement, NULL));
+    sqlite3_stmt *statement = nullptr;
+    must(sqlite3_prepare_v2(lite->db, text, -1, &statement, nullptr));
     return statement;
 }
 
@@ -94,7 +94,7 @@ static void *lite_open(const struct bench_options *options, struct contender_pla
         (void)mkdir(path, 0700);
     }
     lite->plan = plan;
-    (void)pthread_mutex_init(&lite->lock, NULL);
+    (void)pthread_mutex_init(&lite->lock, nullptr);
     lite_reopen(lite, options);
     return lite;
 }
@@ -195,7 +195,7 @@ static const uint8_t *lite_get(void *opened, const uint8_t *key)
 {
     const struct lite_reader *reader = opened;
     bind_key(reader->get, key);
-    return sqlite3_step(reader->get) == SQLITE_ROW ? sqlite3_column_blob(reader->get, 0) : NULL;
+    return sqlite3_step(reader->get) == SQLITE_ROW ? sqlite3_column_blob(reader->get, 0) : nullptr;
 }
 
 static uint64_t lite_scan(void *opened)

@@ -15,7 +15,7 @@
 bool topic_is_tiered(const struct wire_topic *topic)
 {
     const struct topic_setting phase = topic_setting_of(topic, TOPIC_CONFIG_TIER_PHASE);
-    return tier_mode_of((uint32_t)strtoul(phase.value.text, NULL, 10)) == TIER_ON;
+    return tier_mode_of((uint32_t)strtoul(phase.value.text, nullptr, 10)) == TIER_ON;
 }
 
 const char *topic_sync(const struct wire_topic *topic)
@@ -68,7 +68,7 @@ void topic_put_json(struct json *json, const struct wire_topic *topic)
 static void put_replica(struct json *json, const struct view_replica *replica)
 {
     int64_t lag = view_lag(replica->partition, replica);
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_int(json, "node", replica->node.value);
     json_put_bool(json, "is_up", replica->has_response);
     if (replica->has_response) {
@@ -90,7 +90,7 @@ static void put_replica(struct json *json, const struct view_replica *replica)
 static void put_partition(struct json *json, const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_string(json, "topic", partition->topic->name);
     json_put_uint(json, "partition", partition->row->number);
     json_put_int(json, "leader", partition->leader.value);
@@ -129,7 +129,7 @@ static void put_partition(struct json *json, const struct snapshot_partition *pa
         json_put_bool(json, "is_moving", true);
         json_begin_array(json, "leaving");
         for (uint32_t index = 0; index < partition->row->leaving_count; index++) {
-            json_put_int(json, NULL, partition->row->leavings[index].node.value);
+            json_put_int(json, nullptr, partition->row->leavings[index].node.value);
         }
         json_end(json);
     }
@@ -228,7 +228,7 @@ void view_put_topics(struct json *json, const struct view *view)
     for (uint32_t index = 0; index < view->response->topic_count; index++) {
         const struct wire_topic *topic = &view->response->topics[index];
         if (view_lists(view, topic)) {
-            json_begin_object(json, NULL);
+            json_begin_object(json, nullptr);
             put_topic(json, view, topic, first);
             json_end(json);
         }
@@ -240,11 +240,11 @@ void view_put_topics(struct json *json, const struct view *view)
 void view_list_nodes(FILE *out, struct json *json, const struct view *view)
 {
     static const struct listing_column columns[] = {
-        {"node", "NODE", 5, CELL_NUMBER},       {"address", " ADDRESS", -24, CELL_TEXT},
-        {"http_address", NULL, 0, CELL_TEXT},   {"kafka_address", NULL, 0, CELL_TEXT},
-        {"rack", NULL, 0, CELL_TEXT},           {"is_up", "STATE", -10, CELL_FLAG},
-        {"leads", "LEADERS", 8, CELL_NUMBER},   {"replicas", "REPLICAS", 8, CELL_NUMBER},
-        {"quarantine", NULL, 0, CELL_OPTIONAL}, {0},
+        {"node", "NODE", 5, CELL_NUMBER},          {"address", " ADDRESS", -24, CELL_TEXT},
+        {"http_address", nullptr, 0, CELL_TEXT},   {"kafka_address", nullptr, 0, CELL_TEXT},
+        {"rack", nullptr, 0, CELL_TEXT},           {"is_up", "STATE", -10, CELL_FLAG},
+        {"leads", "LEADERS", 8, CELL_NUMBER},      {"replicas", "REPLICAS", 8, CELL_NUMBER},
+        {"quarantine", nullptr, 0, CELL_OPTIONAL}, {0},
     };
     const struct listing listing = listing_begin(out, json, "nodes", columns);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
@@ -267,7 +267,7 @@ void view_put_cluster(struct json *json, const struct view *view)
     json_put_hex(json, "cluster",
                  (struct bytes){response->cluster.value, sizeof response->cluster.value});
     json_put_int(json, "controller", response->controller.value);
-    view_list_nodes(NULL, json, view);
+    view_list_nodes(nullptr, json, view);
     struct tally tally = {.partitions = 0};
     for (uint32_t index = 0; index < view->partition_count; index++) {
         if (view_lists(view, view->partitions[index].topic)) {
@@ -300,7 +300,7 @@ struct listing groups_begin(FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
         {"group", "GROUP", -40, CELL_TEXT},     {"state", "STATE", -12, CELL_TEXT},
-        {"lag", NULL, 0, CELL_OPTIONAL},        {"stuck_ms", NULL, 0, CELL_OPTIONAL},
+        {"lag", nullptr, 0, CELL_OPTIONAL},     {"stuck_ms", nullptr, 0, CELL_OPTIONAL},
         {"members", "MEMBERS", 8, CELL_NUMBER}, {"type", " TYPE", -10, CELL_TEXT},
         {"owner", "OWNER", 0, CELL_TEXT},       {0},
     };
@@ -321,9 +321,9 @@ void group_put_entry(struct listing listing,
 static void list_members(FILE *out, struct json *json, const struct pyr_group *group)
 {
     static const struct listing_column columns[] = {
-        {NULL, "MEMBER", 6, CELL_NUMBER},   {"member", " ID", -40, CELL_TEXT},
-        {"instance", NULL, 0, CELL_TEXT},   {"host", "HOST", -16, CELL_TEXT},
-        {"client", "CLIENT", 0, CELL_TEXT}, {0},
+        {nullptr, "MEMBER", 6, CELL_NUMBER}, {"member", " ID", -40, CELL_TEXT},
+        {"instance", nullptr, 0, CELL_TEXT}, {"host", "HOST", -16, CELL_TEXT},
+        {"client", "CLIENT", 0, CELL_TEXT},  {0},
     };
     const struct listing listing = listing_begin(out, json, "members", columns);
     for (size_t index = 0; index < group->member_count; index++) {
@@ -349,7 +349,7 @@ static bool waits_longer(const struct pyr_group_partition *one,
 const struct pyr_group_partition *group_next_waiting(const struct pyr_group *group,
                                                      const struct pyr_group_partition *previous)
 {
-    const struct pyr_group_partition *next = NULL;
+    const struct pyr_group_partition *next = nullptr;
 
     for (size_t index = 0; index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
@@ -381,17 +381,17 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
     bool is_share = group->type == PYR_GROUP_SHARE;
     const struct listing_column columns[] = {
         {"log", "PARTITION", -32, CELL_TEXT},
-        {"topic", NULL, 0, CELL_TEXT},
-        {"partition", NULL, 0, CELL_NUMBER},
+        {"topic", nullptr, 0, CELL_TEXT},
+        {"partition", nullptr, 0, CELL_NUMBER},
         {"offset", is_share ? "START OFFSET" : "COMMITTED", 13, CELL_OFFSET},
         {"end", "END OFFSET", 13, CELL_OFFSET},
         {"lag", "LAG", 11, CELL_COUNT},
         {"lag_ms", "TIME LAG", 12, CELL_NUMBER},
-        {"stuck_ms", group_stuck_ms(group, NULL) > 0 ? "STUCK FOR" : NULL, 12, CELL_OPTIONAL},
-        {"member", NULL, 0, CELL_TEXT},
-        {"locked", is_share ? "LOCKED" : NULL, 7, CELL_OPTIONAL},
-        {"pending_dead_letters", is_share ? "PENDING DEAD LETTERS" : NULL, 21, CELL_OPTIONAL},
-        {NULL, is_share ? " MEMBERS" : "MEMBER", is_share ? 0 : 7, CELL_TEXT},
+        {"stuck_ms", group_stuck_ms(group, nullptr) > 0 ? "STUCK FOR" : nullptr, 12, CELL_OPTIONAL},
+        {"member", nullptr, 0, CELL_TEXT},
+        {"locked", is_share ? "LOCKED" : nullptr, 7, CELL_OPTIONAL},
+        {"pending_dead_letters", is_share ? "PENDING DEAD LETTERS" : nullptr, 21, CELL_OPTIONAL},
+        {nullptr, is_share ? " MEMBERS" : "MEMBER", is_share ? 0 : 7, CELL_TEXT},
         {0},
     };
     const struct listing listing = listing_begin(out, json, "partitions", columns);
@@ -409,9 +409,9 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         const struct formatted stuck = format_span((uint64_t)row->stuck_ms);
         LISTING_ROW(&listing, {.text = log}, {.text = row->topic}, {.number = row->partition},
                     {.number = row->offset}, {.number = row->offset_end}, {.number = row->lag},
-                    {.number = row->lag_ms, .text = row->lag_ms > 0 ? age.text : NULL},
+                    {.number = row->lag_ms, .text = row->lag_ms > 0 ? age.text : nullptr},
                     {.number = row->stuck_ms > 0 ? row->stuck_ms : -1,
-                     .text = row->stuck_ms > 0 ? stuck.text : NULL},
+                     .text = row->stuck_ms > 0 ? stuck.text : nullptr},
                     {.text = row->member ? row->member->id : ""}, {.number = row->locked},
                     {.number = row->dead_letters},
                     {.text = row->assignee_count > 0 ? members : "-"});
@@ -426,8 +426,8 @@ void group_put_json(struct json *json, const char *name, const struct pyr_group 
     json_put_int(json, "generation", group->generation);
     json_put_text(json, "type", group_type_name(group->type));
     json_put_text(json, "assignor", group->protocol);
-    list_members(NULL, json, group);
-    list_offsets(NULL, json, group);
+    list_members(nullptr, json, group);
+    list_offsets(nullptr, json, group);
 }
 
 void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group)
@@ -442,8 +442,8 @@ void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_
                   group_state_name(group->type, group->state), group->member_count,
                   group_type_name(group->type));
     if (group->member_count > 0) {
-        list_members(out, NULL, group);
+        list_members(out, nullptr, group);
         (void)fputc('\n', out);
     }
-    list_offsets(out, NULL, group);
+    list_offsets(out, nullptr, group);
 }

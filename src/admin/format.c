@@ -228,7 +228,7 @@ void format_json_tree(struct json *json, const cJSON *root)
             continue;
         }
         bool has_name = json->depth > 0 && json->closers[json->depth - 1] == '}';
-        const char *name = has_name ? item->string : NULL;
+        const char *name = has_name ? item->string : nullptr;
         next[json->depth] = item->next;
         bool may_nest = json->depth < JSON_DEPTH_MAX;
         if (cJSON_IsObject(item) && may_nest) {

@@ -32,7 +32,7 @@ void forward_note_put(struct strbuf *text, const struct forward_note *note)
 {
     struct json json = json_to_strbuf(text);
 
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_put_uint(&json, "target", note->target_hash);
     json_put_uint(&json, "center", note->center_hash);
     json_put_int(&json, "partition", note->center_partition);
@@ -77,7 +77,7 @@ void forward_note_parse(struct bytes text, struct forward_note *ret_note)
         .target_hash = (uint32_t)get_note_number(root, "target", UINT32_MAX),
         .center_hash = (uint32_t)get_note_number(root, "center", UINT32_MAX),
         .center_partition = (int32_t)get_note_number(root, "partition", INT32_MAX),
-        .receipt = strtoull(receipt, NULL, 16),
+        .receipt = strtoull(receipt, nullptr, 16),
         .doubtful_count = get_note_number(root, "count", exact_max),
         .doubtful_epoch = (int32_t)get_note_number(root, "epoch", INT32_MAX),
         .loss_ms = get_note_number(root, FORWARD_NOTE_LOSS_MS, exact_max)};
@@ -146,7 +146,7 @@ static enum pyr_err read_forwarder(struct pyr_client *client,
                                    struct pyr_error *reterr)
 {
     struct forwarder_status status = {.lag = 0};
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     bool has_notes = false;
 
     TRY(read_notes(client->client, name, &status, &has_notes, reterr));
@@ -177,7 +177,7 @@ enum pyr_err forwarders_read(struct pyr_client *client,
 {
     /* Limit the work, because any user can create groups whose names look like a forwarder's. */
     enum { FORWARDERS_MAX = 16 };
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     enum pyr_err err = PYR_OK;
     size_t read_count = 0;
 
@@ -212,7 +212,7 @@ void forwarders_put(FILE *out, struct json *json, const struct forwarder_list *l
         const char *state = status->notes.outage[0] ? "waiting" : "running";
         LISTING_ROW(&listing, {.text = status->name},
                     {.text = status->is_running ? state : "not running"}, {.number = status->lag},
-                    {.number = status->lag_ms, .text = status->lag_ms > 0 ? age.text : NULL},
+                    {.number = status->lag_ms, .text = status->lag_ms > 0 ? age.text : nullptr},
                     {.number = status->stopped_count});
     }
     listing_end(&listing);

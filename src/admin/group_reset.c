@@ -21,7 +21,7 @@ static enum pyr_err read_group_if_any(const struct group_reset *reset,
                                       struct pyr_group **ret_group,
                                       struct pyr_error *reterr)
 {
-    *ret_group = NULL;
+    *ret_group = nullptr;
     enum pyr_err err = pyr_group_read(reset->client, reset->name, ret_group, reterr);
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
@@ -117,7 +117,7 @@ enum pyr_err group_read_next_record(struct pyr_client *client,
     pyr_consumer_options_init(&options);
     options.fetch_bytes = FETCH_BYTES;
     options.records_max = 1;
-    *ret_consumer = NULL;
+    *ret_consumer = nullptr;
     *ret_batch = (struct pyr_batch){0};
     TRY(pyr_consumer_open(client, &options, ret_consumer, reterr));
     TRY(pyr_consumer_assign(*ret_consumer, row->topic, (int32_t)row->partition, row->offset,
@@ -137,7 +137,7 @@ static enum pyr_err shift_forward(struct group_reset *reset,
     const struct pyr_group_partition row = {.topic = client_topic_name(reset->topic),
                                             .partition = reset->partitions[0],
                                             .offset = reset->old_offsets[0]};
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     struct pyr_batch batch;
 
     enum pyr_err err = group_read_next_record(reset->client, &row, &consumer, &batch, reterr);
@@ -199,12 +199,12 @@ static bool parse_list_item(char *item, int64_t *ret_partition, int64_t *ret_off
     const struct parse_range natural = {0, INT64_MAX};
     const char *partition = strsep(&item, ":");
 
-    if (!item || parse_number(partition, natural, ret_partition, NULL) != PYR_OK) {
+    if (!item || parse_number(partition, natural, ret_partition, nullptr) != PYR_OK) {
         return false;
     }
     *ret_offset = -1;
     return strcmp(item, NO_OFFSET_WORD) == 0 ||
-           parse_number(item, natural, ret_offset, NULL) == PYR_OK;
+           parse_number(item, natural, ret_offset, nullptr) == PYR_OK;
 }
 
 enum pyr_err group_reset_to_list(struct group_reset *reset,
@@ -273,7 +273,7 @@ enum pyr_err group_reset_check(const struct group_reset *reset, struct pyr_error
 enum pyr_err group_reset_apply(const struct group_reset *reset, struct pyr_error *reterr)
 {
     const struct client_group_offsets targets = targets_of(reset);
-    struct pyr_group *now = NULL;
+    struct pyr_group *now = nullptr;
     bool has_moved = false;
 
     /* A user may take minutes to confirm. If the group has members, the coordinator refuses. */

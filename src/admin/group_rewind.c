@@ -47,8 +47,8 @@ enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
 {
     const uint32_t number = (uint32_t)(log->partition->row - log->partition->topic->partitions);
     const struct bytes text = log->partition->topic->name;
-    struct client_topic *topic = NULL;
-    struct client_partition *partition = NULL;
+    struct client_topic *topic = nullptr;
+    struct client_partition *partition = nullptr;
     char name[LOG_NAME_BYTES_MAX];
 
     (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
@@ -133,7 +133,7 @@ static const struct rewind_log *find_rewind_log(const struct group_rewind *rewin
             return &rewind->logs[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether the group @name holds the state of a forwarder. A reset would destroy that state,
@@ -148,7 +148,7 @@ static enum pyr_err rewind_group(const struct group_rewind *rewind,
                                  const char *name,
                                  struct pyr_error *reterr)
 {
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
 
     if (belongs_to_forwarder(name)) {
         return PYR_OK;
@@ -173,7 +173,7 @@ static enum pyr_err rewind_group(const struct group_rewind *rewind,
 
 enum pyr_err group_rewind_run(const struct group_rewind *rewind, struct pyr_error *reterr)
 {
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     enum pyr_err err = PYR_OK;
 
     if (rewind->log_count == 0) {

@@ -78,7 +78,7 @@ void listing_put_row(const struct listing *listing, const struct listing_cell *c
     ASSERT(!listing->columns[count].key && !listing->columns[count].heading);
 
     if (listing->json) {
-        json_begin_object(listing->json, NULL);
+        json_begin_object(listing->json, nullptr);
     }
     for (size_t index = 0; index < count; index++) {
         const struct listing_column *column = &listing->columns[index];

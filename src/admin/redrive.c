@@ -51,7 +51,7 @@ static enum pyr_err find_dlq_name(struct redrive *redrive, struct pyr_error *ret
                                    .as.group_config_list.group = bytes_of_text(group)};
     struct client_call call = {0};
 
-    enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, &call, reterr);
     const struct wire_group_config_response *list = &call.response.as.group_config_response;
     for (uint32_t index = 0; err == PYR_OK && index < list->row_count; index++) {
         if (bytes_equal(list->rows[index].name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_TOPIC))) {
@@ -167,7 +167,8 @@ static int64_t header_number(const struct pyr_record *record, const char *name, 
     if (value.count > 0 && value.count < sizeof text) {
         memcpy(text, value.data, value.count);
     }
-    return parse_number(text, (struct parse_range){0, max}, &number, NULL) == PYR_OK ? number : -1;
+    return parse_number(text, (struct parse_range){0, max}, &number, nullptr) == PYR_OK ? number
+                                                                                        : -1;
 }
 
 static enum pyr_err poll_reader(struct redrive *redrive,
@@ -202,7 +203,7 @@ static enum pyr_err find_original(struct redrive *redrive,
     while (batch->offset_next == offset && !batch->is_partition_end) {
         TRY(poll_reader(redrive, redrive->originals, batch, reterr));
     }
-    *ret_record = NULL;
+    *ret_record = nullptr;
     for (size_t index = 0; index < batch->record_count; index++) {
         if (batch->records[index].offset == offset) {
             *ret_record = &batch->records[index];
@@ -232,7 +233,7 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
                                      struct pyr_error *reterr)
 {
     const struct redrive_options *options = redrive->options;
-    const struct pyr_record *original = NULL;
+    const struct pyr_record *original = nullptr;
     int32_t partition = (int32_t)header_number(dead_letter, "__dlq.errors.partition",
                                                pyr_producer_partitions(redrive->producer) - 1);
     int64_t offset = header_number(dead_letter, "__dlq.errors.offset", INT64_MAX);
@@ -263,7 +264,7 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
     /* Use the current time. With its old timestamp, retention could delete the record at once. */
     record.timestamp_ms = 0;
     TRY(pyr_producer_start(redrive->producer, partition < 0 ? PYR_PARTITION_ANY : partition,
-                           &record, NULL, NULL, reterr));
+                           &record, nullptr, nullptr, reterr));
     redrive->result.sent++;
     redrive->pending_bytes += record.key_bytes + record.value_bytes;
     for (size_t index = 0; index < record.header_count; index++) {

@@ -42,7 +42,7 @@ static void copy_string(const cJSON *object, const char *name, char *ret_text, s
 static void merge_histogram(const cJSON *object, const char *name, struct histogram *sum)
 {
     const cJSON *times = cJSON_GetObjectItemCaseSensitive(object, name);
-    const cJSON *bucket = NULL;
+    const cJSON *bucket = nullptr;
     cJSON_ArrayForEach(bucket, cJSON_GetObjectItemCaseSensitive(times, "buckets"))
     {
         const cJSON *last = cJSON_GetArrayItem(bucket, 0);
@@ -128,7 +128,7 @@ static void merge_counters(const cJSON *shard, struct stats_counters *counters)
 static void parse_peers(const cJSON *shard, const struct view *view, struct view_node *node)
 {
     struct stats_cluster *cluster = &node->counters.cluster;
-    const cJSON *row = NULL;
+    const cJSON *row = nullptr;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
     {
         struct node_id id = {(int32_t)number_of(row, "node", 1)};
@@ -149,7 +149,7 @@ static void parse_peers(const cJSON *shard, const struct view *view, struct view
 
 static void parse_problems(const cJSON *shard, const struct view *view, struct view_node *node)
 {
-    const cJSON *row = NULL;
+    const cJSON *row = nullptr;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "problems"))
     {
         char name[LOG_NAME_BYTES_MAX];
@@ -242,13 +242,14 @@ static void add_unlisted(struct view_node *node, const char *name)
 
 static void parse_replicas(const cJSON *shard, struct view *view, struct view_node *node)
 {
-    const cJSON *row = NULL;
+    const cJSON *row = nullptr;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "partitions"))
     {
         char name[LOG_NAME_BYTES_MAX];
         copy_string(row, "log", name, sizeof name);
         const struct snapshot_partition *partition = view_find_partition(view, name);
-        struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
+        struct view_replica *replica =
+            partition ? view_replica(partition, node->row->node) : nullptr;
         if (!partition) {
             add_unlisted(node, name);
         } else if (replica) {
@@ -580,7 +581,7 @@ enum pyr_err view_find_http_address(struct client *client,
     struct client_request asked = {
         .call = {.target = CLIENT_ANY, .is_idempotent = true},
         .message = {.kind = WIRE_METADATA, .as.metadata = {.topics = &no_topic, .topic_count = 1}}};
-    enum pyr_err err = client_call_sync(client, &asked.call, &asked.message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &asked.call, &asked.message, nullptr, reterr);
     const struct wire_metadata_response *response = &asked.call.response.as.metadata_response;
     bool is_known = false;
     for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
@@ -594,7 +595,7 @@ enum pyr_err view_find_http_address(struct client *client,
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, id.value);
     }
     asked = build_request(client, id, 0, "");
-    err = client_call_sync(client, &asked.call, &asked.message, NULL, reterr);
+    err = client_call_sync(client, &asked.call, &asked.message, nullptr, reterr);
     if (err == PYR_OK) {
         struct bytes json = asked.call.response.as.node_status_response.json;
         cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
@@ -611,7 +612,7 @@ const struct reported_peer *node_find_peer(const struct view_node *node, struct 
 {
     const struct stats_cluster *cluster = &node->counters.cluster;
     uint32_t index = stats_find_link(cluster, other);
-    return index < cluster->link_count ? &cluster->links[index] : NULL;
+    return index < cluster->link_count ? &cluster->links[index] : nullptr;
 }
 
 bool node_sees_peer(const struct view_node *node, struct node_id other)
@@ -712,7 +713,7 @@ struct view_node *view_find_node(const struct view *view, struct node_id id)
            !node_id_equal(view->response->nodes[index].node, id)) {
         index++;
     }
-    return index < view->response->node_count ? &view->nodes[index] : NULL;
+    return index < view->response->node_count ? &view->nodes[index] : nullptr;
 }
 
 struct snapshot_partition *view_find_partition(const struct view *view, const char *name)
@@ -732,7 +733,7 @@ struct snapshot_partition *view_find_partition(const struct view *view, const ch
             end = middle;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct view_replica *view_replica(const struct snapshot_partition *partition, struct node_id id)
@@ -742,7 +743,7 @@ struct view_replica *view_replica(const struct snapshot_partition *partition, st
            !node_id_equal(partition->replicas[index].node, id)) {
         index++;
     }
-    return index < partition->all_replica_count ? &partition->replicas[index] : NULL;
+    return index < partition->all_replica_count ? &partition->replicas[index] : nullptr;
 }
 
 enum pyr_err view_scope(const struct view *view,
@@ -778,7 +779,7 @@ enum pyr_err view_scope(const struct view *view,
 const struct view_replica *view_find_leader(const struct snapshot_partition *partition)
 {
     const struct view_replica *replica = view_replica(partition, partition->leader);
-    return replica && replica->has_response ? replica : NULL;
+    return replica && replica->has_response ? replica : nullptr;
 }
 
 int64_t view_lag(const struct snapshot_partition *partition, const struct view_replica *replica)

@@ -46,7 +46,7 @@ void topic_put_configs(struct json *json, const struct wire_topic *topic)
         enum topic_config key = topic_config_find(topic->configs[index].name);
         bool is_set = topic->configs[index].action == TOPIC_CONFIG_ACTION_SET;
         if (is_set && key < TOPIC_CONFIG_COUNT && !topic_setting_of(topic, key).has_effect) {
-            json_put_text(json, NULL, topic_config_info(key)->name);
+            json_put_text(json, nullptr, topic_config_info(key)->name);
         }
     }
     json_end(json);
@@ -76,9 +76,9 @@ static void put_schema(struct json *json, enum topic_config key)
         struct bytes word;
         json_begin_array(json, "enum");
         while (config_next_choice(&rest, &word)) {
-            json_put_string(json, NULL, word);
+            json_put_string(json, nullptr, word);
         }
-        json_put_null(json, NULL);
+        json_put_null(json, nullptr);
         json_end(json);
     }
     json_end(json);
@@ -95,7 +95,7 @@ static void put_config_group(struct json *json, enum topic_config_group group)
 
 void topic_put_schemas(struct json *json)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     for (enum topic_config_group group = 0; group <= TOPIC_CONFIG_GROUP_NO_EFFECT; group++) {
         put_config_group(json, group);
     }

@@ -138,7 +138,7 @@ enum pyr_err transactions_read(struct client *client,
                                struct transaction_list *list,
                                struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     enum pyr_err err = client_topic_open(client, TXN_TOPIC, query->timeout_ms, &topic, reterr);
     /* A missing topic is not an error, because only the first transactional producer creates it. */
     if (err != PYR_OK) {
@@ -168,8 +168,8 @@ static const struct listing_column txn_columns[] = {
     {"partition_count", "PARTITIONS", 11, CELL_COUNT},
     {"owner", " OWNER", -16, CELL_TEXT},
     {"client", "CLIENT", 0, CELL_TEXT},
-    {"producer_id", NULL, 0, CELL_NUMBER},
-    {"producer_epoch", NULL, 0, CELL_NUMBER},
+    {"producer_id", nullptr, 0, CELL_NUMBER},
+    {"producer_epoch", nullptr, 0, CELL_NUMBER},
     {0},
 };
 
@@ -180,7 +180,7 @@ static void put_row(const struct listing *listing, const struct wire_txn_row *ro
     const struct formatted timeout = format_span((uint64_t)row->timeout_ms);
 
     LISTING_ROW(listing, {.bytes = row->id}, {.text = txn_state_name(row->state)},
-                {.number = is_open ? row->age_ms : -1, .text = is_open ? age.text : NULL},
+                {.number = is_open ? row->age_ms : -1, .text = is_open ? age.text : nullptr},
                 {.number = row->timeout_ms, .text = timeout.text}, {.number = row->partition_total},
                 {.bytes = row->owner}, {.bytes = row->client}, {.number = row->producer},
                 {.number = row->epoch});
@@ -190,7 +190,7 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
 {
     struct json json = is_json ? json_start(out) : (struct json){0};
     const struct listing listing =
-        listing_begin(out, is_json ? &json : NULL, "transactions", txn_columns);
+        listing_begin(out, is_json ? &json : nullptr, "transactions", txn_columns);
 
     for (size_t index = 0; index < list->count; index++) {
         put_row(&listing, list->rows[index]);
@@ -211,7 +211,7 @@ enum { PROBE_TIMEOUT_MS = 2000 };
  * transaction has ever run, and the nodes may be too old to know the request WIRE_PRODUCER_LIST. */
 static bool has_coordinators(struct client *client)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     struct pyr_error error;
     if (client_topic_open(client, TXN_TOPIC, PROBE_TIMEOUT_MS, &topic, &error) != PYR_OK) {
         return false;
@@ -255,7 +255,7 @@ int64_t transactions_first_open(struct client *client, struct client_partition *
 
 bool transactions_are_open(struct client *client, const char *name)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     struct pyr_error error;
     int64_t first = -1;
     if (!has_coordinators(client) ||
@@ -290,7 +290,7 @@ static enum pyr_err call_coordinator(struct client *client,
                                      struct pyr_error *reterr)
 {
     struct wire_message message = {.kind = kind, .as.txn.id = id};
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
 
     if (id.count == 0 || id.count > WIRE_TXN_ID_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "a transactional id must have 1 to %d bytes",
@@ -352,13 +352,13 @@ static void put_description(FILE *out,
         json_put_int(&json, "producer_id", row->producer);
         json_put_int(&json, "producer_epoch", row->epoch);
     } else {
-        listing = listing_begin(out, NULL, NULL, txn_columns);
+        listing = listing_begin(out, nullptr, nullptr, txn_columns);
         put_row(&listing, row);
         (void)fprintf(out, "\nproducer id %" PRId64 ", epoch %" PRId32 "\n%s", row->producer,
                       row->epoch, row->partition_count > 0 ? "\n" : "");
     }
     if (is_json || row->partition_count > 0) {
-        listing = listing_begin(out, is_json ? &json : NULL, "partitions", partition_columns);
+        listing = listing_begin(out, is_json ? &json : nullptr, "partitions", partition_columns);
     }
     for (uint32_t index = 0; index < cluster->topic_count && row->partition_count > 0; index++) {
         put_partitions(&listing, row, &cluster->topics[index]);
@@ -386,7 +386,7 @@ enum pyr_err transaction_describe(struct client *client,
                       "the coordinator returned no state for transactional id '%.128s'", id);
     }
     if (err == PYR_OK) {
-        err = api_fetch_metadata(client, NULL, &metadata, reterr);
+        err = api_fetch_metadata(client, nullptr, &metadata, reterr);
     }
     if (err == PYR_OK) {
         put_description(out, is_json, found->rows, &metadata.response.as.metadata_response);
@@ -398,7 +398,7 @@ enum pyr_err transaction_describe(struct client *client,
 
 enum pyr_err transaction_abort(struct client *client, const char *id, struct pyr_error *reterr)
 {
-    enum pyr_err err = call_coordinator(client, WIRE_TXN_ABORT, bytes_of_text(id), NULL, reterr);
+    enum pyr_err err = call_coordinator(client, WIRE_TXN_ABORT, bytes_of_text(id), nullptr, reterr);
     if (err == PYR_ERR_CONDITION) {
         return err_set(
             reterr, err,
@@ -412,12 +412,12 @@ enum pyr_err transaction_delete(struct client *client,
                                 bool may_abort,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
+    enum pyr_err err = call_coordinator(client, WIRE_TXN_DELETE, id, nullptr, reterr);
     if (err == PYR_ERR_CONDITION && may_abort) {
-        err = call_coordinator(client, WIRE_TXN_ABORT, id, NULL, reterr);
+        err = call_coordinator(client, WIRE_TXN_ABORT, id, nullptr, reterr);
         /* The transaction was aborted, or has just committed. */
         if (err == PYR_OK || err == PYR_ERR_CONDITION) {
-            err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
+            err = call_coordinator(client, WIRE_TXN_DELETE, id, nullptr, reterr);
         }
     }
     if (err == PYR_ERR_CONDITION) {

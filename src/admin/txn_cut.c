@@ -28,7 +28,7 @@ cJSON *producer_map_create(void)
 int64_t producer_map_get(const cJSON *map, int64_t producer, int64_t missing)
 {
     const cJSON *item = cJSON_GetObjectItemCaseSensitive(map, format_decimal(producer).text);
-    return cJSON_IsString(item) ? strtoll(item->valuestring, NULL, 10) : missing;
+    return cJSON_IsString(item) ? strtoll(item->valuestring, nullptr, 10) : missing;
 }
 
 void producer_map_set(cJSON *map, int64_t producer, int64_t value)
@@ -53,7 +53,7 @@ void producer_map_remove(cJSON *map, int64_t producer)
 
 int64_t producer_map_key(const cJSON *item)
 {
-    return item->string ? strtoll(item->string, NULL, 10) : BATCH_PRODUCER_NONE;
+    return item->string ? strtoll(item->string, nullptr, 10) : BATCH_PRODUCER_NONE;
 }
 
 bool txn_cut_excludes(const cJSON *cut, int64_t producer, int64_t number)

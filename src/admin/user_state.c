@@ -105,7 +105,7 @@ static enum pyr_err find_owned_topics(struct client *client,
 {
     struct client_call call;
     const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
-    enum pyr_err err = api_fetch_metadata(client, NULL, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(client, nullptr, &call, reterr);
 
     for (uint32_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const struct wire_topic *topic = &cluster->topics[index];
@@ -169,20 +169,20 @@ static enum pyr_err delete_owned_config(struct client *client,
     struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = group};
     struct wire_config_change changes[GROUP_CONFIG_COUNT];
 
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, nullptr, reterr);
     if (err != PYR_ERR_NOT_FOUND) {
         return err == PYR_OK ? err_set(reterr, PYR_ERR_CONDITION, "the group exists") : err;
     }
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
         const struct group_setting setting =
             group_config_describe(&(struct group_config){0}, (struct bytes){0}, key);
-        changes[key] = topic_config_pair(setting.name, NULL);
+        changes[key] = topic_config_pair(setting.name, nullptr);
     }
     message = (struct wire_message){.kind = WIRE_GROUP_CONFIG_ALTER,
                                     .as.group_config_alter = {.group = group,
                                                               .configs = changes,
                                                               .config_count = GROUP_CONFIG_COUNT}};
-    return client_run(client, NULL, &message, NULL, reterr);
+    return client_run(client, nullptr, &message, nullptr, reterr);
 }
 
 static enum pyr_err delete_owned(struct pyr_client *client,
@@ -230,13 +230,13 @@ enum pyr_err user_state_purge(struct pyr_client *client,
                               struct user_state *state,
                               struct pyr_error *reterr)
 {
-    struct client_topic *txns = NULL;
-    struct client_topic *groups = NULL;
+    struct client_topic *txns = nullptr;
+    struct client_topic *groups = nullptr;
 
     /* Keep the coordinators' topics open, or each deletion would wait for their metadata. Either
      * topic may not exist. */
-    (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, NULL);
-    (void)!client_topic_open(client->client, OFFSETS_TOPIC, 0, &groups, NULL);
+    (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, nullptr);
+    (void)!client_topic_open(client->client, OFFSETS_TOPIC, 0, &groups, nullptr);
     enum pyr_err err = delete_items(client, state, reterr);
     client_topic_close(client->client, groups);
     client_topic_close(client->client, txns);

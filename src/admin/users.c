@@ -135,7 +135,7 @@ static void put_credentials(struct json *json, struct access_table user, bool wa
     json_begin_array(json, wants_tokens ? "tokens" : "mechanisms");
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         if (at->kind == ACCESS_CREDENTIAL && (at->type == CREDENTIAL_TOKEN) == wants_tokens) {
-            json_put_string(json, NULL,
+            json_put_string(json, nullptr,
                             wants_tokens ? at->name : bytes_of_text(credential_names[at->type]));
         }
     }
@@ -158,7 +158,7 @@ static void put_quota(struct json *json, const struct wire_access *quota)
 static void put_user(struct json *json, struct access_table user)
 {
     uint32_t acl_count = 0;
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_string(json, "name", user.entries->user);
     put_credentials(json, user, false);
     put_credentials(json, user, true);
@@ -190,7 +190,7 @@ void users_put_json(struct json *json, struct access_table table)
     for (uint32_t index = 0; index < table.count; index++) {
         const struct wire_access *quota = &table.entries[index];
         if (quota->kind == ACCESS_QUOTA && quota->name.count > 0) {
-            json_begin_object(json, NULL);
+            json_begin_object(json, nullptr);
             json_put_string(json, "user", quota->user);
             json_put_string(json, access_is_client_quota(quota) ? "client_id" : "address",
                             quota->name);

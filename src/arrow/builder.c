@@ -23,7 +23,7 @@ static void push_cell(struct arrow_builder *builder,
     struct vector *vector = &builder->vectors[column->index];
     enum column_kind kind = column->type.kind;
 
-    outbuf_put_byte(&vector->validity, cell != NULL);
+    outbuf_put_byte(&vector->validity, cell != nullptr);
     if (arrow_builder_has_starts(kind)) {
         uint32_t start = arrow_builder_next_start(builder, column);
         outbuf_put(&vector->cells, (struct bytes){(const uint8_t *)&start, sizeof start});
@@ -41,7 +41,7 @@ static void push_cell(struct arrow_builder *builder,
 static void pad_vector(struct arrow_builder *builder, const struct column *column, size_t count)
 {
     while (builder->vectors[column->index].count < count) {
-        push_cell(builder, column, NULL);
+        push_cell(builder, column, nullptr);
     }
 }
 
@@ -111,7 +111,8 @@ static enum pyr_err find_column(struct arrow_builder *builder,
                                 struct pyr_error *reterr)
 {
     static const struct cell nested;
-    struct builder_level *level = builder->depth > 0 ? &builder->levels[builder->depth - 1] : NULL;
+    struct builder_level *level =
+        builder->depth > 0 ? &builder->levels[builder->depth - 1] : nullptr;
     const struct column *column = builder->root;
 
     if (level && level->column->type.kind == COLUMN_STRUCT) {
@@ -167,7 +168,7 @@ static enum pyr_err build_event(struct sink *sink,
                                 struct pyr_error *reterr)
 {
     struct arrow_builder *builder = container_of(sink, struct arrow_builder, sink);
-    const struct column *column = NULL;
+    const struct column *column = nullptr;
     struct cell cell = {0};
 
     builder->bytes += ARROW_VALUE_BYTES + event->bytes.count;
@@ -191,7 +192,7 @@ static enum pyr_err build_event(struct sink *sink,
         return refuse_value(column, reterr);
     }
     struct vector *vector = &builder->vectors[column->index];
-    push_cell(builder, column, is_null ? NULL : &cell);
+    push_cell(builder, column, is_null ? nullptr : &cell);
     if (builder->depth > 0 &&
         builder->levels[builder->depth - 1].column->type.kind != COLUMN_STRUCT) {
         builder->bytes += (size_t)ARROW_VALUE_BYTES * column->descendant_count; /* For nulls. */
@@ -240,7 +241,7 @@ void arrow_builder_free(struct arrow_builder *builder)
         outbuf_free(&builder->vectors[index].text);
     }
     io_free(builder->io, builder->vectors);
-    builder->vectors = NULL;
+    builder->vectors = nullptr;
 }
 
 void arrow_builder_add_row(struct arrow_builder *builder)

@@ -144,14 +144,14 @@ struct column *columns_add(struct columns *columns, const char *name, struct col
     if (column) {
         columns_widen(columns, column, type);
     }
-    return columns->region.has_failed ? NULL : column;
+    return columns->region.has_failed ? nullptr : column;
 }
 
 struct column *column_find_child(const struct column *parent,
                                  const struct column *previous,
                                  struct bytes name)
 {
-    struct column *child = previous ? previous->sibling : NULL;
+    struct column *child = previous ? previous->sibling : nullptr;
 
     for (uint32_t count = 0; count < parent->child_count; count++) {
         child = child ? child : parent->child;
@@ -160,7 +160,7 @@ struct column *column_find_child(const struct column *parent,
         }
         child = child->sibling;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct column *columns_get_child(struct columns *columns, struct column *parent, struct bytes name)
@@ -176,10 +176,10 @@ struct column *columns_get_child(struct columns *columns, struct column *parent,
     bool is_allowed = columns->count < ARROW_COLUMNS_MAX &&
                       parent->child_count < ARROW_FIELDS_MAX && parent->depth < ARROW_DEPTH_MAX &&
                       (name.count == 0 || !memchr(name.data, 0, name.count));
-    struct column *child = is_allowed ? add_column(columns, name) : NULL;
+    struct column *child = is_allowed ? add_column(columns, name) : nullptr;
     if (!child) {
         parent->type = json_type;
-        return NULL;
+        return nullptr;
     }
     child->parent = parent;
     child->depth = parent->depth + 1;
@@ -241,10 +241,10 @@ static void queue_widening(struct layout_walk *walk,
                            const struct layout_type *type,
                            bool is_repeated)
 {
-    struct widening *item = column ? region_alloc(&walk->region, 1, sizeof *item) : NULL;
+    struct widening *item = column ? region_alloc(&walk->region, 1, sizeof *item) : nullptr;
 
     if (item) {
-        *item = (struct widening){column, type, is_repeated, parent, NULL};
+        *item = (struct widening){column, type, is_repeated, parent, nullptr};
         walk->last->next = item;
         walk->last = item;
     }
@@ -288,7 +288,7 @@ static void widen_fields(struct layout_walk *walk, const struct widening *item)
     size_t count = is_duration ? COUNT_OF(event_duration_fields) : type->member_count;
 
     for (size_t index = 0; index < count && item->column->type.kind == COLUMN_STRUCT; index++) {
-        const struct layout_member *field = is_duration ? NULL : &type->members[index];
+        const struct layout_member *field = is_duration ? nullptr : &type->members[index];
         const struct bytes name = field ? field->name : bytes_of_text(event_duration_fields[index]);
         queue_widening(walk, item, columns_get_child(walk->columns, item->column, name),
                        field ? field->type : &count_type, field && field->label == LABEL_REPEATED);
@@ -367,7 +367,7 @@ static bool settle_column(struct column *column)
         column->type = json_type;
     }
     if (!is_needed || !column_is_nested(column->type.kind)) {
-        column->child = NULL;
+        column->child = nullptr;
         column->child_count = 0;
     }
     return is_needed;
@@ -411,7 +411,7 @@ static void assign_slots(struct columns *columns)
     columns->top_count = count;
     for (struct column *column = columns->first; column; column = column->next) {
         column->child_slot = count;
-        for (struct column *child = column != columns->flattened ? column->child : NULL; child;
+        for (struct column *child = column != columns->flattened ? column->child : nullptr; child;
              child = child->sibling) {
             child->slot = count++;
         }
@@ -435,8 +435,8 @@ enum pyr_err columns_freeze(struct columns *columns,
         }
         link = &column->next;
     }
-    columns->last = NULL;
-    columns->flattened = value->type.kind == COLUMN_STRUCT ? value : NULL;
+    columns->last = nullptr;
+    columns->flattened = value->type.kind == COLUMN_STRUCT ? value : nullptr;
     for (struct column *column = columns->first; column; column = column->next) {
         if (columns->flattened && !column->parent && column != value) {
             make_name_unique(columns, column);

@@ -31,7 +31,7 @@ static void *take_memory(struct export_block *block, size_t bytes)
 
 static uint32_t count_slots(const struct columns *columns)
 {
-    return columns->count - (columns->flattened != NULL);
+    return columns->count - (columns->flattened != nullptr);
 }
 
 /* Allocate @bytes for take_memory, with a reference for the root and for each slot. */
@@ -67,7 +67,7 @@ static void release_schema(struct ArrowSchema *schema)
             schema->children[index]->release(schema->children[index]);
         }
     }
-    schema->release = NULL;
+    schema->release = nullptr;
     release_export(schema->private_data);
 }
 
@@ -158,7 +158,7 @@ static void release_array(struct ArrowArray *array)
             array->children[index]->release(array->children[index]);
         }
     }
-    array->release = NULL;
+    array->release = nullptr;
     release_export(array->private_data);
 }
 
@@ -207,7 +207,7 @@ static void fill_array(struct export_block *block,
         array->null_count += vector->validity.data[at] == 0;
     }
     buffers[array->n_buffers++] =
-        array->null_count > 0 ? copy_bits(block, outbuf_bytes(&vector->validity)) : NULL;
+        array->null_count > 0 ? copy_bits(block, outbuf_bytes(&vector->validity)) : nullptr;
     if (kind == COLUMN_BOOLEAN) {
         buffers[array->n_buffers++] = copy_bits(block, cells);
     } else if (arrow_builder_has_starts(kind)) {
@@ -250,7 +250,7 @@ enum pyr_err export_batch(struct arrow_builder *builder,
             slots[column->slot] = &arrays[column->slot];
         }
     }
-    *no_validity = NULL;
+    *no_validity = nullptr;
     *ret_batch = (struct ArrowArray){.length = (int64_t)builder->row_count,
                                      .n_buffers = 1,
                                      .n_children = columns->top_count,

@@ -19,7 +19,7 @@ static struct column *find_learning_column(const struct learner *learner, const 
     case COLUMN_MAP:
         return event->is_key ? parent->child->child : parent->child->child->sibling;
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -30,7 +30,7 @@ static struct column *find_learning_branch(const struct learner *learner,
 {
     columns_widen(learner->columns, column, (struct column_type){.kind = COLUMN_STRUCT});
     if (column->type.kind != COLUMN_STRUCT) {
-        return NULL;
+        return nullptr;
     }
     return columns_get_child(learner->columns, column, layout_type_name(event->type));
 }
@@ -65,7 +65,8 @@ static enum pyr_err learn_event(struct sink *sink, const struct event *event, st
         *(learner->text_depth > 0 ? &learner->text_depth : &learner->depth) -= 1;
         return PYR_OK;
     }
-    struct column *column = learner->text_depth == 0 ? find_learning_column(learner, event) : NULL;
+    struct column *column =
+        learner->text_depth == 0 ? find_learning_column(learner, event) : nullptr;
     if (event->kind == EVENT_NULL) {
         return PYR_OK;
     }

@@ -50,7 +50,7 @@ static enum pyr_err open_arrow(struct pyr_kv *kv,
                                struct pyr_arrow **ret_arrow,
                                struct pyr_error *reterr)
 {
-    struct io *io = client ? client->io : NULL;
+    struct io *io = client ? client->io : nullptr;
 
     TRY(client ? api_check_fork(client, reterr)
                : io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, reterr));
@@ -78,7 +78,7 @@ enum pyr_err pyr_arrow_open_topic(struct pyr_client *client,
                                   struct pyr_error *reterr)
 {
     ASSERT(client);
-    return open_arrow(NULL, topic, client, options, ret_arrow, reterr);
+    return open_arrow(nullptr, topic, client, options, ret_arrow, reterr);
 }
 
 enum pyr_err pyr_arrow_open_table(struct pyr_kv *kv,

@@ -37,8 +37,9 @@ static void add_header_field(struct columns *columns,
                              const char *name,
                              enum column_kind kind)
 {
-    struct column *field =
-        columns->region.has_failed ? NULL : columns_get_child(columns, parent, bytes_of_text(name));
+    struct column *field = columns->region.has_failed
+                               ? nullptr
+                               : columns_get_child(columns, parent, bytes_of_text(name));
 
     if (field) {
         field->type.kind = kind;
@@ -79,17 +80,17 @@ enum pyr_err arrow_add_roots(struct pyr_arrow *arrow, struct pyr_error *reterr)
 static const struct layout_type *find_record_type(const struct layout *layout, const char *name)
 {
     if (layout->format != SCHEMA_PROTOBUF) {
-        return layout->format == SCHEMA_AVRO ? layout->root : NULL;
+        return layout->format == SCHEMA_AVRO ? layout->root : nullptr;
     }
     if (!name[0]) {
-        return layout->root->member_count > 0 ? layout->root->members[0].type : NULL;
+        return layout->root->member_count > 0 ? layout->root->members[0].type : nullptr;
     }
     for (const struct layout_type *type = layout->first; type; type = type->next) {
         if (type->kind == KIND_MESSAGE && bytes_equal(type->name, bytes_of_text(name))) {
             return type;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct subject_name {
@@ -121,7 +122,7 @@ static enum pyr_err add_subject(struct pyr_arrow *arrow,
 {
     struct field_survey *survey = &arrow->fields[kind];
     const struct subject_name subject = subject_of(arrow, kind);
-    const struct layout *layout = NULL;
+    const struct layout *layout = nullptr;
     bool has_used_id = false;
     bool has_json = false;
     int32_t id = 0;
@@ -134,7 +135,7 @@ static enum pyr_err add_subject(struct pyr_arrow *arrow,
         if (type) {
             TRY(columns_add_type(&arrow->columns, arrow_column_of(arrow, kind), type, reterr));
         }
-        survey->is_decoded |= type != NULL;
+        survey->is_decoded |= type != nullptr;
         has_used_id |= id == used_id;
         has_json |= layout->format == SCHEMA_JSON;
     }
@@ -202,7 +203,7 @@ static enum pyr_err check_key_subject(struct pyr_arrow *arrow,
                                       const struct pyr_record *record,
                                       struct pyr_error *reterr)
 {
-    const struct layout *layout = NULL;
+    const struct layout *layout = nullptr;
     int32_t id = 0;
 
     if (arrow->has_checked_keys || !arrow_field_is_encoded(&arrow->scan, record, FIELD_KEY)) {
@@ -225,7 +226,7 @@ static enum pyr_err survey_record(struct pyr_arrow *arrow,
     }
     for (enum field_kind kind = FIELD_KEY; kind < FIELD_KIND_COUNT; kind++) {
         bool may_decode = kind == FIELD_VALUE || arrow->fields[kind].is_decoded;
-        arrow->fields[kind].was_seen |= arrow_field_of(record, kind).data != NULL;
+        arrow->fields[kind].was_seen |= arrow_field_of(record, kind).data != nullptr;
         enum pyr_err err = may_decode ? survey_field(arrow, record, kind, reterr) : PYR_OK;
         if (err != PYR_OK && err != PYR_ERR_INVALID) { /* A reader reports a bad record. */
             arrow_cursor_blame(&arrow->scan.cursor, record, reterr);
@@ -267,7 +268,7 @@ static enum pyr_err finish_columns(struct pyr_arrow *arrow, struct pyr_error *re
 static enum pyr_err survey_records(struct pyr_arrow *arrow, struct pyr_error *reterr)
 {
     for (size_t count = 0; count < ARROW_PREPARE_RECORDS && !arrow->is_prepared; count++) {
-        const struct pyr_record *record = NULL;
+        const struct pyr_record *record = nullptr;
         enum pyr_err err = PYR_OK;
         if (needs_more_records(arrow)) {
             err = arrow_cursor_next(&arrow->scan.cursor, &record, reterr);

@@ -166,9 +166,9 @@ static enum pyr_err read_batch(struct pyr_arrow_reader *reader,
 
     while (!reader->is_at_end && builder->bytes < ARROW_BATCH_BYTES &&
            builder->row_count < reader->arrow->source.options.batch_rows) {
-        const struct pyr_record *record = NULL;
+        const struct pyr_record *record = nullptr;
         TRY(arrow_cursor_next(&reader->scan.cursor, &record, reterr));
-        reader->is_at_end = record == NULL;
+        reader->is_at_end = record == nullptr;
         enum pyr_err err = record ? put_record(reader, record, reterr) : PYR_OK;
         if (err != PYR_OK) {
             arrow_cursor_blame(&reader->scan.cursor, record, reterr);
@@ -196,7 +196,7 @@ enum pyr_err pyr_arrow_reader_next(struct pyr_arrow_reader *reader,
 
 const struct pyr_batch *pyr_arrow_reader_gap(const struct pyr_arrow_reader *reader)
 {
-    return reader->scan.cursor.batch.gap != PYR_GAP_NONE ? &reader->scan.cursor.batch : NULL;
+    return reader->scan.cursor.batch.gap != PYR_GAP_NONE ? &reader->scan.cursor.batch : nullptr;
 }
 
 enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,

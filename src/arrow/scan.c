@@ -75,7 +75,7 @@ static enum pyr_err parse_field(struct arrow_scan *scan,
                                 struct arrow_field *ret_field,
                                 struct pyr_error *reterr)
 {
-    struct json_node *tree = NULL;
+    struct json_node *tree = nullptr;
 
     region_clear(&scan->tree);
     TRY(json_tree_parse(text, &scan->tree, &tree, reterr));

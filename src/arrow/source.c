@@ -56,7 +56,7 @@ static enum pyr_err resolve_end(const struct arrow_source *source,
     for (int64_t left = range->end - MAX(range->first, 0); left > 0 && time_end == INT64_MAX;
          left -= RECORDS_PER_TIME_LOOKUP) {
         if (find_range_offset(source, range, CLIENT_POSITION_TIME_END, source->options.end_ms - 1,
-                              &time_end, NULL) != PYR_OK) {
+                              &time_end, nullptr) != PYR_OK) {
             return PYR_OK; /* The cursor checks each timestamp anyway. */
         }
     }
@@ -189,7 +189,7 @@ static enum pyr_err next_table_entry(struct arrow_cursor *cursor,
         TRY(pyr_kv_scan(cursor->kv_reader, cursor->source->options.keys, reterr));
     }
     if (!pyr_kv_next(cursor->kv_reader, &entry)) {
-        *ret_record = NULL;
+        *ret_record = nullptr;
         return pyr_kv_scan_error(cursor->kv_reader, reterr);
     }
     cursor->entry = (struct pyr_record){.offset = entry.version,
@@ -211,7 +211,7 @@ static enum pyr_err begin_range(struct arrow_cursor *cursor, struct pyr_error *r
         return PYR_OK;
     }
     if (!cursor->consumer) {
-        TRY(pyr_consumer_open(source->client, NULL, &cursor->consumer, reterr));
+        TRY(pyr_consumer_open(source->client, nullptr, &cursor->consumer, reterr));
     }
     pyr_consumer_unassign(cursor->consumer, source->name, PYR_PARTITION_ALL);
     return pyr_consumer_assign(cursor->consumer, source->name, range->partition, range->first,
@@ -279,7 +279,7 @@ static const struct pyr_record *take_record(struct arrow_cursor *cursor)
             return record;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err arrow_cursor_next(struct arrow_cursor *cursor,

@@ -122,7 +122,7 @@ static const uint8_t *walk_take(struct subscription_walk *walk, size_t count)
     const uint8_t *data = walk->rest.data;
     if (walk->rest.count < count || !data) {
         walk_end(walk);
-        return NULL;
+        return nullptr;
     }
     walk->rest = (struct bytes){data + count, walk->rest.count - count};
     return data;
@@ -146,9 +146,9 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
 {
     const uint8_t *data = walk_take(walk, sizeof(int16_t));
     size_t count = data ? get_be16(data) : 0;
-    data = data ? walk_take(walk, count) : NULL;
+    data = data ? walk_take(walk, count) : nullptr;
     *ret_name = (struct bytes){data, data ? count : 0};
-    return data != NULL;
+    return data != nullptr;
 }
 
 void subscription_begin(struct subscription_walk *walk, struct bytes data)

@@ -84,7 +84,7 @@ static void start_value(struct json *json, const char *name)
 {
     bool is_in_object = json->depth > 0 && json->closers[json->depth - 1] == '}';
     bool is_spaced = json->is_spaced || json->indented_levels > 0;
-    ASSERT(is_in_object == (name != NULL));
+    ASSERT(is_in_object == (name != nullptr));
 
     if (json->depth > 0 && json->depth <= json->indented_levels) {
         emit(json, json->has_value ? "," : "");

@@ -64,7 +64,7 @@ void json_finish(struct json *json);
 static inline struct json json_start(FILE *file)
 {
     struct json json = json_to_file(file);
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     return json;
 }
 

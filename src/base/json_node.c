@@ -119,7 +119,8 @@ static int32_t code_unit_of(struct bytes rest)
         return -1;
     }
     memcpy(digits, rest.data + 2, 4);
-    return strspn(digits, "0123456789abcdefABCDEF") == 4 ? (int32_t)strtol(digits, NULL, 16) : -1;
+    return strspn(digits, "0123456789abcdefABCDEF") == 4 ? (int32_t)strtol(digits, nullptr, 16)
+                                                         : -1;
 }
 
 static size_t put_utf8(uint8_t *data, uint32_t code)
@@ -150,7 +151,7 @@ static const char *decode_escape(struct bytes *rest, bool rejects_nul, struct by
     if (name) {
         out->data[out->count++] = (uint8_t)values[name - names];
         *rest = bytes_after(*rest, 2);
-        return NULL;
+        return nullptr;
     }
     if (rest->data[1] != 'u') {
         return "an unknown escape; allowed: \\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX";
@@ -172,7 +173,7 @@ static const char *decode_escape(struct bytes *rest, bool rejects_nul, struct by
     }
     out->count += put_utf8(out->data + out->count, (uint32_t)code);
     *rest = bytes_after(*rest, count);
-    return NULL;
+    return nullptr;
 }
 
 /* Replace @text, which is a part of the parser's text, with a copy that has no escapes. */
@@ -183,7 +184,7 @@ static bool decode_escapes(struct json_parser *parser, struct bytes *text)
 
     if (!out.data) {
         return stop_parsing(parser, JSON_PROBLEM_REFUSED, (size_t)(text->data - parser->text.data),
-                            NULL);
+                            nullptr);
     }
     for (struct bytes rest = *text; rest.count > 0;) {
         if (rest.data[0] != '\\') {
@@ -250,7 +251,7 @@ struct bytes json_first_word(struct bytes text)
 static enum json_kind skip_kind(struct json_parser *parser)
 {
     static const char *const tokens[] = {
-        [JSON_NULL] = "null", [JSON_FALSE] = "false", [JSON_TRUE] = "true", [JSON_NUMBER] = NULL,
+        [JSON_NULL] = "null", [JSON_FALSE] = "false", [JSON_TRUE] = "true", [JSON_NUMBER] = nullptr,
         [JSON_STRING] = "\"", [JSON_ARRAY] = "[",     [JSON_OBJECT] = "{"};
 
     for (enum json_kind kind = JSON_NULL; kind <= JSON_OBJECT; kind++) {
@@ -329,7 +330,7 @@ static void link_node(struct json_parser *parser, struct json_node *node)
     parser->last = node;
     if (node->kind >= JSON_ARRAY) {
         parser->open = node;
-        parser->last = NULL;
+        parser->last = nullptr;
         parser->depth++;
     }
 }
@@ -357,11 +358,11 @@ static bool parse_node(struct json_parser *parser)
     span.value_end = parser->at;
 
     if (parsed.kind >= JSON_ARRAY && parser->depth == builder->depth_max) {
-        return stop_parsing(parser, JSON_PROBLEM_TOO_DEEP, span.value_start, NULL);
+        return stop_parsing(parser, JSON_PROBLEM_TOO_DEEP, span.value_start, nullptr);
     }
     struct json_node *node = builder->alloc_node(builder->ctx, parsed.kind, &span);
     if (!node) {
-        return stop_parsing(parser, JSON_PROBLEM_REFUSED, span.value_start, NULL);
+        return stop_parsing(parser, JSON_PROBLEM_REFUSED, span.value_start, nullptr);
     }
     *node = parsed;
     link_node(parser, node);
@@ -376,7 +377,7 @@ struct json_node *json_parse(struct bytes text,
     ASSERT(builder->depth_max <= JSON_TREE_DEPTH_MAX);
 
     if (!parse_node(&parser)) {
-        return NULL;
+        return nullptr;
     }
     while (parser.open) {
         if (skip_token(&parser, parser.open->kind == JSON_ARRAY ? "]" : "}")) {
@@ -384,13 +385,13 @@ struct json_node *json_parse(struct bytes text,
             parser.open = parser.open->parent;
             parser.depth--;
         } else if (!parse_node(&parser)) {
-            return NULL;
+            return nullptr;
         }
     }
     skip_blanks(&parser);
     if (parser.at < text.count) {
         (void)fail_expected(&parser, "nothing more, because the JSON document has ended");
-        return NULL;
+        return nullptr;
     }
     return parser.root;
 }
@@ -399,9 +400,9 @@ struct json_node *json_parse(struct bytes text,
 
 struct json_node *json_find(const struct json_node *object, struct bytes name)
 {
-    struct json_node *found = NULL;
+    struct json_node *found = nullptr;
 
-    JSON_FOREACH (member, json_is(object, JSON_OBJECT) ? object : NULL) {
+    JSON_FOREACH (member, json_is(object, JSON_OBJECT) ? object : nullptr) {
         if (bytes_equal(member->name, name)) {
             found = member;
         }
@@ -452,7 +453,7 @@ bool json_real(const struct json_node *node, double *ret_value)
     if (json_is(node, JSON_NUMBER) && node->text.count < sizeof text) {
         memcpy(text, node->text.data, node->text.count);
         text[node->text.count] = '\0';
-        char *end = NULL;
+        char *end = nullptr;
         *ret_value = strtod(text, &end);
         if (*end == '.') { /* The application has set a locale with a decimal comma. */
             *end = ',';
@@ -478,7 +479,7 @@ struct json_node *json_walk(const struct json_node *root, const struct json_node
     while (node != root && !node->next) {
         node = node->parent;
     }
-    return node == root ? NULL : node->next;
+    return node == root ? nullptr : node->next;
 }
 
 static bool has_equal_text(const struct json_node *left, const struct json_node *right)

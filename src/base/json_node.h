@@ -89,7 +89,7 @@ struct bytes json_first_word(struct bytes text);
 /** Return the first child of @node, or NULL. */
 static inline struct json_node *json_first(const struct json_node *node)
 {
-    return node ? node->child : NULL;
+    return node ? node->child : nullptr;
 }
 
 /** Return whether @node exists and is of @kind. */

@@ -42,7 +42,7 @@ static inline bool list_is_empty(const struct list *list)
 /** Return whether @node is in a list. */
 static inline bool list_is_linked(const struct list_node *node)
 {
-    return node->next != NULL;
+    return node->next != nullptr;
 }
 
 /** Insert @node after @previous. */
@@ -84,19 +84,19 @@ static inline void list_remove(struct list_node *node)
 
     node->previous->next = node->next;
     node->next->previous = node->previous;
-    *node = (struct list_node){.previous = NULL, .next = NULL};
+    *node = (struct list_node){.previous = nullptr, .next = nullptr};
 }
 
 /** Return the first node of @list, NULL if it is empty. */
 static inline struct list_node *list_first(const struct list *list)
 {
-    return list_is_empty(list) ? NULL : list->sentinel.next;
+    return list_is_empty(list) ? nullptr : list->sentinel.next;
 }
 
 /** Return the last node of @list, NULL if it is empty. */
 static inline struct list_node *list_last(const struct list *list)
 {
-    return list_is_empty(list) ? NULL : list->sentinel.previous;
+    return list_is_empty(list) ? nullptr : list->sentinel.previous;
 }
 
 /** Remove and return the first node, or NULL if @list is empty. */
@@ -112,12 +112,12 @@ static inline struct list_node *list_pop_front(struct list *list)
 /** Return the node after @node in @list, or NULL if @node is the last one or is NULL. */
 static inline struct list_node *list_next(const struct list *list, const struct list_node *node)
 {
-    return node && node->next != &list->sentinel ? node->next : NULL;
+    return node && node->next != &list->sentinel ? node->next : nullptr;
 }
 
 /* The first element of @list, which has @type and is linked by its @member, or NULL. */
 #define LIST_FRONT(list, type, member) \
-    (list_is_empty(list) ? NULL : container_of((list)->sentinel.next, type, member))
+    (list_is_empty(list) ? nullptr : container_of((list)->sentinel.next, type, member))
 
 /* Iterate from front to back. The body may remove the current node. */
 #define LIST_FOREACH(node, list)                                                                   \

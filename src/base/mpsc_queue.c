@@ -10,7 +10,7 @@ void mpsc_init(struct mpsc_queue *mpsc_queue, struct mpsc_cell *cells, size_t ce
 
     for (size_t index = 0; index < cell_count; index++) {
         atomic_init(&cells[index].sequence, index);
-        cells[index].item = NULL;
+        cells[index].item = nullptr;
     }
     atomic_init(&mpsc_queue->tail, 0);
     mpsc_queue->head = 0;
@@ -52,12 +52,12 @@ void *mpsc_pop(struct mpsc_queue *mpsc_queue)
     uint64_t sequence = atomic_load_explicit(&cell->sequence, memory_order_acquire);
     if (sequence != mpsc_queue->head + 1) {
         ASSERT(sequence == mpsc_queue->head); /* RNG-1: only the consumer empties cells. */
-        return NULL;
+        return nullptr;
     }
 
     void *item = cell->item;
     ASSERT(item);
-    cell->item = NULL;
+    cell->item = nullptr;
     atomic_store_explicit(&cell->sequence, mpsc_queue->head + mpsc_queue->cell_mask + 1,
                           memory_order_release);
     mpsc_queue->head++;

@@ -36,11 +36,11 @@ static const char *read_digits(const char *text, int64_t *ret_value)
     for (; *at >= '0' && *at <= '9'; at++) {
         if (__builtin_mul_overflow(value, 10, &value) ||
             __builtin_add_overflow(value, *at - '0', &value)) {
-            return NULL; /* PRS-1 */
+            return nullptr; /* PRS-1 */
         }
     }
     if (at == text) {
-        return NULL;
+        return nullptr;
     }
     *ret_value = value;
     return at;

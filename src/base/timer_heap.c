@@ -30,8 +30,8 @@ static struct timer *pop_sibling(struct timer **first)
 
     if (tree) {
         *first = tree->next;
-        tree->next = NULL;
-        tree->previous = NULL;
+        tree->next = nullptr;
+        tree->previous = nullptr;
     }
     return tree;
 }
@@ -39,8 +39,8 @@ static struct timer *pop_sibling(struct timer **first)
 /* Join the trees that start at @first into one: in pairs, and then the pairs from last to first. */
 static struct timer *meld_siblings(struct timer *first)
 {
-    struct timer *pairs = NULL;
-    struct timer *root = NULL;
+    struct timer *pairs = nullptr;
+    struct timer *root = nullptr;
 
     while (first) {
         struct timer *one = pop_sibling(&first);
@@ -62,7 +62,7 @@ void timer_cancel(struct timer_heap *heap, struct timer *timer)
     struct timer *previous = timer->previous;
     if (!previous) {
         ASSERT(heap->root == timer);
-        heap->root = NULL;
+        heap->root = nullptr;
     } else if (previous->child == timer) {
         previous->child = timer->next;
     } else {

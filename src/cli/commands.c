@@ -12,7 +12,7 @@ static const struct args_command *const commands[] = {
 #define COMMAND(name) &(name),
 #include "cli/commands.def"
 #undef COMMAND
-    NULL,
+    nullptr,
 };
 
 enum { COMMANDS_MAX = sizeof commands / sizeof(void *) };
@@ -40,7 +40,7 @@ static const struct alias {
     const struct args_command *command;
     const char *option; /* What the name implies, or NULL. */
 } aliases[] = {
-    {"status", &cluster_status_command, NULL},
+    {"status", &cluster_status_command, nullptr},
     {"doctor", &why_command, "--deep"},
     {"slow-queries", &slow_command, "--sql"},
 };
@@ -62,14 +62,14 @@ static const struct alias *find_alias(const char *word)
             return &aliases[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *commands_implied_option(const char *word)
 {
     const struct alias *alias = find_alias(word);
 
-    return alias ? alias->option : NULL;
+    return alias ? alias->option : nullptr;
 }
 
 const struct args_command *commands_at(size_t index)
@@ -87,7 +87,7 @@ struct command_name commands_name(size_t index)
     size_t prefix = PROGRAM_BYTES + bytes + 1;
     ASSERT(bytes < sizeof name.noun);
     memcpy(name.noun, name.words, bytes);
-    name.verb = name.words[bytes] ? full + prefix : NULL;
+    name.verb = name.words[bytes] ? full + prefix : nullptr;
     name.is_first = index == 0 || strncmp(commands[index - 1]->words, full, prefix) != 0;
     name.is_last = !commands[index + 1] || strncmp(commands[index + 1]->words, full, prefix) != 0;
     ASSERT(!name.verb || commands_group_summary(name.noun));
@@ -100,7 +100,7 @@ static enum pyr_err unknown_command_error(const char *noun,
                                           struct pyr_error *reterr)
 {
     struct command_name all[COMMANDS_MAX];
-    const char *names[COMMANDS_MAX + COUNT_OF(aliases)] = {NULL};
+    const char *names[COMMANDS_MAX + COUNT_OF(aliases)] = {nullptr};
     size_t count = 0;
     for (size_t index = 0; commands[index]; index++) {
         all[index] = commands_name(index);
@@ -145,7 +145,7 @@ enum pyr_err commands_find(int argc,
         }
     }
     if (!commands_group_summary(argv[0])) {
-        return unknown_command_error(NULL, argv[0], reterr);
+        return unknown_command_error(nullptr, argv[0], reterr);
     }
     if (argc == 1 || argv[1][0] == '-') {
         return err_set(reterr, PYR_ERR_INVALID, "missing subcommand; see pyralog %s --help",
@@ -161,16 +161,16 @@ const char *commands_group_summary(const char *noun)
             return nouns[index].summary;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the summary of the command, or of the group of commands, that starts with @word. */
 static const char *summary_of(const char *word)
 {
-    const struct args_command *command = NULL;
+    const struct args_command *command = nullptr;
     int word_count = 0;
 
-    bool is_found = commands_find(1, &word, &command, &word_count, NULL) == PYR_OK;
+    bool is_found = commands_find(1, &word, &command, &word_count, nullptr) == PYR_OK;
     return is_found && command ? command->summary : commands_group_summary(word);
 }
 
@@ -191,7 +191,7 @@ void commands_overview(FILE *out)
 
 void commands_help(const char *noun, FILE *out)
 {
-    const char *summary = noun ? commands_group_summary(noun) : NULL;
+    const char *summary = noun ? commands_group_summary(noun) : nullptr;
     (void)fprintf(out,
                   "pyralog%s%s - %s\n\nUsage:\n  pyralog%s%s COMMAND [options] [arguments]\n\n"
                   "Commands:\n",

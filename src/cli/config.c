@@ -25,8 +25,8 @@ static enum pyr_err check_store(const struct config_node *node, struct pyr_error
 {
     const struct object_store_options options = {node->remote_url, node->remote_endpoint,
                                                  node->remote_region};
-    struct object_store *store = NULL;
-    struct io *io = NULL;
+    struct object_store *store = nullptr;
+    struct io *io = nullptr;
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .without_jobs = true}, &io,
                   reterr));
     enum pyr_err err = object_store_open(io, &options, &store, reterr);
@@ -38,7 +38,7 @@ static enum pyr_err check_store(const struct config_node *node, struct pyr_error
 static enum pyr_err run_config_check(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct config_options *options = session->options;
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     TRY(config_args_load(
         session->command,
         (struct config_args){session->args.operands[0], &options->assignments, false}, &settings,
@@ -50,7 +50,7 @@ static enum pyr_err run_config_check(struct cli_session *session, struct pyr_err
         err_wrap(reterr, "storage.remote");
         return err;
     }
-    struct deployment *deployment = NULL;
+    struct deployment *deployment = nullptr;
     err = deployer_load(session->command, settings, false, &deployment, reterr);
     deployment_free(deployment);
     if (err != PYR_OK) {
@@ -69,7 +69,7 @@ static enum pyr_err run_config_check(struct cli_session *session, struct pyr_err
 static void page_print(const struct config_target *target)
 {
     char *space = malloc(PAGE_BYTES);
-    ASSERT(space != NULL);
+    ASSERT(space != nullptr);
     struct strbuf text = strbuf_of(space, PAGE_BYTES);
     if (target) {
         config_put_values(target, &text);
@@ -84,7 +84,7 @@ static void page_print(const struct config_target *target)
 static enum pyr_err print_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct config_options *options = session->options;
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     TRY(config_args_load(
         session->command,
         (struct config_args){session->args.operands[0], &options->assignments, false}, &settings,
@@ -96,14 +96,14 @@ static enum pyr_err print_run(struct cli_session *session, struct pyr_error *ret
 
 static enum pyr_err schema_run(struct cli_session *, struct pyr_error *)
 {
-    page_print(NULL);
+    page_print(nullptr);
     return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct config_options, name)
 
 static const struct args_option config_table_options[] = {
-    {"set", "KEY=VALUE", NULL, "override a configuration key; may be repeated", ARGS_LIST,
+    {"set", "KEY=VALUE", nullptr, "override a configuration key; may be repeated", ARGS_LIST,
      FIELD(assignments)},
 };
 

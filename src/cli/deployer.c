@@ -27,9 +27,9 @@ enum pyr_err deployer_load(const struct args_command *command,
         .defaults = settings_topic_defaults(&settings->loaded.config),
         .config_name = settings->file_name,
         .config_text = {settings->file_text, settings->file_bytes},
-        .create_topics = has_kafka_variables ? getenv("KAFKA_CREATE_TOPICS") : NULL,
+        .create_topics = has_kafka_variables ? getenv("KAFKA_CREATE_TOPICS") : nullptr,
         .separator = getenv("KAFKA_CREATE_TOPICS_SEPARATOR")};
-    struct deployment *deployment = NULL;
+    struct deployment *deployment = nullptr;
 
     TRY(deployment_load(&sources, &settings->problems, &deployment, reterr));
     if (settings->problems.count > 0) {
@@ -75,7 +75,7 @@ static enum pyr_err open_own_client(void *ctx,
 /* Sleep for @pause_ns. Return false if the deployer is stopped first. */
 static bool pause_deployer(struct deployer *deployer, uint64_t pause_ns)
 {
-    uint64_t until_ns = kernel_now_mono_ns(NULL) + pause_ns;
+    uint64_t until_ns = kernel_now_mono_ns(nullptr) + pause_ns;
 
     (void)pthread_mutex_lock(&deployer->lock);
     while (!deployer->is_stopping &&
@@ -99,7 +99,7 @@ static enum pyr_err await_controller_deployment(struct deployer *deployer,
 
     TRY(deployment_compare(deployer->deployment, target, reporter, &gap, reterr));
     while (gap.missing_count > 0 && gap.controller.value != deployer->config->node_id) {
-        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        uint64_t now_ns = kernel_now_mono_ns(nullptr);
         if (gap.missing_count != last_count) {
             last_count = gap.missing_count;
             deadline_ns = now_ns + DEPLOY_CONTROLLER_WAIT_NS;
@@ -134,8 +134,8 @@ static enum pyr_err attempt_deployment(struct deployer *deployer, struct pyr_err
     }
     const struct deployment_target target = {
         .client = deployer->client,
-        .registry_url = deployer->config->tls_cert_file[0] ? NULL : url,
-        .open_client = deployer->config->auth_enabled ? open_own_client : NULL,
+        .registry_url = deployer->config->tls_cert_file[0] ? nullptr : url,
+        .open_client = deployer->config->auth_enabled ? open_own_client : nullptr,
         .ctx = deployer};
     if (deployer->has_peers) {
         TRY(await_controller_deployment(deployer, &target, &reporter, reterr));
@@ -181,11 +181,11 @@ static void *run_deployer(void *ctx)
     }
     (void)pthread_mutex_lock(&deployer->lock);
     pyr_client_close(deployer->client);
-    deployer->client = NULL;
+    deployer->client = nullptr;
     (void)pthread_mutex_unlock(&deployer->lock);
     deployment_free(deployer->deployment);
-    deployer->deployment = NULL;
-    return NULL;
+    deployer->deployment = nullptr;
+    return nullptr;
 }
 
 static enum pyr_err open_admin_client(struct deployer *deployer, struct pyr_error *reterr)
@@ -208,7 +208,7 @@ enum pyr_err deployer_start(struct deployer *deployer,
 {
     deployer->server = server;
     TRY(open_admin_client(deployer, reterr));
-    (void)pthread_mutex_init(&deployer->lock, NULL);
+    (void)pthread_mutex_init(&deployer->lock, nullptr);
     client_cond_init(&deployer->wakeup);
     int error = kernel_thread_start(&deployer->thread, "pyr-deployer", run_deployer, deployer);
     deployer->has_thread = error == 0;
@@ -225,11 +225,11 @@ void deployer_stop(struct deployer *deployer)
         }
         (void)pthread_cond_signal(&deployer->wakeup);
         (void)pthread_mutex_unlock(&deployer->lock);
-        (void)pthread_join(deployer->thread, NULL);
+        (void)pthread_join(deployer->thread, nullptr);
         deployer->has_thread = false;
     }
     pyr_client_close(deployer->client);
-    deployer->client = NULL;
+    deployer->client = nullptr;
     deployment_free(deployer->deployment);
-    deployer->deployment = NULL;
+    deployer->deployment = nullptr;
 }

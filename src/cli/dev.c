@@ -72,7 +72,7 @@ static enum pyr_err dev_load_deployment(void *ctx,
     struct deployer *deployer = &dev->deployer;
 
     TRY(deployer_load(dev->command, settings, false, &deployer->deployment, reterr));
-    deployer->is_deploying = deployer->deployment != NULL;
+    deployer->is_deploying = deployer->deployment != nullptr;
     deployer->config = &settings->loaded.config.node;
     deployer->logger = logger;
     deployer->on_failure = dev_deployment_failed;
@@ -89,7 +89,7 @@ static const char *find_deployment_variable(void)
             return *entry;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Write the files for --secure. While @dev_cluster is NULL, those are the certificates. The files
@@ -217,7 +217,7 @@ static enum pyr_err dev_serve(struct dev *dev,
 
     bool is_announced = false;
     struct sigaction hangup;
-    bool stops_on_hangup = options->is_temporary && sigaction(SIGHUP, NULL, &hangup) == 0 &&
+    bool stops_on_hangup = options->is_temporary && sigaction(SIGHUP, nullptr, &hangup) == 0 &&
                            hangup.sa_handler != SIG_IGN;
     for (int64_t waited_ms = 0;; waited_ms++) {
         bool is_deploying = dev->deployer.is_deploying;
@@ -291,7 +291,7 @@ static enum pyr_err choose_node_count(const struct args_command *command,
         options->nodes = options->nodes > 0 ? options->nodes : standard;
         return PYR_OK;
     }
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     TRY(config_args_load(command, (struct config_args){options->file, &options->assignments, false},
                          &settings, reterr));
     const struct config *config = &settings->loaded.config;
@@ -307,17 +307,17 @@ static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *r
 {
     struct dev_options *options = session->options;
     struct dev dev = {.command = session->command};
-    const char *const environment[] = {find_deployment_variable(), NULL};
-    struct dev_cluster *dev_cluster = NULL;
+    const char *const environment[] = {find_deployment_variable(), nullptr};
+    struct dev_cluster *dev_cluster = nullptr;
     process_memory_share(host_detect("").memory_bytes);
     TRY(choose_node_count(session->command, options, reterr));
     (void)snprintf(options->secure_dir, sizeof options->secure_dir, "%s/secure", options->dir);
-    TRY(write_secure(options, NULL, reterr));
+    TRY(write_secure(options, nullptr, reterr));
     TRY(signals_open(&dev.signals, reterr));
     const struct dev_cluster_options dev_cluster_options = {
         .dir = options->dir,
         .file = options->file,
-        .secure_dir = options->is_secure ? options->secure_dir : NULL,
+        .secure_dir = options->is_secure ? options->secure_dir : nullptr,
         .nodes = options->nodes,
         .port = options->is_temporary && options->port == 0 ? -1 : options->port,
         .environment = environment,
@@ -366,22 +366,23 @@ static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reter
 #define FIELD(name) .field = offsetof(struct dev_options, name)
 
 static const struct args_option dev_table[] = {
-    {"config", "FILE", NULL,
+    {"config", "FILE", nullptr,
      "configuration file for every node; its node ids, paths and addresses are ignored", ARGS_TEXT,
      FIELD(file)},
     {"dir", "DIR", DIR_DEFAULT, "directory for the nodes' data and logs", ARGS_TEXT, FIELD(dir)},
-    {"nodes", "N", NULL,
+    {"nodes", "N", nullptr,
      "number of nodes (default: 3, or as many as --config needs); fixed once the directory has "
      "been created",
      ARGS_NUMBER, FIELD(nodes), .range = {1, DEV_CLUSTER_NODES_MAX}},
-    {"port", "PORT", NULL, "client port of the first node (default: 9192, or the next free range)",
-     ARGS_NUMBER, FIELD(port), .range = {1024, 65000}},
-    {"secure", NULL, NULL,
+    {"port", "PORT", nullptr,
+     "client port of the first node (default: 9192, or the next free range)", ARGS_NUMBER,
+     FIELD(port), .range = {1024, 65000}},
+    {"secure", nullptr, nullptr,
      "turn on TLS and authentication, with files like those of pyralog cluster init", ARGS_FLAG,
      FIELD(is_secure)},
-    {"set", "KEY=VALUE", NULL, "override a configuration key on every node; may be repeated",
+    {"set", "KEY=VALUE", nullptr, "override a configuration key on every node; may be repeated",
      ARGS_LIST, FIELD(assignments)},
-    {"temporary", NULL, NULL,
+    {"temporary", nullptr, nullptr,
      "for tests: run one node on free ports, print its addresses as a line of JSON, and delete its "
      "data at exit",
      ARGS_FLAG, FIELD(is_temporary)},

@@ -14,7 +14,7 @@ enum pyr_err http_worker_read_job(struct worker_header *ret_header,
                                   struct bytes *ret_job,
                                   struct pyr_error *reterr)
 {
-    uint8_t *data = NULL;
+    uint8_t *data = nullptr;
 
     if (fread(ret_header, sizeof *ret_header, 1, stdin) == 1 &&
         ret_header->job_bytes <= SCHEMA_JOB_BYTES_MAX) {
@@ -32,13 +32,13 @@ enum pyr_err http_worker_read_job(struct worker_header *ret_header,
 /* Loading libprotobuf takes longer than most jobs. */
 static bool needs_protobuf(struct bytes job)
 {
-    return memmem(job.data, job.count, "\"PROTOBUF\"", strlen("\"PROTOBUF\"")) != NULL;
+    return memmem(job.data, job.count, "\"PROTOBUF\"", strlen("\"PROTOBUF\"")) != nullptr;
 }
 
 static enum pyr_err check_schema(struct outbuf *result, struct pyr_error *reterr)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    struct check_options options = {.io = NULL};
+    struct check_options options = {.io = nullptr};
     struct worker_header header;
     struct sandbox sandbox;
     struct bytes job;
@@ -47,7 +47,7 @@ static enum pyr_err check_schema(struct outbuf *result, struct pyr_error *reterr
     TRY(io_create(&io_options, &options.io, reterr));
     uint64_t free_bytes = header.memory_bytes - MIN(job.count, header.memory_bytes / 2);
     options.memory_bytes = free_bytes / 3;
-    options.compile_protobuf = needs_protobuf(job) ? schema_load_protobuf() : NULL;
+    options.compile_protobuf = needs_protobuf(job) ? schema_load_protobuf() : nullptr;
     *result = (struct outbuf){.io = options.io, .bytes_max = SCHEMA_RESULT_BYTES_MAX};
     TRY(sandbox_enter(STDERR_FILENO + 1, &sandbox, reterr));
     TRY(sandbox_seal(&sandbox, free_bytes, reterr));

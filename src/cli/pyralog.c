@@ -43,7 +43,7 @@ int main(int argc, char **argv)
         return args_finish(&program, 0);
     }
     if (is_help(argv[1]) && (strcmp(argv[2], "all") == 0 || strcmp(argv[2], "version") == 0)) {
-        commands_help(NULL, stdout);
+        commands_help(nullptr, stdout);
         return args_finish(&program, 0);
     }
     if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0) {
@@ -54,7 +54,7 @@ int main(int argc, char **argv)
     bool asks_help = is_help(argv[1]);
     int first = asks_help ? 2 : 1;
     bool asks_noun = argc == first + 1 ? asks_help : argc == first + 2 && is_help(argv[first + 1]);
-    const struct args_command *command = NULL;
+    const struct args_command *command = nullptr;
     int word_count = 0;
     struct pyr_error error;
     enum pyr_err err = commands_find(argc - first, (const char *const *)argv + first, &command,

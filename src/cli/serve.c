@@ -74,7 +74,7 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
                                            .level = (enum logger_level)config->log_level,
                                            .format = (enum logger_format)config->log_format,
                                            .node = config->node_id};
-    ASSERT(serving->logger == NULL);
+    ASSERT(serving->logger == nullptr);
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &serving->io, reterr));
     TRY_WRAP(logger_open(serving->io, &options, &serving->logger, reterr), reterr, "log.file");
     return PYR_OK;
@@ -128,7 +128,7 @@ static void warn_of_file_system(const struct serving *serving)
 /* Reload the settings that can change at run time. */
 static void reload(struct serving *serving, struct server *server)
 {
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     notify_service_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
     server_reload(server);
@@ -237,13 +237,13 @@ static enum pyr_err become_ready(struct serving *serving,
 /* Start the node, run and stop it. */
 static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
 {
-    struct server *server = NULL;
+    struct server *server = nullptr;
     struct host host = host_detect("");
     host.files_max = host_raise_files();
     TRY(deployer_load(serving->session->command, serving->settings,
                       serving->options->has_kafka_variables, &serving->deployer.deployment,
                       reterr));
-    serving->deployer.is_deploying = serving->deployer.deployment != NULL;
+    serving->deployer.is_deploying = serving->deployer.deployment != nullptr;
     TRY(signals_open(&serving->signals, reterr));
     TRY(log_open(serving, reterr));
     warn_if_insecure(serving);
@@ -294,11 +294,11 @@ static enum pyr_err serve_run(struct cli_session *session, struct pyr_error *ret
 #define FIELD(name) .field = offsetof(struct serve_options, name)
 
 static const struct args_option serve_table[] = {
-    {"config", "FILE", NULL, "configuration file (default: a single node on localhost)", ARGS_TEXT,
-     FIELD(file)},
-    {"set", "KEY=VALUE", NULL, "override a configuration key; may be repeated", ARGS_LIST,
+    {"config", "FILE", nullptr, "configuration file (default: a single node on localhost)",
+     ARGS_TEXT, FIELD(file)},
+    {"set", "KEY=VALUE", nullptr, "override a configuration key; may be repeated", ARGS_LIST,
      FIELD(assignments)},
-    {"kafka-variables", NULL, NULL,
+    {"kafka-variables", nullptr, nullptr,
      "also read the KAFKA_* variables of Apache Kafka's container image", ARGS_FLAG,
      FIELD(has_kafka_variables)},
 };

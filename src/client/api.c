@@ -21,7 +21,7 @@ void pyr_client_options_init(struct pyr_client_options *options)
 static void api_client_free(struct pyr_client *client)
 {
     client_close(client->client);
-    io_destroy(client->owns_io ? client->io : NULL);
+    io_destroy(client->owns_io ? client->io : nullptr);
     fork_guard_free(client->fork_mark);
     (void)pthread_mutex_destroy(&client->lock);
     free(client);
@@ -73,7 +73,7 @@ enum pyr_err api_client_create(const struct api_client_setup *setup,
     if (!client) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
-    (void)pthread_mutex_init(&client->lock, NULL);
+    (void)pthread_mutex_init(&client->lock, nullptr);
     enum pyr_err err = api_client_init(client, setup, given, reterr);
     if (err != PYR_OK) {
         api_client_free(client);
@@ -101,7 +101,7 @@ static enum pyr_err open_with_profile(struct client_profile *profile,
                                       struct pyr_client **ret_client,
                                       struct pyr_error *reterr)
 {
-    struct tls_context *tls = NULL;
+    struct tls_context *tls = nullptr;
     TRY(client_profile_load(profile, storage, reterr));
     TRY(tls_context_open(&(struct tls_options){.files = profile->tls}, &tls, reterr));
     enum pyr_err err =
@@ -132,7 +132,7 @@ enum pyr_err pyr_client_open(const char *addresses,
 
 void pyr_client_close(struct pyr_client *client)
 {
-    if (client && api_check_fork(client, NULL) == PYR_OK) {
+    if (client && api_check_fork(client, nullptr) == PYR_OK) {
         api_client_free(client);
     }
 }
@@ -140,7 +140,7 @@ void pyr_client_close(struct pyr_client *client)
 void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *ret_stat)
 {
     *ret_stat = (struct pyr_client_stat){0};
-    if (api_check_fork(client, NULL) == PYR_OK) {
+    if (api_check_fork(client, nullptr) == PYR_OK) {
         *ret_stat = client_stat(client->client);
     }
 }
@@ -217,7 +217,7 @@ bool api_is_in_callback(struct pyr_client *client)
         node = list_next(&client->callback_threads, node);
     }
     (void)pthread_mutex_unlock(&client->lock);
-    return node != NULL;
+    return node != nullptr;
 }
 
 uint64_t api_deadline_ns(const struct pyr_client *client, int64_t timeout_ms)

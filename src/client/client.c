@@ -96,7 +96,7 @@ static void *housekeeper_run(void *arg)
         }
     }
     client_unlock(client);
-    return NULL;
+    return nullptr;
 }
 
 void timer_schedule(struct client *client, struct client_timer *timer, uint64_t due_ns)
@@ -149,7 +149,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct frame_header header;
     ASSERT(from->kind == TRANSPORT_SERVER);
 
-    if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, NULL) !=
+    if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, nullptr) !=
         PYR_OK) {
         transport_close(client->transport, from->connection, "received an invalid frame");
     } else if (header.kind == WIRE_CLIENT_HELLO_RESPONSE || header.kind == WIRE_LOGIN_RESPONSE ||
@@ -231,7 +231,7 @@ static enum pyr_err client_init(struct client *client,
     TRY(transport_create(&transport, &client->transport, reterr));
     TRY(addresses_add(client, options->addresses, reterr));
     TRY(login_configure(client, &options->login, reterr));
-    (void)pthread_mutex_init(&client->lock, NULL);
+    (void)pthread_mutex_init(&client->lock, nullptr);
     client_cond_init(&client->wakeup);
     client_cond_init(&client->progress);
     int error = kernel_thread_start(&client->housekeeper, "pyr-client", housekeeper_run, client);
@@ -304,7 +304,7 @@ void client_close(struct client *client)
     client->is_closing = true;
     client_wake(client);
     client_unlock(client);
-    int error = pthread_join(client->housekeeper, NULL);
+    int error = pthread_join(client->housekeeper, nullptr);
     ASSERT(error == 0);
 
     transport_stop(client->transport); /* No responses arrive after this. */
@@ -372,7 +372,7 @@ void client_call_sync_all(struct client *client, struct client_request *requests
     for (uint32_t index = 0; index < count; index++) {
         struct client_call *call = &requests[index].call;
         sync_call_prepare(client, call, &done);
-        if (client_call_start(client, call, &requests[index].message, NULL, &call->error) !=
+        if (client_call_start(client, call, &requests[index].message, nullptr, &call->error) !=
             PYR_OK) {
             sync_call_done(call);
         }

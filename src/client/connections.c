@@ -33,7 +33,7 @@
 static struct client_node *node_add(struct client *client, int32_t id, struct bytes address)
 {
     if (client->node_count == CLIENT_NODES_MAX || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
-        return NULL;
+        return nullptr;
     }
     struct client_node *node =
         io_alloc(client->io, sizeof *node + (client->lanes * sizeof *node->links),
@@ -53,7 +53,7 @@ static struct client_node *node_find(struct client *client, int32_t id)
             return client->nodes[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_error *reterr)
@@ -111,12 +111,12 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns)
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
 {
     struct client_node *node = node_find(client, id);
-    return node ? &node->links[lane % client->lanes] : NULL;
+    return node ? &node->links[lane % client->lanes] : nullptr;
 }
 
 struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now_ns)
 {
-    struct client_link *best = NULL;
+    struct client_link *best = nullptr;
     ASSERT(client->node_count > 0);
 
     for (uint32_t index = 0; index < client->node_count; index++) {
@@ -140,7 +140,7 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
 
 struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns)
 {
-    struct client_link *link = NULL;
+    struct client_link *link = nullptr;
     ASSERT(client->node_count > 0);
 
     for (uint32_t tries = 0; tries < client->node_count; tries++) {
@@ -173,13 +173,13 @@ static const struct client_node *find_slow_node(const struct client *client)
             return node;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct pyr_error *links_last_error(struct client *client, const struct client_call *call)
 {
     const struct client_node *node =
-        call->target == CLIENT_NODE ? node_find(client, call->node.value) : NULL;
+        call->target == CLIENT_NODE ? node_find(client, call->node.value) : nullptr;
 
     if (node && node->connect_error.code != PYR_OK) {
         return &node->connect_error;
@@ -253,7 +253,7 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
                                       .shard = shard};
 
     /* A ping that cannot be sent is treated like a ping that gets no response. */
-    (void)link_send_urgent(client, (struct connection_id){link->connection}, &ping, NULL);
+    (void)link_send_urgent(client, (struct connection_id){link->connection}, &ping, nullptr);
     link->ping_ns = now_ns;
 }
 
@@ -384,7 +384,7 @@ static void *connector_run(void *ctx)
     connector->is_done = true;
     client_wake(client);
     client_unlock(client);
-    return NULL;
+    return nullptr;
 }
 
 static void connector_start(struct client *client,
@@ -416,10 +416,10 @@ static void connector_join(struct client *client, struct client_link *link)
     struct connector *connector = link->connector;
 
     client_unlock(client);
-    int error = pthread_join(connector->thread, NULL);
+    int error = pthread_join(connector->thread, nullptr);
     ASSERT(error == 0);
     client_lock(client);
-    link->connector = NULL;
+    link->connector = nullptr;
     io_free(client->io, connector);
 }
 
@@ -441,7 +441,7 @@ static void connector_watch(struct connector *connector, uint64_t now_ns, uint64
 
 void links_join(struct client *client)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
 
     for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
         struct client_link *link = link_at(client, index, &node);
@@ -485,7 +485,7 @@ static bool link_connect(struct client *client,
 
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
 
     for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
         struct client_link *link = link_at(client, index, &node);
@@ -520,12 +520,12 @@ static struct client_link *link_of(const struct client *client,
             return link;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void links_on_closed(struct client *client, uint64_t connection, const char *reason)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
     struct client_link *link = link_of(client, connection, &node);
     if (!link) {
         return;
@@ -554,7 +554,7 @@ enum client_refusal client_refusal_of(struct client *client, struct node_id node
 
 enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr)
 {
-    const struct client_node *wrong = NULL;
+    const struct client_node *wrong = nullptr;
     for (uint32_t index = 0; index < client->node_count; index++) {
         const struct client_node *node = client->nodes[index];
         bool is_unreachable = node->links[0].connection == 0 && node->links[0].failures > 0;
@@ -589,7 +589,7 @@ enum pyr_err client_check_addresses(struct client *client, struct pyr_error *ret
 
 void links_on_response(struct client *client, struct client_link *link, uint64_t connection)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
     if (!link) {
         link = link_of(client, connection, &node);
     }
@@ -604,7 +604,7 @@ static void on_handshake(struct client *client,
                          struct connection_id connection,
                          const struct wire_client_hello_response *response)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
     struct client_link *link = link_of(client, connection.value, &node);
 
     if (link) {
@@ -670,11 +670,12 @@ void links_on_frame(struct client *client,
                     struct connection_id connection,
                     const struct transport_buffer *frame)
 {
-    struct client_node *node = NULL;
+    struct client_node *node = nullptr;
     struct wire_message message;
     struct wire_arena space = {0};
 
-    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &message, NULL) != PYR_OK) {
+    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &message, nullptr) !=
+        PYR_OK) {
         /* Ignore a frame that cannot be decoded. The node's later frames will fail to decode
          * too. */
         return;

@@ -26,7 +26,7 @@ static void logger_queue(struct client *client,
         return;
     }
     bool has_space = client->log_line_count < CLIENT_LOG_LINES_MAX;
-    struct log_line *line = has_space ? CLIENT_NEW(client->io, struct log_line, 1) : NULL;
+    struct log_line *line = has_space ? CLIENT_NEW(client->io, struct log_line, 1) : nullptr;
     if (!line) {
         client->log_lines_dropped++;
         return;

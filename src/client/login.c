@@ -52,7 +52,7 @@ enum pyr_err login_configure(struct client *client,
 
 struct client_login client_login_of(const struct client *client)
 {
-    const char *caller = client->caller[0] ? client->caller : NULL;
+    const char *caller = client->caller[0] ? client->caller : nullptr;
     if (client->login_type == CREDENTIAL_TOKEN) {
         return (struct client_login){.token = client->secret, .caller = caller};
     }
@@ -77,7 +77,7 @@ const char *login_first_text(const struct client *client, struct scram *scram)
 {
     bool is_token = client->login_type == CREDENTIAL_TOKEN;
     if (!is_token && !scram_client_begin(scram, client->user)) {
-        return NULL;
+        return nullptr;
     }
     scram->credential.type = client->login_type;
     return is_token ? client->secret : scram->reply;
@@ -130,7 +130,7 @@ enum pyr_err login_begin(struct client *client,
          * sends it the result. */
         return PYR_OK;
     }
-    const char *text = link->login ? login_first_text(client, link->login) : NULL;
+    const char *text = link->login ? login_first_text(client, link->login) : nullptr;
     if (!text) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory logging in");
     }
@@ -143,7 +143,7 @@ void login_end(struct client *client, struct client_link *link)
     if (link->login) {
         secret_erase(link->login, sizeof *link->login);
         io_free(client->io, link->login);
-        link->login = NULL;
+        link->login = nullptr;
     }
 }
 

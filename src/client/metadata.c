@@ -262,7 +262,7 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
     };
     client->refresh_node = 0;
     client_unlock(client);
-    enum pyr_err err = client_call_start(client, &client->refresh, &message, NULL, NULL);
+    enum pyr_err err = client_call_start(client, &client->refresh, &message, nullptr, nullptr);
     client_lock(client);
     if (err != PYR_OK) {
         client->is_refreshing = false;
@@ -329,7 +329,7 @@ static struct client_topic *topic_retain(struct client *client, const char *name
     if (!topic) {
         topic = io_alloc(client->io, sizeof *topic, alignof(struct client_topic));
         if (!topic) {
-            return NULL;
+            return nullptr;
         }
         memcpy(topic->name, name, strlen(name));
         topic->next = client->topics;
@@ -386,7 +386,7 @@ enum pyr_err client_get_metadata(struct client *client,
     const struct wire_topic_name row = {bytes_of_text(name)};
     message.as.metadata = (struct wire_metadata){.topics = &row, .topic_count = 1};
     TRY(api_check_topic(name, reterr));
-    TRY(client_call_sync(client, call, &message, NULL, reterr));
+    TRY(client_call_sync(client, call, &message, nullptr, reterr));
     if (response->topic_count > 1) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "a node answered a request for topic '%s' with %" PRIu32 " topics", name,
@@ -517,7 +517,7 @@ enum pyr_err client_topic_open(struct client *client,
                                struct client_topic **ret_topic,
                                struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     TRY(client_topics_open(client, &name, 1, timeout_ms, &topic, reterr));
 
     *ret_topic = topic;

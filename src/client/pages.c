@@ -31,7 +31,7 @@ static enum pyr_err fetch_page(struct client *client,
                                struct wire_message request,
                                struct pyr_error *reterr)
 {
-    const struct wire_message *last = call->pages ? &call->pages->response : NULL;
+    const struct wire_message *last = call->pages ? &call->pages->response : nullptr;
     struct client_call *page = io_alloc(client->io, sizeof *page, alignof(struct client_call));
     struct wire_topic_name name;
 
@@ -56,7 +56,7 @@ static enum pyr_err fetch_page(struct client *client,
                                  .is_idempotent = true,
                                  .pages = call->pages};
     call->pages = page;
-    return client_call_sync(client, page, &request, NULL, reterr);
+    return client_call_sync(client, page, &request, nullptr, reterr);
 }
 
 /* Join the pages of @call into one response. @bytes is the total size of their rows. */
@@ -98,7 +98,7 @@ enum pyr_err client_call_list(struct client *client,
                               struct pyr_error *reterr)
 {
     struct wire_message request = *message;
-    enum pyr_err err = client_call_sync(client, call, message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, call, message, nullptr, reterr);
     size_t bytes = 0;
 
     if (err != PYR_ERR_TOO_LARGE) {

@@ -49,7 +49,7 @@ static bool take(struct parser *parser, char wanted)
  * or if it has an escape other than \", \\ and \/. */
 static const char *take_string(struct parser *parser)
 {
-    char *string = take(parser, '"') ? parser->at : NULL;
+    char *string = take(parser, '"') ? parser->at : nullptr;
     char *end = string;
     while (string && *parser->at != '"') {
         bool is_escape = *parser->at == '\\';
@@ -57,12 +57,12 @@ static const char *take_string(struct parser *parser)
             parser->at++;
         }
         if ((uint8_t)*parser->at < ' ' || (is_escape && !strchr("\"\\/", *parser->at))) {
-            return NULL;
+            return nullptr;
         }
         *end++ = *parser->at++;
     }
     if (end == string) {
-        return NULL;
+        return nullptr;
     }
     *end = '\0';
     parser->at++;
@@ -81,7 +81,7 @@ static enum pyr_err parse_value(struct parser *parser,
         if (strcmp(name, key_names[key]) != 0) {
             continue;
         }
-        bool is_repeated = parser->values[key] != NULL;
+        bool is_repeated = parser->values[key] != nullptr;
         parser->values[key] = take_string(parser);
         if (is_repeated || !parser->values[key]) {
             return err_set(reterr, PYR_ERR_INVALID,
@@ -107,7 +107,7 @@ static enum pyr_err parse_profile(struct parser *parser, struct pyr_error *reter
             continue;
         }
         bool has_member = is_first || take(parser, ',');
-        const char *name = has_member ? take_string(parser) : NULL;
+        const char *name = has_member ? take_string(parser) : nullptr;
         if (!name || !take(parser, ':')) {
             break;
         }
@@ -166,11 +166,11 @@ static enum pyr_err merge(struct client_profile *profile,
 
     /* Ignore the file's password or token if the caller has given its own, or a different user. */
     if (has_token || has_password || !is_same_user) {
-        values[KEY_PASSWORD_FILE] = NULL;
-        values[KEY_TOKEN_FILE] = NULL;
+        values[KEY_PASSWORD_FILE] = nullptr;
+        values[KEY_TOKEN_FILE] = nullptr;
     }
     if (has_token) {
-        values[KEY_USER] = NULL;
+        values[KEY_USER] = nullptr;
     }
 
     const char *slash = strrchr(profile->path, '/');

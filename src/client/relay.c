@@ -155,10 +155,10 @@ static bool tunnel_step(struct tunnel *tunnel)
 {
     bool is_open = tunnel->is_logged_in;
 
-    ssize_t from_client = is_open ? buffer_fill(&tunnel->requests, tunnel->inner, NULL) : 0;
+    ssize_t from_client = is_open ? buffer_fill(&tunnel->requests, tunnel->inner, nullptr) : 0;
     ssize_t from_node = buffer_fill(&tunnel->responses, tunnel->outer, tunnel->tls);
     ssize_t to_node = buffer_flush(&tunnel->requests, tunnel->outer, tunnel->tls);
-    ssize_t to_client = is_open ? buffer_flush(&tunnel->responses, tunnel->inner, NULL) : 0;
+    ssize_t to_client = is_open ? buffer_flush(&tunnel->responses, tunnel->inner, nullptr) : 0;
     if (to_node < 0 || to_client < 0) {
         return false;
     }
@@ -213,7 +213,7 @@ static enum pyr_err check_address(struct client *client,
     struct client_call call = {.target = CLIENT_ANY,
                                .is_idempotent = true,
                                .deadline_ns = client_deadline_ns(client, CLIENT_CONNECT_MS_MAX)};
-    enum pyr_err err = client_call_sync(client, &call, &request, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &request, nullptr, reterr);
     const struct wire_metadata_response *response = &call.response.as.metadata_response;
     bool is_node = false;
 
@@ -300,7 +300,7 @@ static enum pyr_err take_handshake(struct tunnel *tunnel, struct pyr_error *rete
             continue;
         }
         (void)poll(&(struct pollfd){.fd = tunnel->inner, .events = POLLIN}, 1, -1);
-        if (buffer_fill(requests, tunnel->inner, NULL) <= 0) {
+        if (buffer_fill(requests, tunnel->inner, nullptr) <= 0) {
             return err_set(reterr, PYR_ERR_IO, "the client has sent no handshake");
         }
     }
@@ -404,7 +404,7 @@ static void send_outcome(const struct tunnel *tunnel, const struct pyr_error *er
     uint8_t frame[2 * sizeof *error] = {0};
     size_t bytes = 0;
 
-    if (wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, NULL) == PYR_OK) {
+    if (wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, nullptr) == PYR_OK) {
         send_inward(tunnel, (struct bytes){frame, bytes});
     }
 }
@@ -426,7 +426,7 @@ static void *tunnel_run(void *ctx)
     }
     tunnel->has_ended = true;
     (void)shutdown(tunnel->inner, SHUT_RDWR);
-    return NULL;
+    return nullptr;
 }
 
 /* -- The relay -- */
@@ -462,7 +462,7 @@ int relay_fd(const struct relay *relay)
 static void tunnel_free(struct relay *relay, struct tunnel *tunnel)
 {
     (void)shutdown(tunnel->inner, SHUT_RDWR); /* This ends every wait of the thread. */
-    (void)pthread_join(tunnel->thread, NULL);
+    (void)pthread_join(tunnel->thread, nullptr);
     (void)close(tunnel->inner);
     list_remove(&tunnel->link);
     secret_erase(tunnel, sizeof *tunnel);
@@ -575,7 +575,7 @@ enum pyr_err relay_connect(struct client *client,
     fd_message_init(&answer);
     bool is_answered = send(client->relay, address, strlen(address), MSG_NOSIGNAL) > 0 &&
                        recvmsg(client->relay, &answer.header, 0) > 0;
-    struct cmsghdr *control = is_answered ? CMSG_FIRSTHDR(&answer.header) : NULL;
+    struct cmsghdr *control = is_answered ? CMSG_FIRSTHDR(&answer.header) : nullptr;
     if (!control) {
         return err_set(reterr, PYR_ERR_IO,
                        "connect to '%s': the node has no socket or memory for this worker",

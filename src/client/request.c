@@ -31,10 +31,10 @@ static_assert(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
 struct client_call *call_find(struct client *client, uint64_t correlation)
 {
     uint32_t index = (uint32_t)(correlation & SLOT_MASK);
-    struct client_call *call = index < CLIENT_CALLS_MAX ? client->slots[index].call : NULL;
+    struct client_call *call = index < CLIENT_CALLS_MAX ? client->slots[index].call : nullptr;
     ASSERT(!call || call->state != CALL_ENDED);
 
-    return call && call->correlation == correlation ? call : NULL;
+    return call && call->correlation == correlation ? call : nullptr;
 }
 
 /* -- States -- */
@@ -78,10 +78,10 @@ void call_end(struct client *client, struct client_call *call)
 
     call_leave(call);
     call->state = CALL_ENDED;
-    slot->call = NULL;
+    slot->call = nullptr;
     client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
     transport_buffer_release(call->frame);
-    call->frame = NULL;
+    call->frame = nullptr;
     if (call->is_outcome_unknown && !call->is_read_only && call->error.code != PYR_OK) {
         (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
     }
@@ -172,7 +172,7 @@ static struct client_link *call_find_connected_link(struct client *client,
     }
     call->due_ns = now_ns + CLIENT_POLL_NS;
     client_wake(client);
-    return NULL;
+    return nullptr;
 }
 
 /* Try to send @call; return false if it must keep waiting. The caller holds the client's lock. */
@@ -222,7 +222,7 @@ static void call_report_expiry(struct client *client, const struct client_call *
 {
     const struct bytes frame = {call->frame->data, call->frame->count};
     struct frame_header header;
-    enum pyr_err err = frame_peek(frame, call->frame->count, &header, NULL);
+    enum pyr_err err = frame_peek(frame, call->frame->count, &header, nullptr);
     ASSERT(err == PYR_OK);
 
     client->counters.requests_expired++;
@@ -391,7 +391,7 @@ static enum pyr_err call_encode(struct client *client,
 {
     size_t head = wire_head_bytes(message);
     size_t bytes = 0;
-    bool has_frame = frame != NULL;
+    bool has_frame = frame != nullptr;
 
     if (!has_frame) {
         frame = transport_buffer_acquire(client->transport, head + message->payload.count);
@@ -454,12 +454,12 @@ static struct transport_buffer *call_register(struct client *client,
             last && container_of(last, struct client_call, stream_node)->state != CALL_SENT;
         if (has_unsent || stream->is_draining || stream->is_broken) {
             stream_send(client, stream, now_ns);
-            return NULL;
+            return nullptr;
         }
     }
     struct client_link *link = call_find_connected_link(client, call, now_ns);
     if (!link) {
-        return NULL;
+        return nullptr;
     }
     call_mark_sent(client, call, link, now_ns);
     ret_connection->value = link->connection;
@@ -528,13 +528,13 @@ enum pyr_err client_call_start(struct client *client,
     client_lock(client);
     uint64_t correlation = call->correlation;
     bool is_one_way = call->is_one_way;
-    struct transport_buffer *sent = NULL;
+    struct transport_buffer *sent = nullptr;
     if (err == PYR_OK) {
         sent = call_register(client, call, &connection);
     } else {
         client->free_slots[client->free_count++] = (uint32_t)(correlation & SLOT_MASK);
         transport_buffer_release(call->frame);
-        call->frame = NULL;
+        call->frame = nullptr;
     }
     client_unlock(client);
     if (sent) {
@@ -593,7 +593,7 @@ void client_call_release(struct client *client, struct client_call *call)
     }
     transport_buffer_release(call->response_frame);
     io_free(client->io, call->response_rows);
-    call->response_frame = NULL;
-    call->response_rows = NULL;
+    call->response_frame = nullptr;
+    call->response_rows = nullptr;
     call->response.kind = WIRE_NO_KIND;
 }

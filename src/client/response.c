@@ -45,7 +45,7 @@ static struct status response_status(struct wire_message *response)
         status.err = response->as.outcome.error;
         status.message = response->as.outcome.message;
     }
-    const struct node_id *leader = status.err != PYR_OK ? wire_leader_hint(response) : NULL;
+    const struct node_id *leader = status.err != PYR_OK ? wire_leader_hint(response) : nullptr;
     if (leader) {
         status.leader = *leader;
     }
@@ -63,12 +63,12 @@ static bool set_resume_position(struct client_call *call, int64_t position)
     ASSERT(!call->is_outcome_unknown);
 
     if (wire_decode((struct bytes){frame->data, frame->count}, &(struct wire_arena){0}, &message,
-                    NULL) != PYR_OK) {
+                    nullptr) != PYR_OK) {
         return false;
     }
     message.as.produce.resume_position = position;
     const struct bytes_mut head = {frame->data, wire_head_bytes(&message)};
-    return wire_encode(&message, head, &bytes, NULL) == PYR_OK;
+    return wire_encode(&message, head, &bytes, nullptr) == PYR_OK;
 }
 
 /* Return whether the controller's metadata confirms that the topic of @call was deleted. An error
@@ -290,7 +290,7 @@ static enum pyr_err response_decode(struct client *client,
     struct frame_header header;
     struct bytes data = {frame->data, frame->count};
     struct wire_arena space = {0};
-    TRY(frame_peek(data, frame->count, &header, NULL));
+    TRY(frame_peek(data, frame->count, &header, nullptr));
 
     if (has_rows(header.kind)) {
         space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
@@ -304,7 +304,7 @@ static enum pyr_err response_decode(struct client *client,
         }
     }
     *ret_rows = space.data;
-    return wire_decode(data, &space, response, NULL);
+    return wire_decode(data, &space, response, nullptr);
 }
 
 void calls_on_response(struct client *client,
@@ -312,7 +312,7 @@ void calls_on_response(struct client *client,
                        struct transport_buffer *frame)
 {
     struct wire_message response;
-    void *rows = NULL;
+    void *rows = nullptr;
     if (response_decode(client, frame, &response, &rows) != PYR_OK) {
         transport_close(client->transport, connection, "received an invalid response");
         io_free(client->io, rows);
@@ -321,7 +321,7 @@ void calls_on_response(struct client *client,
     }
     if (is_copied(response.kind)) {
         transport_buffer_release(frame);
-        frame = NULL;
+        frame = nullptr;
     }
     struct status status = response_status(&response);
     if (response.kind == WIRE_PRODUCE_RESPONSE) {
@@ -334,7 +334,7 @@ void calls_on_response(struct client *client,
     struct client_call *call = call_find(client, response.correlation);
     bool is_current = call && call->state == CALL_SENT && call->connection == connection.value;
     /* Late responses and responses to pings also show that the node is alive. */
-    links_on_response(client, is_current ? call->link : NULL, connection.value);
+    links_on_response(client, is_current ? call->link : nullptr, connection.value);
     if (is_current && response.kind == WIRE_METADATA_RESPONSE &&
         metadata_is_inconclusive(client, call, &response.as.metadata_response)) {
         status.err = PYR_ERR_NOT_LEADER;

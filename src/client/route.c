@@ -47,7 +47,7 @@ static struct client_link *leader_link(struct client *client,
                                        struct client_call *call,
                                        uint64_t now_ns)
 {
-    const struct client_call *first = call->stream ? stream_first(call->stream) : NULL;
+    const struct client_call *first = call->stream ? stream_first(call->stream) : nullptr;
     if (first && first->state == CALL_SENT) {
         /* The requests of one producer to a partition must reach the log in order (CLI-3). An
          * earlier one is still in flight, so use the same connection. */
@@ -73,7 +73,7 @@ static struct client_link *preferred_link(struct client *client,
 {
     struct client_partition *partition = call->partition;
     if (call->tries > 1 || partition->preferred_ns > now_ns || partition->replica_count == 0) {
-        return NULL;
+        return nullptr;
     }
     if (partition->preferred == 0) {
         partition->preferred = 1 + (uint32_t)prng_below(&client->prng, INT32_MAX);
@@ -85,7 +85,7 @@ static struct client_link *preferred_link(struct client *client,
     }
     partition->preferred = 0;
     partition->preferred_ns = now_ns + REPLICA_AVOID_NS;
-    return NULL;
+    return nullptr;
 }
 
 uint32_t client_partition_replicas(struct client *client,
@@ -107,7 +107,7 @@ uint32_t client_partition_replicas(struct client *client,
 
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns)
 {
-    struct client_link *link = NULL;
+    struct client_link *link = nullptr;
     ASSERT(call->state != CALL_ENDED);
 
     switch (call->target) {
@@ -128,10 +128,10 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
         }
         return link;
     case CLIENT_LEADER:
-        link = call->prefers_replica ? preferred_link(client, call, now_ns) : NULL;
+        link = call->prefers_replica ? preferred_link(client, call, now_ns) : nullptr;
         return link ? link : leader_link(client, call, now_ns);
     }
-    return NULL;
+    return nullptr;
 }
 
 void apply_leader_hint(struct client *client, const struct client_call *call, struct node_id leader)
@@ -183,9 +183,9 @@ static uint64_t ping_poll(struct client *client, const struct client_call *call,
  * stop waiting for the response. */
 static uint64_t unresponsive_poll(struct client *client, struct client_call *call, uint64_t now_ns)
 {
-    struct client_partition *partition = call->target == CLIENT_LEADER ? call->partition : NULL;
+    struct client_partition *partition = call->target == CLIENT_LEADER ? call->partition : nullptr;
     const struct client_link *leader =
-        partition ? links_find(client, partition->leader, call->lane) : NULL;
+        partition ? links_find(client, partition->leader, call->lane) : nullptr;
     bool has_other_replicas = partition && partition->replica_count > 1;
     /* Choose how long to wait for the unresponsive node before resending the call. Use a short
      * timeout only if another node might be able to serve the call. Double it with each attempt, or

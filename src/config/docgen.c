@@ -50,14 +50,14 @@ static void put_string_bounds(struct json *json, int64_t min, int64_t max)
 static void put_number_schema(const struct config_key *key, struct json *json)
 {
     json_begin_array(json, "anyOf");
-    put_integer(json, NULL, &key->range);
+    put_integer(json, nullptr, &key->range);
     if (key->range.has_zero || key->range.has_unlimited) {
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_int(json, "const", key->range.has_zero ? 0 : -1);
         json_end(json);
     }
     if (key->type != CONFIG_TYPE_NUMBER) {
-        begin_type(json, NULL, "string");
+        begin_type(json, nullptr, "string");
         json_put_text(json, "pattern",
                       key->type == CONFIG_TYPE_BYTES ? "^[0-9]+(B|kB|[KMGT]i?B)?$"
                                                      : "^(0|[0-9]+(ns|us|ms|s|m|h|d))$");
@@ -71,8 +71,8 @@ static void put_nodes_schema(struct json *json)
     json_put_int(json, "maxItems", CONFIG_NODES_MAX);
     json_begin_object(json, "items");
     json_begin_array(json, "anyOf");
-    put_integer(json, NULL, &ids);
-    json_begin_object(json, NULL);
+    put_integer(json, nullptr, &ids);
+    json_begin_object(json, nullptr);
     begin_properties(json);
     put_integer(json, "id", &ids);
     json_begin_object(json, "address");
@@ -80,8 +80,8 @@ static void put_nodes_schema(struct json *json)
     json_end(json);
     json_end(json);
     json_begin_array(json, "required");
-    json_put_text(json, NULL, "id");
-    json_put_text(json, NULL, "address");
+    json_put_text(json, nullptr, "id");
+    json_put_text(json, nullptr, "address");
 }
 
 static void put_listeners_schema(struct json *json)
@@ -119,10 +119,10 @@ static void put_value_schema(const struct config_key *key, struct json *json)
     case CONFIG_TYPE_CHOICE:
         json_begin_array(json, "enum");
         for (struct bytes rest = bytes_of_text(key->choices); config_next_choice(&rest, &word);) {
-            json_put_string(json, NULL, word);
+            json_put_string(json, nullptr, word);
         }
         if (key->first_choice_alias) {
-            json_put_text(json, NULL, key->first_choice_alias);
+            json_put_text(json, nullptr, key->first_choice_alias);
         }
         break;
     case CONFIG_TYPE_TEXT:
@@ -204,7 +204,7 @@ static void put_aliases(const struct config_table *table, const char *path, stru
 void config_put_schema(const struct config_table *table, struct strbuf *text)
 {
     struct json json = {.text = text, .indented_levels = JSON_DEPTH_MAX};
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_put_text(&json, "$schema", "https://json-schema.org/draft/2020-12/schema");
     json_put_text(&json, "title", "Pyralog's configuration");
     begin_properties(&json);
@@ -238,7 +238,7 @@ static void put_default(const struct config_key *key, struct strbuf *text)
         break;
     case CONFIG_TYPE_CHOICE:
     case CONFIG_TYPE_TEXT:
-        json_put_string(&(struct json){.text = text}, NULL, bytes_of_text(key->default_text));
+        json_put_string(&(struct json){.text = text}, nullptr, bytes_of_text(key->default_text));
         break;
     case CONFIG_TYPE_NODES:
     case CONFIG_TYPE_LISTENERS:

@@ -46,12 +46,12 @@ static struct json_node *alloc_token(void *ctx, enum json_kind kind, const struc
     if (builder->token_count == CONFIG_VALUES_MAX) {
         strbuf_format(builder->problem, "the file has too many values (maximum %d)",
                       CONFIG_VALUES_MAX);
-        return NULL;
+        return nullptr;
     }
     if (kind == JSON_NUMBER && source.count > CONFIG_NUMBER_BYTES_MAX) {
         strbuf_format(builder->problem, "the number is too long (maximum %d characters)",
                       CONFIG_NUMBER_BYTES_MAX);
-        return NULL;
+        return nullptr;
     }
     struct config_token *token = &builder->document->tokens[builder->token_count++];
     token->key = advance_position(builder, span->start);
@@ -191,7 +191,7 @@ bool config_parse_document(struct bytes input,
                                        .problem = ret_problem};
     ASSERT(ret_problem->count == 0);
 
-    document->root = NULL;
+    document->root = nullptr;
     if (!build_document(&builder)) {
         *ret_position = builder.position;
         return false;

@@ -48,7 +48,7 @@ static const struct json_node *find_wrong_member(const struct config_table *fiel
             return member;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct json_node *config_find_wrong_key(const struct config_table *fields,
@@ -56,7 +56,7 @@ const struct json_node *config_find_wrong_key(const struct config_table *fields,
                                               struct strbuf *what)
 {
     if (!json_is(list, JSON_ARRAY)) {
-        return NULL;
+        return nullptr;
     }
     JSON_FOREACH (item, list) {
         if (item->kind != JSON_OBJECT) {
@@ -67,5 +67,5 @@ const struct json_node *config_find_wrong_key(const struct config_table *fields,
             return wrong;
         }
     }
-    return NULL;
+    return nullptr;
 }

@@ -145,7 +145,7 @@ struct config_target {
 #define CONFIG_STEPS(least, most, each) .range = {.min = (least), .max = (most), .step = (each)}
 #define CONFIG_OF(words)                .choices = (words)
 #define CONFIG_ALSO(word)               , .first_choice_alias = (word) /* Follows CONFIG_OF. */
-#define CONFIG_ANY                      .choices = NULL
+#define CONFIG_ANY                      .choices = nullptr
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
 #define CONFIG_ALIAS(path)              , .alias = (path) /* Follows the default. */

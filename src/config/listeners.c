@@ -82,7 +82,7 @@ static struct json_node *alloc_listener_node(void *ctx, enum json_kind, const st
     struct listener_tree *tree = ctx;
 
     if (tree->node_count == COUNT_OF(tree->nodes)) {
-        return NULL;
+        return nullptr;
     }
     return &tree->nodes[tree->node_count++];
 }
@@ -93,7 +93,7 @@ static uint8_t *alloc_listener_string(void *ctx, size_t bytes)
     uint8_t *memory = tree->strings + tree->string_bytes;
 
     if (bytes > sizeof tree->strings - tree->string_bytes) {
-        return NULL;
+        return nullptr;
     }
     tree->string_bytes += bytes;
     return memory;
@@ -131,7 +131,7 @@ __attribute__((noinline)) bool config_put_wrong_listener_key(const char *text, s
 
 static void put_listener(const struct config_listener *listener, struct json *json)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     for (size_t index = 0; index < COUNT_OF(listener_fields); index++) {
         const char *text = (const char *)listener + listener_fields[index].offset;
         if (text[0]) {
@@ -172,12 +172,12 @@ struct listener_security config_listener_security(const struct config_node *node
     const char *protocol = listener->security_protocol;
     const char *client_auth = listener->client_auth;
     struct listener_security own = {
-        .has_sasl = protocol[0] ? strstr(protocol, "SASL_") != NULL : node->auth_enabled,
+        .has_sasl = protocol[0] ? strstr(protocol, "SASL_") != nullptr : node->auth_enabled,
         .cert_file = listener->cert_file[0] ? listener->cert_file : node->tls_cert_file,
         .key_file = listener->key_file[0] ? listener->key_file : node->tls_key_file,
         .ca_file = listener->ca_file[0] ? listener->ca_file : node->tls_ca_file};
 
-    own.has_tls = protocol[0] ? strstr(protocol, "SSL") != NULL : own.cert_file[0] != '\0';
+    own.has_tls = protocol[0] ? strstr(protocol, "SSL") != nullptr : own.cert_file[0] != '\0';
     own.requires_cert = client_auth[0] ? strcmp(client_auth, "required") == 0
                                        : own.has_tls && node->tls_require_client_cert;
     own.accepts_cert = client_auth[0] ? strcmp(client_auth, "none") != 0
@@ -190,7 +190,7 @@ struct listener_security config_listener_security(const struct config_node *node
                                                                "PLAIN", "OAUTHBEARER"};
     const bool is_default[] = {true, true, own.has_tls, own.has_tls && node->oauth_jwks_url[0]};
     for (size_t index = 0, count = 0; index < COUNT_OF(names) && own.has_sasl; index++) {
-        if (listener->mechanisms[0] ? strstr(listener->mechanisms, names[index]) != NULL
+        if (listener->mechanisms[0] ? strstr(listener->mechanisms, names[index]) != nullptr
                                     : is_default[index]) {
             own.mechanisms[count++] = names[index];
         }
@@ -244,7 +244,7 @@ static const char *address_problem(const struct config_listener *all, size_t ind
     }
     return bytes > LISTENERS_BYTES_MAX ? "the names and advertised addresses of all listeners are "
                                          "too long; keep them below 840 bytes together"
-                                       : NULL;
+                                       : nullptr;
 }
 
 bool config_overlaps(const char *one, const char *other)
@@ -309,7 +309,7 @@ const char *config_listener_problem(const struct config_node *node, size_t index
     };
 
     for (size_t rule = 0; rule < COUNT_OF(rules) && !problem; rule++) {
-        problem = rules[rule].is_broken ? rules[rule].text : NULL;
+        problem = rules[rule].is_broken ? rules[rule].text : nullptr;
     }
     return problem;
 }

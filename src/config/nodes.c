@@ -61,16 +61,17 @@ bool config_set_nodes(const struct config_key *key,
 static bool parse_node(struct config_nodes_draft *draft, struct bytes word)
 {
     char buffer[CONFIG_NUMBER_BYTES_MAX];
-    const uint8_t *equals = word.count > 0 ? memchr(word.data, '=', word.count) : NULL;
+    const uint8_t *equals = word.count > 0 ? memchr(word.data, '=', word.count) : nullptr;
     struct bytes digits = {word.data, equals ? (size_t)(equals - word.data) : word.count};
-    struct bytes address = {equals ? equals + 1 : NULL, equals ? word.count - digits.count - 1 : 0};
+    struct bytes address = {equals ? equals + 1 : nullptr,
+                            equals ? word.count - digits.count - 1 : 0};
     int64_t id = 0;
     if (digits.count >= sizeof buffer || (equals && address.count == 0)) {
         return false;
     }
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     strbuf_put_bytes(&text, digits);
-    return parse_number(buffer, any_node, &id, NULL) == PYR_OK &&
+    return parse_number(buffer, any_node, &id, nullptr) == PYR_OK &&
            config_nodes_add(draft, id, address);
 }
 
@@ -100,10 +101,10 @@ void config_put_nodes(const struct config_nodes *nodes, struct json *json, const
     for (size_t index = 0; index < nodes->count; index++) {
         const struct config_peer *node = &nodes->nodes[index];
         if (node->address[0] == '\0') {
-            json_put_int(json, NULL, node->id);
+            json_put_int(json, nullptr, node->id);
             continue;
         }
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_int(json, "id", node->id);
         json_put_text(json, "address", node->address);
         json_end(json);

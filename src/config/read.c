@@ -97,7 +97,7 @@ static bool report_wrong_item_key(struct reader *reader,
     static const struct config_table node_table = {node_fields, COUNT_OF(node_fields)};
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf what = strbuf_of(buffer, sizeof buffer);
-    const struct json_node *wrong = NULL;
+    const struct json_node *wrong = nullptr;
 
     if (key->type == CONFIG_TYPE_NODES) {
         wrong = config_find_wrong_key(&node_table, list, &what);
@@ -126,7 +126,7 @@ static bool set_number(const struct config_key *key, void *values, struct bytes 
         return config_parse_value(key, values, text);
     }
     int64_t number = 0;
-    return parse_number(text, any, &number, NULL) == PYR_OK &&
+    return parse_number(text, any, &number, nullptr) == PYR_OK &&
            config_set_number(key, values, number);
 }
 
@@ -134,7 +134,7 @@ static bool set_number(const struct config_key *key, void *values, struct bytes 
 static bool add_node(struct config_nodes_draft *draft, const struct json_node *item)
 {
     const struct json_node *id = item;
-    struct bytes address = {NULL, 0};
+    struct bytes address = {nullptr, 0};
     int64_t number = 0;
 
     if (json_is(item, JSON_OBJECT)) {
@@ -228,7 +228,7 @@ static void parse_member(struct reader *reader, const struct json_node *item)
         if (item->kind == JSON_OBJECT) {
             level_push(reader, item);
         } else {
-            report_invalid_value(reader, token, NULL);
+            report_invalid_value(reader, token, nullptr);
         }
     } else if (strcmp(reader->path.data, CONFIG_DEPLOYMENT) != 0) {
         report_unknown_key(reader, token);
@@ -238,7 +238,7 @@ static void parse_member(struct reader *reader, const struct json_node *item)
 static void walk(struct reader *reader, const struct json_node *root)
 {
     if (root->kind != JSON_OBJECT) {
-        report_invalid_value(reader, config_token_of(root), NULL);
+        report_invalid_value(reader, config_token_of(root), nullptr);
         return;
     }
     level_push(reader, root);

@@ -90,7 +90,7 @@ static bool is_tcp(const char *address)
 static const char *address_form_problem(const char *address)
 {
     if (!is_tcp(address) || config_is_host_port(address, 0)) {
-        return NULL;
+        return nullptr;
     }
     const char *colon = strrchr(address, ':');
     bool has_port = colon && colon[1] != '\0' && !strchr(colon, ']');
@@ -135,7 +135,7 @@ bool config_is_host_port(const char *address, int64_t port_min)
     const struct parse_range ports = {.min = port_min, .max = UINT16_MAX};
     int64_t port = 0;
     return colon && colon != address && !strpbrk(address, ",/ ") &&
-           parse_number(colon + 1, ports, &port, NULL) == PYR_OK;
+           parse_number(colon + 1, ports, &port, nullptr) == PYR_OK;
 }
 
 bool config_is_wildcard(const char *address)

@@ -77,7 +77,7 @@ static bool set_text(const struct config_key *key, void *values, const char *tex
 
 static bool set_ratio(const struct config_key *key, void *values, const char *text)
 {
-    char *end = NULL;
+    char *end = nullptr;
     double ratio = strtod(text, &end);
 
     return end != text && *end == '\0' && ratio >= 0 && ratio <= 1 &&
@@ -129,10 +129,10 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
     int64_t number = 0;
     switch (key->type) {
     case CONFIG_TYPE_BYTES:
-        return parse_bytes(text, any_amount, &number, NULL) == PYR_OK &&
+        return parse_bytes(text, any_amount, &number, nullptr) == PYR_OK &&
                config_set_number(key, values, number);
     case CONFIG_TYPE_MILLISECONDS:
-        return parse_duration_ns(text, any_amount, &number, NULL) == PYR_OK &&
+        return parse_duration_ns(text, any_amount, &number, nullptr) == PYR_OK &&
                number % NS_PER_MS == 0 && config_set_number(key, values, number / NS_PER_MS);
     case CONFIG_TYPE_CHOICE:
         return set_choice(key, values, text);
@@ -174,7 +174,7 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
         return set_ratio(key, values, text);
     }
     int64_t number = 0;
-    if (is_numeric(key) && parse_number(text, any_number, &number, NULL) == PYR_OK) {
+    if (is_numeric(key) && parse_number(text, any_number, &number, nullptr) == PYR_OK) {
         return config_set_number(key, values, number);
     }
     return config_set_string(key, values, text);
@@ -252,7 +252,7 @@ void config_put_json(const struct config_key *key,
 
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
-    config_put_json(key, values, &(struct json){.text = text, .is_spaced = true}, NULL);
+    config_put_json(key, values, &(struct json){.text = text, .is_spaced = true}, nullptr);
 }
 
 /* -- Describing allowed values -- */
@@ -282,7 +282,7 @@ static void put_choices(const struct config_key *key, struct strbuf *text)
 
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
         strbuf_put(text, is_first ? "" : rest.count == 0 ? " or " : ", ");
-        json_put_string(&(struct json){.text = text}, NULL, word);
+        json_put_string(&(struct json){.text = text}, nullptr, word);
     }
 }
 

@@ -29,7 +29,7 @@ void coordinator_host_reserve(struct coordinator_host *host,
 {
     struct io *io = host->hosted->broker->io;
     struct reservation *reservation =
-        bytes > 0 ? io_alloc(io, sizeof *reservation, alignof(struct reservation)) : NULL;
+        bytes > 0 ? io_alloc(io, sizeof *reservation, alignof(struct reservation)) : nullptr;
 
     /* Skipping the reservation is safe: a node that cannot allocate one refuses all new state. */
     if (!reservation) {
@@ -326,5 +326,5 @@ bool coordinator_host_poll(struct coordinator_host *host)
     if (has_work || host->queued.first) {
         hosted_wake(host->hosted);
     }
-    return host->committing.first != NULL;
+    return host->committing.first != nullptr;
 }

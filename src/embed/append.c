@@ -96,7 +96,7 @@ bool log_is_blocked_on_disk_full(const struct pyr_log *log)
 {
     bool is_refused =
         log->seal_err == PYR_ERR_DISK_FULL ||
-        (log->seal_err == PYR_ERR_BUSY && shard_space(log->partition->shard, NULL) != PYR_OK);
+        (log->seal_err == PYR_ERR_BUSY && shard_space(log->partition->shard, nullptr) != PYR_OK);
     return log_has_open_batch(log) && log->is_sealed && is_refused;
 }
 
@@ -138,11 +138,11 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
     bool has_sealed = false;
     LIST_FOREACH (node, &store->open_batches) {
         struct pyr_log *log = container_of(node, struct pyr_log, link);
-        if (shard_health(log->partition->shard, NULL) != PYR_OK) {
+        if (shard_health(log->partition->shard, nullptr) != PYR_OK) {
             recall_batch(log); /* The next append must report the failure. */
         }
         uint64_t deadline_ns = seal_deadline_ns(log, trigger);
-        if (deadline_ns <= now_ns && log_seal(log, NULL) == PYR_OK) {
+        if (deadline_ns <= now_ns && log_seal(log, nullptr) == PYR_OK) {
             has_sealed = true;
             deadline_ns = IO_TIME_NEVER;
         } else if (deadline_ns <= now_ns) {
@@ -204,7 +204,7 @@ static bool add_if_fits(struct pyr_log *log, const struct request *request)
         if (record->timestamp_ms == 0 && now_ms == 0) {
             now_ms = io_now_wall_ms(log->store->io);
         }
-        if (public_record_add(builder, record, now_ms, NULL) != PYR_OK) {
+        if (public_record_add(builder, record, now_ms, nullptr) != PYR_OK) {
             ASSERT(request->count == 1);
             return false;
         }
@@ -266,7 +266,7 @@ static void add_divided(struct pyr_log *log, const struct request *request)
             builder_init(builder,
                          (struct bytes_mut){builder->data + sealed, builder->capacity - sealed});
         }
-        enum pyr_err err = public_record_add(builder, record, now_ms, NULL);
+        enum pyr_err err = public_record_add(builder, record, now_ms, nullptr);
         ASSERT(err == PYR_OK);
     }
 }

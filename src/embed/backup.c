@@ -29,12 +29,12 @@ static enum pyr_err claim_name(struct pyr_store *store,
                                    .key_bytes = strlen(source->name),
                                    .value = source->id.value,
                                    .value_bytes = LOG_ID_BYTES};
-    struct pyr_log *sources = NULL;
-    struct pyr_reader *reader = NULL;
+    struct pyr_log *sources = nullptr;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     bool is_own = false;
 
-    TRY(pyr_store_log(store, SOURCES_LOG, 0, NULL, &sources, reterr));
+    TRY(pyr_store_log(store, SOURCES_LOG, 0, nullptr, &sources, reterr));
     enum pyr_err err = pyr_reader_open(sources, PYR_READ_FIRST, &reader, reterr);
     while (err == PYR_OK) {
         err = pyr_reader_next(reader, 0, &record, reterr);
@@ -49,7 +49,7 @@ static enum pyr_err claim_name(struct pyr_store *store,
     if (is_at_end && is_own) {
         err = PYR_OK;
     } else if (is_at_end && is_empty) {
-        err = pyr_log_append(sources, &own, NULL, reterr);
+        err = pyr_log_append(sources, &own, nullptr, reterr);
     } else if (is_at_end) {
         err = err_set(reterr, PYR_ERR_FOREIGN,
                       "the backup has a different log of that name; use a new directory");
@@ -109,7 +109,7 @@ static enum pyr_err copy_batches(struct pyr_log *log,
                                  int64_t *end,
                                  struct pyr_error *reterr)
 {
-    const void *data = NULL;
+    const void *data = nullptr;
     size_t bytes = 0;
     struct pyr_log_stat source;
     enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
@@ -139,7 +139,7 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
 {
     struct pyr_log_stat source;
     struct pyr_log_stat found;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
 
     pyr_log_stat(copy, &found);
     int64_t end = found.offset_end;
@@ -193,7 +193,7 @@ static enum pyr_err open_and_copy(struct pyr_log *log,
                                   struct pyr_error *reterr)
 {
     TRY(store_check_fork(log->store, reterr));
-    TRY(pyr_store_open(path, NULL, store, reterr));
+    TRY(pyr_store_open(path, nullptr, store, reterr));
     TRY(open_copy(log, *store, copy, reterr));
     TRY(copy_log(log, *copy, reterr));
 
@@ -210,7 +210,7 @@ enum pyr_err log_open_backup(const struct pyr_log *log,
                              struct pyr_error *reterr)
 {
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     char sources[PATH_BYTES_MAX];
     struct io_stat stat;
 
@@ -240,8 +240,8 @@ enum pyr_err log_open_backup(const struct pyr_log *log,
 
 enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_error *reterr)
 {
-    struct pyr_store *store = NULL;
-    struct pyr_log *copy = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_log *copy = nullptr;
     enum pyr_err err = open_and_copy(log, path, &store, &copy, reterr);
     pyr_log_close(copy);
     pyr_store_close(store);

@@ -100,7 +100,7 @@ enum pyr_err pyr_store_restore_log(struct pyr_store *store,
                        log_id);
     }
     struct shard *shard = store_shard_of(store, name);
-    const struct log_id *wanted_id = log_id ? &id : NULL;
+    const struct log_id *wanted_id = log_id ? &id : nullptr;
     store_lock(store);
     enum pyr_err err = shard_partition_restore(shard, name, wanted_id, reterr);
     while (err == PYR_ERR_BUSY) {

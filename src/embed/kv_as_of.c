@@ -51,7 +51,7 @@ static enum pyr_err hold_batch(struct kv_engine *engine,
     while (err == PYR_OK && kv_replay_next(&records, &record)) {
         err = kv_pending_add(engine, header.producer_id, start, &record, record.offset, reterr);
     }
-    enum pyr_err end_err = kv_replay_end(&records, &end, err == PYR_OK ? reterr : NULL);
+    enum pyr_err end_err = kv_replay_end(&records, &end, err == PYR_OK ? reterr : nullptr);
     return err == PYR_OK ? end_err : err;
 }
 
@@ -121,10 +121,10 @@ static enum pyr_err replay_into_view(struct pyr_kv *view,
                                      struct replay *replay,
                                      struct pyr_error *reterr)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     enum pyr_err err = pyr_reader_open(view->log, 0, &reader, reterr);
     while (err == PYR_OK && replay->offset_end < replay->version) {
-        const void *data = NULL;
+        const void *data = nullptr;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         if (err == PYR_OK) {
@@ -166,7 +166,7 @@ static enum pyr_err replay_served(struct pyr_kv *view,
                                                       table->partitions[replay->partition].route,
                                                   .offset_end = replay->version,
                                                   .reads_uncommitted = true};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     enum pyr_err err = client_reader_open(table->client->client, &options, &reader, reterr);
     while (err == PYR_OK && client_reader_offset(reader) < replay->version) {
         struct bytes batches = {0};
@@ -273,9 +273,9 @@ enum pyr_err kv_view_create(struct io *io,
     view->is_view = true;
     view->io = io;
     view->base = base;
-    view->log = base ? base->log : NULL;
+    view->log = base ? base->log : nullptr;
     io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
-    (void)pthread_mutex_init(&view->snapshot_lock, NULL);
+    (void)pthread_mutex_init(&view->snapshot_lock, nullptr);
     *ret_view = view;
     return PYR_OK;
 }
@@ -325,7 +325,7 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     TRY(RESERVED_CHECK(effective, reterr));
     version = kv->served ? served_snapshot_decode(version).end : version;
     struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
     TRY(kv_view_create(kv_io(kv), kv, &view, reterr));
     ASSERT(view);
     struct log_id log = {0};

@@ -77,7 +77,7 @@ static const char *take_string(struct bytes *rest)
     size_t length = strnlen(text, rest->count);
 
     if (length == rest->count) {
-        return NULL;
+        return nullptr;
     }
     *rest = bytes_after(*rest, length + 1);
     return text;
@@ -196,7 +196,7 @@ enum pyr_err kv_definition_save(struct io *io,
     if (!file.data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while saving the table's indexes");
     }
-    bool is_saved = read_definition(io, dir, &old, NULL) == PYR_OK && old.count == file.count &&
+    bool is_saved = read_definition(io, dir, &old, nullptr) == PYR_OK && old.count == file.count &&
                     memcmp(old.data, file.data, file.count) == 0;
     if (!is_saved) {
         err = segment_file_replace(io, dir, SEGMENT_INDEXES_FILE_NAME,
@@ -266,7 +266,7 @@ static struct pyr_kv_list *collect_tables(struct io *io,
     }
     struct pyr_kv_list *list = calloc(1, bytes + text_bytes);
     if (!list) {
-        return NULL;
+        return nullptr;
     }
 
     const char **names = (const char **)(list + 1);
@@ -302,7 +302,7 @@ static enum pyr_err list_tables(struct io *io,
 
 enum pyr_err pyr_kv_list(const char *path, struct pyr_kv_list **ret_list, struct pyr_error *reterr)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
 
     if (!path || !ret_list) {
         return err_set(reterr, PYR_ERR_INVALID, "path and ret_list must not be NULL");

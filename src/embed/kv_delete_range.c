@@ -109,7 +109,7 @@ enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
                        "PYR_KV_IF_VERSION",
                        keys.index);
     }
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     TRY(kv_reader_open_current(kv, &reader, reterr));
     uint64_t deleted = 0;
     struct chunk *chunk = io_alloc_raw(kv_io(kv), sizeof *chunk, alignof(struct chunk));

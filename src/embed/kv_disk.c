@@ -109,7 +109,7 @@ static bool is_closing(const struct pyr_kv *kv)
 static void renew_snapshot(struct pyr_kv *kv, bool is_wanted)
 {
     if (is_wanted) {
-        (void)!kv_write_snapshot(kv, false, NULL);
+        (void)!kv_write_snapshot(kv, false, nullptr);
     } else {
         kv_remove_snapshot(kv);
     }
@@ -229,13 +229,13 @@ static void *disk_thread_main(void *arg)
             shrink_if_oversized(kv);
         }
     } while (keep_running(kv, is_at_rest));
-    return NULL;
+    return nullptr;
 }
 
 static void join_disk_thread(struct pyr_kv *kv)
 {
     if (kv->disk.has_thread) {
-        int error = pthread_join(kv->disk.thread, NULL);
+        int error = pthread_join(kv->disk.thread, nullptr);
         ASSERT(error == 0);
         kv->disk.has_thread = false;
     }

@@ -25,10 +25,10 @@ static enum pyr_err replay_log(struct pyr_kv *kv,
                                bool is_bulk,
                                struct pyr_error *reterr)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     enum pyr_err err = pyr_reader_open(kv->log, offset_end, &reader, reterr);
     while (err == PYR_OK) {
-        const void *data = NULL;
+        const void *data = nullptr;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         const struct bytes batches = {data, bytes};
@@ -221,7 +221,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     kv->waits_for_disk = effective->sync == PYR_SYNC_ALWAYS || !store->is_cached;
     kv->opened_at = kv->offset_end;
     io_mutex_init(&kv->lock, kv->log->store->io, USAGE_SITE_TABLE);
-    (void)pthread_mutex_init(&kv->snapshot_lock, NULL);
+    (void)pthread_mutex_init(&kv->snapshot_lock, nullptr);
     kv_disk_on_open(kv);
     *ret_kv = kv;
     return PYR_OK;
@@ -243,7 +243,7 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
     if (options) {
         TRY(RESERVED_CHECK(options, reterr));
     }
-    struct served_table *served = NULL;
+    struct served_table *served = nullptr;
     TRY(served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr));
     struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, alignof(struct pyr_kv));
     if (!kv) {
@@ -257,7 +257,7 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
 
 void pyr_kv_close(struct pyr_kv *kv)
 {
-    if (!kv || kv_check_fork(kv, NULL) != PYR_OK) {
+    if (!kv || kv_check_fork(kv, nullptr) != PYR_OK) {
         return; /* A forked child must not touch its parent's table. */
     }
     struct io *io = kv_io(kv);
@@ -292,7 +292,7 @@ void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_info)
 {
     const struct served_table *served = kv->served;
     *ret_info = (struct pyr_kv_info){
-        .is_served = served != NULL,
+        .is_served = served != nullptr,
         .is_ordered = served || kv_table_is_ordered(kv->table),
         .partitions = kv_partition_count(kv),
         .indexes = served ? served->indexes.items : kv->engine.definitions,

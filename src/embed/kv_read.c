@@ -16,7 +16,7 @@ static enum pyr_err reader_register(struct pyr_kv_reader *reader, struct pyr_err
     reader->table = kv->table;
     reader->pinned_end = -1;
     reader->slot = kv_table_add_reader(kv->table);
-    reader->scan_slot = reader->slot ? kv_table_add_reader(kv->table) : NULL;
+    reader->scan_slot = reader->slot ? kv_table_add_reader(kv->table) : nullptr;
     if (reader->slot && !reader->scan_slot) {
         kv_table_remove_reader(kv->table, reader->slot);
     }
@@ -67,7 +67,7 @@ enum pyr_err kv_reader_open_current(struct pyr_kv *kv,
 
 void pyr_kv_reader_close(struct pyr_kv_reader *reader)
 {
-    if (!reader || kv_check_fork(reader->kv, NULL) != PYR_OK) {
+    if (!reader || kv_check_fork(reader->kv, nullptr) != PYR_OK) {
         return;
     }
     struct pyr_kv *kv = reader->kv;
@@ -111,7 +111,7 @@ static enum pyr_err get_served(struct pyr_kv_reader *reader,
                                struct pyr_kv_entry *ret_entry,
                                struct pyr_error *reterr)
 {
-    struct pyr_kv_entry entry = {.value = NULL};
+    struct pyr_kv_entry entry = {.value = nullptr};
     enum pyr_err err = served_get_many(reader->served, &key, 1, &entry, reterr);
     if (err == PYR_ERR_NOT_FOUND) { /* The table was deleted, which is not a missing key. */
         return err_recode(reterr, PYR_ERR_CLOSED);
@@ -196,7 +196,7 @@ static inline __attribute__((always_inline)) enum pyr_err get_inline(struct pyr_
     const struct kv_entry *entry = reader->table && ret_entry
                                        ? kv_table_get_fast(reader->table, reader->slot,
                                                            (struct bytes){key, key_bytes}, &version)
-                                       : NULL;
+                                       : nullptr;
     if (!entry) {
         return get_slow(reader, key, key_bytes, ret_entry, reterr);
     }
@@ -257,7 +257,7 @@ enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
         TRY(pyr_kv_get(reader, key, key_bytes, &found, reterr));
         TRY(served_found_ttl(reader->served, ret_ttl_ms, reterr));
     } else {
-        const struct kv_entry *entry = NULL;
+        const struct kv_entry *entry = nullptr;
         do { /* A read from the log can end up with a newer value than that of the entry. */
             TRY(pyr_kv_get(reader, found.key, key_bytes, &found, reterr));
             entry = container_of(bytes_unconst(found.key), struct kv_entry, data);

@@ -61,8 +61,8 @@ enum pyr_err pyr_kv_open_read_only(const char *path,
                                    struct pyr_error *reterr)
 {
     struct pyr_kv_options effective;
-    struct pyr_kv *view = NULL;
-    struct io *io = NULL;
+    struct pyr_kv *view = nullptr;
+    struct io *io = nullptr;
 
     if (!path || !name || !ret_view) {
         return err_set(reterr, PYR_ERR_INVALID, "path, name and ret_view must not be NULL");
@@ -74,7 +74,7 @@ enum pyr_err pyr_kv_open_read_only(const char *path,
     }
 
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, reterr));
-    enum pyr_err err = kv_view_create(io, NULL, &view, reterr);
+    enum pyr_err err = kv_view_create(io, nullptr, &view, reterr);
     if (err != PYR_OK) {
         io_destroy(io);
         return err;

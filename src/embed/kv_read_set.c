@@ -70,7 +70,7 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn, const struct pyr_kv_rang
 {
     struct kv_span *span = kv_txn_alloc(txn, sizeof *span + range->prefix.bytes);
     if (!span) {
-        return NULL;
+        return nullptr;
     }
     struct bytes first = {range->first.data, range->first.bytes};
     struct bytes end = {range->end.data, range->end.bytes};

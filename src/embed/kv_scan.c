@@ -39,7 +39,7 @@ static bool export_entry(struct pyr_kv_reader *reader,
 static bool next_served(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
 {
     const struct wire_table_entry *row =
-        reader->scan_left > 0 ? served_next(reader->served, &reader->scan_error) : NULL;
+        reader->scan_left > 0 ? served_next(reader->served, &reader->scan_error) : nullptr;
     if (!row) {
         served_scan_end(reader->served);
         return false;
@@ -56,7 +56,7 @@ bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
     if (reader->served) {
         return next_served(reader, ret_entry);
     }
-    const struct kv_entry *entry = reader->scan_left > 0 ? kv_scan_next(&reader->scan) : NULL;
+    const struct kv_entry *entry = reader->scan_left > 0 ? kv_scan_next(&reader->scan) : nullptr;
     while (entry && ret_entry && !export_entry(reader, entry, ret_entry)) {
         entry = kv_scan_next(&reader->scan);
     }

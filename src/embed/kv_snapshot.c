@@ -38,8 +38,8 @@ static enum pyr_err read_last_batch_id(struct pyr_log *log,
                                        struct pyr_error *reterr)
 {
     ASSERT(position->offset_end > 0);
-    struct pyr_reader *reader = NULL;
-    const void *data = NULL;
+    struct pyr_reader *reader = nullptr;
+    const void *data = nullptr;
     size_t bytes = 0;
     TRY(pyr_reader_open(log, position->offset_end - 1, &reader, reterr));
     enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
@@ -75,7 +75,7 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
         return is_in_log;
     }
     struct kv_snapshot_position actual = *position;
-    return read_last_batch_id(kv->log, &actual, NULL) == PYR_OK &&
+    return read_last_batch_id(kv->log, &actual, nullptr) == PYR_OK &&
            actual.epoch == position->epoch && actual.crc == position->crc;
 }
 
@@ -86,16 +86,16 @@ bool kv_load_snapshot(struct pyr_kv *kv,
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_reader reader;
     snapshot_path(kv, path);
-    if (kv_snapshot_reader_open(&reader, table_options->io, path, NULL) != PYR_OK) {
+    if (kv_snapshot_reader_open(&reader, table_options->io, path, nullptr) != PYR_OK) {
         return false;
     }
     struct kv_table_options seeded = *table_options;
     seeded.seed = reader.header.seed;
     bool is_loaded = snapshot_matches_log(kv, &reader.header.position) &&
                      kv_engine_init(&kv->engine, &seeded, options->indexes, options->index_count,
-                                    NULL) == PYR_OK &&
-                     kv_snapshot_reader_load(&reader, kv->engine.table, NULL) == PYR_OK &&
-                     kv_engine_build_indexes(&kv->engine, NULL) == PYR_OK;
+                                    nullptr) == PYR_OK &&
+                     kv_snapshot_reader_load(&reader, kv->engine.table, nullptr) == PYR_OK &&
+                     kv_engine_build_indexes(&kv->engine, nullptr) == PYR_OK;
     if (is_loaded) {
         kv->snapshot_version = reader.header.position.offset;
         kv->snapshot_bytes = (uint64_t)reader.header.bytes;

@@ -41,7 +41,7 @@ static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
 
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view)
 {
-    struct kv_txn_write *buffered = NULL;
+    struct kv_txn_write *buffered = nullptr;
     ASSERT(view->value.count == sizeof(void *));
     memcpy(&buffered, view->value.data, view->value.count);
     return buffered;
@@ -53,12 +53,12 @@ static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes valu
 {
     size_t bytes = sizeof(struct kv_txn_write) + value.count;
     if (!charge(txn, bytes)) {
-        return NULL;
+        return nullptr;
     }
     struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, alignof(struct kv_txn_write));
     if (!buffered) {
         (void)err_set(kv_txn_reterr(txn), PYR_ERR_NO_MEMORY, "out of memory in a transaction");
-        return NULL;
+        return nullptr;
     }
     buffered->bytes = value.count;
     if (value.data) {
@@ -69,9 +69,9 @@ static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes valu
 
 void *kv_txn_alloc(struct pyr_kv_txn *txn, size_t bytes)
 {
-    struct kv_txn_write *block = copy_value(txn, (struct bytes){NULL, bytes});
+    struct kv_txn_write *block = copy_value(txn, (struct bytes){nullptr, bytes});
     if (!block) {
-        return NULL;
+        return nullptr;
     }
     block->next = txn->kept;
     txn->kept = block;
@@ -93,7 +93,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                               struct pyr_kv_txn **ret_txn,
                               struct pyr_error *reterr)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     /* A read-only commit validates nothing, so the snapshot must not be a stale replica's. */
     TRY(kv_reader_open_current(kv, &reader, reterr));
     struct io *io = kv_io(kv);
@@ -124,7 +124,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
 
 void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
 {
-    if (!txn || kv_check_fork(txn->kv, NULL) != PYR_OK) {
+    if (!txn || kv_check_fork(txn->kv, nullptr) != PYR_OK) {
         return;
     }
     struct io *io = kv_io(txn->kv);
@@ -153,7 +153,7 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *wr
         writes[count++] = (struct pyr_kv_write){
             .key = view.key.data,
             .key_bytes = view.key.count,
-            .value = buffered->is_deletion ? NULL : buffered->value,
+            .value = buffered->is_deletion ? nullptr : buffered->value,
             .value_bytes = buffered->bytes,
             .ttl_ms = buffered->ttl_ms,
         };
@@ -178,7 +178,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
         .reads = &reads,
         .count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0};
     struct pyr_kv_write *writes =
-        call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : NULL;
+        call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : nullptr;
     if (writes) {
         collect_writes(txn, writes);
         call.writes = writes;
@@ -211,13 +211,13 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
 {
     enum pyr_err err = PYR_ERR_CONDITION;
     for (int attempt = 0; attempt < KV_TXN_TRIES_MAX && err == PYR_ERR_CONDITION; attempt++) {
-        struct pyr_kv_txn *txn = NULL;
+        struct pyr_kv_txn *txn = nullptr;
         err = pyr_kv_txn_begin(kv, &txn, reterr);
         if (!txn) {
             return err;
         }
         /* The body may have aborted because a read had a conflict, so retry then too. */
-        err = txn_end(txn, body(txn, arg), NULL, reterr);
+        err = txn_end(txn, body(txn, arg), nullptr, reterr);
     }
     return err;
 }
@@ -298,7 +298,7 @@ bool pyr_kv_txn_get_ttl(struct pyr_kv_txn *txn,
     }
     if (ret_ttl_ms && buffered->ttl_ms != PYR_KV_KEEP_TTL) {
         *ret_ttl_ms = buffered->ttl_ms;
-    } else if (ret_ttl_ms && !get_from_table(txn, wanted, NULL, ret_ttl_ms)) {
+    } else if (ret_ttl_ms && !get_from_table(txn, wanted, nullptr, ret_ttl_ms)) {
         *ret_ttl_ms = 0;
     }
     return true;
@@ -309,7 +309,7 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                     size_t key_bytes,
                     struct pyr_kv_entry *ret_entry)
 {
-    return pyr_kv_txn_get_ttl(txn, key, key_bytes, ret_entry, NULL);
+    return pyr_kv_txn_get_ttl(txn, key, key_bytes, ret_entry, nullptr);
 }
 
 static void buffer_write(struct pyr_kv_txn *txn,
@@ -324,7 +324,7 @@ static void buffer_write(struct pyr_kv_txn *txn,
     }
     struct kv_view view;
     struct kv_txn_write *older =
-        kv_map_get(&txn->writes, key, &view) ? kv_txn_write_of(&view) : NULL;
+        kv_map_get(&txn->writes, key, &view) ? kv_txn_write_of(&view) : nullptr;
     buffered->is_deletion = is_deletion;
     buffered->ttl_ms = older && ttl_ms == PYR_KV_KEEP_TTL ? older->ttl_ms : ttl_ms;
     struct bytes pointer = {(const uint8_t *)&buffered, sizeof(void *)};
@@ -372,5 +372,5 @@ void pyr_kv_txn_put_ttl(struct pyr_kv_txn *txn,
 
 void pyr_kv_txn_delete(struct pyr_kv_txn *txn, const void *key, size_t key_bytes)
 {
-    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){NULL, 0}, true, 0);
+    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){nullptr, 0}, true, 0);
 }

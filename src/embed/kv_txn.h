@@ -81,7 +81,7 @@ void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads);
 /** Return the `reterr` for an error that fails @txn: NULL if an earlier error is recorded. */
 static inline struct pyr_error *kv_txn_reterr(struct pyr_kv_txn *txn)
 {
-    return txn->failed.code == PYR_OK ? &txn->failed : NULL;
+    return txn->failed.code == PYR_OK ? &txn->failed : nullptr;
 }
 
 /** Return whether @txn may read from @partition. If not, @txn has failed. */

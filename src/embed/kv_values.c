@@ -136,7 +136,7 @@ static uint8_t *add_buffer(struct pyr_kv *kv,
     struct kv_loaded *loaded =
         io_alloc_raw(kv->engine.io, sizeof *loaded + bytes, alignof(struct kv_loaded));
     if (!loaded) {
-        return NULL;
+        return nullptr;
     }
     loaded->next = *list;
     *list = loaded;

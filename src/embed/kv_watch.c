@@ -190,7 +190,7 @@ static void descriptor_reset(struct pyr_kv_watch *watch, int64_t delay_ms)
 
 void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 {
-    if (!watch || kv_check_fork(watch->kv, NULL) != PYR_OK) {
+    if (!watch || kv_check_fork(watch->kv, nullptr) != PYR_OK) {
         return;
     }
     if (watch->notifier.is_open) {

@@ -22,7 +22,7 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
     for (size_t index = 0; index < reads->range_count; index++) {
         const struct wire_table_seen_range *seen = &reads->ranges[index];
         const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
-                                            seen->version_end, NULL};
+                                            seen->version_end, nullptr};
         TRY(kv_engine_check_range(engine, &range, reterr));
     }
     return PYR_OK;
@@ -67,7 +67,7 @@ static bool sweep(struct pyr_kv *kv, int64_t group_count)
 {
     struct pyr_receipt receipt;
     return kv_engine_begin_sweep(&kv->engine, group_count) &&
-           append_staged(kv, &receipt, NULL) == PYR_OK;
+           append_staged(kv, &receipt, nullptr) == PYR_OK;
 }
 
 /* Prefetch the hash bucket of change number @index, if there is one. Without this, the cache miss
@@ -76,7 +76,7 @@ static inline void prefetch_key(const struct pyr_kv *kv,
                                 const struct kv_write_call *call,
                                 size_t index)
 {
-    const struct pyr_kv_write *write = index < call->count ? &call->writes[index] : NULL;
+    const struct pyr_kv_write *write = index < call->count ? &call->writes[index] : nullptr;
     if (write && write->key && write->key_bytes <= KV_KEY_BYTES_MAX) {
         kv_table_prefetch(kv->table, (struct bytes){write->key, write->key_bytes});
     }
@@ -163,7 +163,7 @@ static bool reclaim_memory(struct pyr_kv *kv)
     }
     int64_t offset_end = kv->offset_end;
     kv_unlock(kv);
-    return has_deleted && wait_and_publish(kv, offset_end, NULL) == PYR_OK;
+    return has_deleted && wait_and_publish(kv, offset_end, nullptr) == PYR_OK;
 }
 
 int64_t kv_delete_expired(struct pyr_kv *kv)
@@ -186,12 +186,12 @@ bool kv_continue_expiry_pass(struct pyr_kv *kv)
         kv_lock(kv);
         kv_engine_prune(&kv->engine);
         bool has_failed = kv_engine_begin_expiry(&kv->engine, KV_SWEEP_GROUPS_IDLE) &&
-                          append_staged(kv, &receipt, NULL) != PYR_OK;
+                          append_staged(kv, &receipt, nullptr) != PYR_OK;
         is_in_pass = !has_failed && kv_table_is_in_expiry_pass(kv->table);
         offset_end = kv->offset_end;
         kv_unlock(kv);
     }
-    return wait_and_publish(kv, offset_end, NULL) == PYR_OK && is_in_pass;
+    return wait_and_publish(kv, offset_end, nullptr) == PYR_OK && is_in_pass;
 }
 
 static enum pyr_err write_once(struct pyr_kv *kv,
@@ -233,7 +233,7 @@ static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
         return false;
     }
     (*waits)++;
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, nullptr);
     return true;
 }
 
@@ -317,7 +317,7 @@ enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                                        .key_bytes = key_bytes,
                                        .value = value || value_bytes > 0 ? value : "",
                                        .value_bytes = value_bytes};
-    return pyr_kv_write(kv, &write, 1, NULL, reterr);
+    return pyr_kv_write(kv, &write, 1, nullptr, reterr);
 }
 
 enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
@@ -328,7 +328,7 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
     const struct pyr_kv_write write = {.key = key,
                                        .key_bytes = key_bytes,
                                        .condition = PYR_KV_IF_PRESENT};
-    enum pyr_err err = pyr_kv_write(kv, &write, 1, NULL, reterr);
+    enum pyr_err err = pyr_kv_write(kv, &write, 1, nullptr, reterr);
     return err == PYR_ERR_CONDITION ? err_recode(reterr, PYR_ERR_NOT_FOUND) : err;
 }
 
@@ -340,7 +340,7 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                         struct pyr_error *reterr)
 {
     const struct pyr_kv_write write = {.key = key, .key_bytes = key_bytes};
-    return pyr_kv_increment(kv, &write, amount, ret_sum, NULL, reterr);
+    return pyr_kv_increment(kv, &write, amount, ret_sum, nullptr, reterr);
 }
 
 enum pyr_err pyr_kv_increment(struct pyr_kv *kv,

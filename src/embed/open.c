@@ -180,7 +180,7 @@ static void *housekeeper_main(void *ctx)
         store->housekeeper_until_ns = 0;
     }
     store_unlock(store);
-    return NULL;
+    return nullptr;
 }
 
 static void housekeeper_stop(struct pyr_store *store)
@@ -191,7 +191,7 @@ static void housekeeper_stop(struct pyr_store *store)
     ASSERT(error == 0);
     store_unlock(store);
     io_loop_wake(store->loop);
-    error = pthread_join(store->housekeeper, NULL);
+    error = pthread_join(store->housekeeper, nullptr);
     ASSERT(error == 0);
 }
 
@@ -284,7 +284,7 @@ enum pyr_err pyr_store_open(const char *path,
 
 void pyr_store_close(struct pyr_store *store)
 {
-    if (!store || store_check_fork(store, NULL) != PYR_OK) {
+    if (!store || store_check_fork(store, nullptr) != PYR_OK) {
         return; /* A forked child must not touch its parent's store. */
     }
     ASSERT(store->log_count == 0);
@@ -349,7 +349,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     log->store = store;
     log->number = partition;
     log->options = *effective;
-    log->options.store = NULL;
+    log->options.store = nullptr;
     log->loan_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     enum pyr_err err = PYR_OK;
     if (effective->compression != PYR_COMPRESSION_NONE) {
@@ -388,10 +388,10 @@ enum pyr_err pyr_log_open(const char *path,
                           struct pyr_log **ret_log,
                           struct pyr_error *reterr)
 {
-    struct pyr_store *store = NULL;
-    TRY(pyr_store_open(path, options ? options->store : NULL, &store, reterr));
+    struct pyr_store *store = nullptr;
+    TRY(pyr_store_open(path, options ? options->store : nullptr, &store, reterr));
     ASSERT(store);
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     enum pyr_err err = pyr_store_log(store, "log", 0, options, &log, reterr);
     if (err != PYR_OK) {
         pyr_store_close(store);
@@ -407,19 +407,19 @@ enum pyr_err pyr_log_open(const char *path,
 static enum pyr_err sync_before_close(struct pyr_log *log)
 {
     uint64_t deadline_ns = io_now_mono_ns(log->store->io) + CLOSE_FULL_NS;
-    enum pyr_err err = pyr_log_sync(log, NULL);
+    enum pyr_err err = pyr_log_sync(log, nullptr);
     while (err == PYR_ERR_DISK_FULL && io_now_mono_ns(log->store->io) < deadline_ns) {
         store_lock(log->store);
         store_wait_for_space(log->store, log->partition->shard);
         store_unlock(log->store);
-        err = pyr_log_sync(log, NULL);
+        err = pyr_log_sync(log, nullptr);
     }
     return err;
 }
 
 void pyr_log_close(struct pyr_log *log)
 {
-    if (!log || store_check_fork(log->store, NULL) != PYR_OK) {
+    if (!log || store_check_fork(log->store, nullptr) != PYR_OK) {
         return;
     }
     struct pyr_store *store = log->store;

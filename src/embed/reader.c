@@ -69,7 +69,7 @@ void log_flush_for_readers(struct pyr_log *log)
     /* Only this batch matters. While the lock is released, another thread may seal it and open the
      * next one. */
     int64_t batch_offset = partition->offset_end;
-    while (partition->offset_end == batch_offset && log_seal(log, NULL) == PYR_ERR_BUSY &&
+    while (partition->offset_end == batch_offset && log_seal(log, nullptr) == PYR_ERR_BUSY &&
            !log_is_blocked_on_disk_full(log)) {
         store_wait_for_space(log->store, partition->shard);
     }
@@ -87,7 +87,7 @@ static void run_release(struct pyr_reader *reader)
         store_unlock(reader->log->store);
     }
     log_reader_release(&reader->segments);
-    reader->run = (struct bytes){NULL, 0};
+    reader->run = (struct bytes){nullptr, 0};
     reader->run_position = 0;
     reader->is_in_batch = false;
 }
@@ -232,7 +232,7 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     struct bytes rest = bytes_after(reader->run, reader->run_position);
     struct batch_header header;
     TRY(batch_header_read(rest, &header, reterr));
-    struct bytes records = {NULL, 0};
+    struct bytes records = {nullptr, 0};
     TRY_WRAP(batch_decompress(reader, rest, &header, &records, reterr), reterr,
              "log '%s', batch at offset %" PRId64, reader->log->partition->name,
              header.base_offset);
@@ -362,7 +362,7 @@ void log_reader_require_tombstones(struct pyr_reader *reader)
 
 void pyr_reader_close(struct pyr_reader *reader)
 {
-    if (!reader || store_check_fork(reader->log->store, NULL) != PYR_OK) {
+    if (!reader || store_check_fork(reader->log->store, nullptr) != PYR_OK) {
         return;
     }
     run_release(reader);
@@ -376,7 +376,8 @@ static bool run_contains(const struct pyr_reader *reader, int64_t offset)
 {
     struct batch_header header;
     return reader->run.count > 0 && offset < reader->run_next &&
-           batch_header_read(reader->run, &header, NULL) == PYR_OK && offset >= header.base_offset;
+           batch_header_read(reader->run, &header, nullptr) == PYR_OK &&
+           offset >= header.base_offset;
 }
 
 enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct pyr_error *reterr)
@@ -404,7 +405,7 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
 
 struct pyr_position pyr_reader_position(const struct pyr_reader *reader)
 {
-    if (store_check_fork(reader->log->store, NULL) != PYR_OK) {
+    if (store_check_fork(reader->log->store, nullptr) != PYR_OK) {
         return (struct pyr_position){.segment = 0, .offset = reader->offset};
     }
     store_lock(reader->log->store);

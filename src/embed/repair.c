@@ -83,7 +83,7 @@ enum pyr_err log_restore_gap(struct pyr_log *log, int64_t offset, struct pyr_err
 {
     struct loss_scan scan;
 
-    if (scan_segment(log, offset, offset + 1, &scan, NULL) != PYR_OK) {
+    if (scan_segment(log, offset, offset + 1, &scan, nullptr) != PYR_OK) {
         return PYR_ERR_CORRUPT;
     }
     if (scan.found.record_count == 0) {
@@ -125,7 +125,7 @@ static enum pyr_err copy_range(struct repair *repair,
                                struct pyr_error *reterr)
 {
     struct pyr_log_stat stat;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
 
     pyr_log_stat(repair->backup, &stat);
     int64_t first = MAX(range.first.value, stat.offset_first);
@@ -135,7 +135,7 @@ static enum pyr_err copy_range(struct repair *repair,
     }
     enum pyr_err err = pyr_reader_open(repair->backup, first, &reader, reterr);
     while (err == PYR_OK && pyr_reader_position(reader).offset < end) {
-        const void *data = NULL;
+        const void *data = nullptr;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         if (err == PYR_OK) {
@@ -191,7 +191,7 @@ static enum pyr_err run_drop(struct pyr_log *log,
     while (err == PYR_OK && !drop->is_done && partition->offset_start < end) {
         err = let_shard_work(log, reterr);
     }
-    loss_request_drop(partition, NULL);
+    loss_request_drop(partition, nullptr);
     TRY(err);
     return drop->error.code == PYR_OK
                ? PYR_OK

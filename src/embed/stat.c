@@ -35,7 +35,7 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
 
 void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
 {
-    if (store_check_fork(store, NULL) != PYR_OK) {
+    if (store_check_fork(store, nullptr) != PYR_OK) {
         /* In a forked child, the lock may be held forever. */
         *ret_stat = (struct pyr_store_stat){0};
         return;
@@ -106,7 +106,7 @@ enum pyr_err pyr_store_write_slow_log(struct pyr_store *store, FILE *out, struct
 
 void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
 {
-    if (store_check_fork(log->store, NULL) != PYR_OK) {
+    if (store_check_fork(log->store, nullptr) != PYR_OK) {
         /* In a forked child, the lock may be held forever. */
         *ret_stat = (struct pyr_log_stat){.has_failed = true};
         return;
@@ -125,7 +125,7 @@ void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
         .bytes = segment_log_bytes(partition->segments),
         .cache_bytes = partition->cached.bytes,
         .appends_waiting = partition->appends_waited,
-        .has_failed = shard_health(partition->shard, NULL) != PYR_OK,
+        .has_failed = shard_health(partition->shard, nullptr) != PYR_OK,
         .scrub_passes = partition->scrub.passes,
         .scrub_bytes = partition->scrub.bytes,
         .scrub_corruptions = partition->scrub.damages,
@@ -141,7 +141,7 @@ void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
 
 static bool sleep_in_caller(void *, uint32_t ms)
 {
-    (void)poll(NULL, 0, (int)ms); /* A signal may end the wait early, which does no harm. */
+    (void)poll(nullptr, 0, (int)ms); /* A signal may end the wait early, which does no harm. */
     return true;
 }
 

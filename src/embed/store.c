@@ -88,12 +88,12 @@ static struct waiter *waiter_complete(struct waiter *waiter,
  * `next`, for the caller to wake after releasing the lock. The others see is_done on their own. */
 static struct waiter *waiters_complete_ready(struct pyr_store *store)
 {
-    struct waiter *to_wake = NULL;
+    struct waiter *to_wake = nullptr;
     LIST_FOREACH (node, &store->waiters) {
         struct waiter *waiter = container_of(node, struct waiter, link);
         bool is_disk_full = waiter_hit_disk_full(waiter);
         bool is_ready = waiter_is_ready(waiter);
-        enum pyr_err health = shard_health(waiter->shard, NULL);
+        enum pyr_err health = shard_health(waiter->shard, nullptr);
         if (is_ready || is_disk_full || health != PYR_OK) {
             enum pyr_err reason = health != PYR_OK ? health : PYR_ERR_DISK_FULL;
             to_wake = waiter_complete(waiter, is_ready ? PYR_OK : reason, to_wake);

@@ -17,7 +17,7 @@ static void record_if_slow(const struct waiter *waiter, uint64_t start_ns, enum 
         return;
     }
     struct trace trace = {.operation = waiter->kind == WAITER_DURABLE ? "sync" : "append",
-                          .error = err == PYR_OK ? NULL : err_name(err),
+                          .error = err == PYR_OK ? nullptr : err_name(err),
                           .timer = {.start_ns = start_ns, .stage = TRACE_WAL_WRITE}};
     store_lock(store);
     const struct partition *partition = waiter->log->partition;

@@ -57,13 +57,13 @@ struct group *group_create(struct coordinator *coordinator,
         io_alloc(coordinator->io, sizeof *group + name.count, alignof(struct group));
     ASSERT(!group_find(coordinator, name));
     if (!group) {
-        return NULL;
+        return nullptr;
     }
     const struct group_entry slot = {group};
     struct bytes value = {(const uint8_t *)&slot, sizeof slot};
-    if (kv_map_put(&coordinator->names, name, value, 0, NULL) != PYR_OK) {
+    if (kv_map_put(&coordinator->names, name, value, 0, nullptr) != PYR_OK) {
         io_free(coordinator->io, group);
-        return NULL;
+        return nullptr;
     }
     group->coordinator = coordinator;
     group->owner = owner;
@@ -83,8 +83,8 @@ void group_destroy(struct group *group)
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         /* Detach the pending requests without completing them; the caller owns them. */
-        member->joining = NULL;
-        member->syncing = NULL;
+        member->joining = nullptr;
+        member->syncing = nullptr;
         group_member_remove(member, GROUP_UNKNOWN_MEMBER);
     }
     LIST_FOREACH (node, &group->reserved_ids) {
@@ -155,14 +155,14 @@ static struct group_member *member_find(const struct group *group, struct bytes 
             return member;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the static member with the id @instance, or NULL. */
 static struct group_member *instance_find(const struct group *group, struct bytes instance)
 {
     if (instance.count == 0) {
-        return NULL;
+        return nullptr;
     }
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
@@ -170,7 +170,7 @@ static struct group_member *instance_find(const struct group *group, struct byte
             return member;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Find the member of @group that has the member id of @caller and, if one is given, its instance
@@ -250,7 +250,7 @@ static enum group_result admit_join(struct group *group,
                                     const struct group_member *member)
 {
     struct bytes type = {group->type, group->type_bytes};
-    bool is_alone = group->member_count == (member != NULL);
+    bool is_alone = group->member_count == (member != nullptr);
     bool is_common = false;
     for (uint32_t index = 0; index < request->protocol_count && !is_common; index++) {
         is_common = protocol_is_supported(group, request->protocols[index].name, member);
@@ -372,7 +372,7 @@ bool coordinator_join(struct coordinator *coordinator,
     if (group && group->is_saving) {
         return false;
     }
-    struct group_member *member = NULL;
+    struct group_member *member = nullptr;
     wait->result = member_identify(group, caller, &member);
     struct reserved_id *reserved = group_find_reserved_id(group, caller->member);
     bool is_unused_id = request->is_new ? !group || !member_find(group, caller->member)
@@ -441,7 +441,7 @@ bool coordinator_sync(struct coordinator *coordinator,
                       struct group_wait *wait)
 {
     struct group *group = group_find(coordinator, caller->group);
-    struct group_member *member = NULL;
+    struct group_member *member = nullptr;
     if (group && group->is_saving) {
         return false;
     }
@@ -479,7 +479,7 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
                            struct group_wait *wait)
 {
     const struct group *group = group_find(coordinator, caller->group);
-    struct group_member *member = NULL;
+    struct group_member *member = nullptr;
     if (group && group->is_saving) {
         return false;
     }
@@ -507,7 +507,7 @@ bool coordinator_leave(struct coordinator *coordinator,
     }
     struct reserved_id *reserved = group_find_reserved_id(group, caller->member);
     struct group_member *member =
-        caller->member.count == 0 ? instance_find(group, caller->instance) : NULL;
+        caller->member.count == 0 ? instance_find(group, caller->instance) : nullptr;
     wait->result = member || reserved ? GROUP_OK : member_identify(group, caller, &member);
     if (reserved) {
         group_release_id(group, reserved);
@@ -542,7 +542,7 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
                                  struct group_wait *wait)
 {
     const struct group *group = group_find(coordinator, caller->group);
-    struct group_member *member = NULL;
+    struct group_member *member = nullptr;
     if (group && group->is_saving) {
         return false;
     }
@@ -579,8 +579,8 @@ void coordinator_cancel_wait(struct coordinator *coordinator,
     ASSERT(member->group->coordinator == coordinator);
     struct group_wait **slot = member->joining == wait ? &member->joining : &member->syncing;
     ASSERT(*slot == wait);
-    *slot = NULL;
-    wait->member = NULL;
+    *slot = nullptr;
+    wait->member = nullptr;
     group_member_touch(member, now_ns);
 }
 
@@ -622,7 +622,7 @@ struct group *coordinator_next_unsaved(struct coordinator *coordinator)
 {
     struct list_node *node = list_first(&coordinator->unsaved);
     if (!node) {
-        return NULL;
+        return nullptr;
     }
     list_remove(node);
     struct group *group = container_of(node, struct group, unsaved);
@@ -715,7 +715,7 @@ bool group_member_find(const struct group *group,
     if (member) {
         *ret_member = group_member_describe(member);
     }
-    return member != NULL;
+    return member != nullptr;
 }
 
 uint32_t coordinator_group_count(const struct coordinator *coordinator)

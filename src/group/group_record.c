@@ -203,7 +203,7 @@ enum pyr_err group_record_head(struct bytes record,
 size_t group_record_loaded_bytes(struct bytes name, struct bytes record)
 {
     struct group_record_head head = {0};
-    enum pyr_err err = group_record_head(record, &head, NULL);
+    enum pyr_err err = group_record_head(record, &head, nullptr);
     ASSERT(err == PYR_OK);
 
     if (head.members == 0) { /* An empty group is not loaded. */

@@ -86,7 +86,7 @@ size_t member_record_put(const struct member_record *record, uint8_t *data)
         put_le64(data + AT_METADATA_END, (uint64_t)record->metadata_end);
     }
     return MEMBER_RECORD_HEAD_BYTES +
-           member_names_put(texts, text_count, data ? data + MEMBER_RECORD_HEAD_BYTES : NULL);
+           member_names_put(texts, text_count, data ? data + MEMBER_RECORD_HEAD_BYTES : nullptr);
 }
 
 static int compare_partitions(const void *left, const void *right)
@@ -189,14 +189,14 @@ struct bytes member_set_sort(struct member_partition *partitions, size_t count)
 const struct member_partition *member_set_find(struct bytes set,
                                                const struct member_partition *partition)
 {
-    return set.count == 0 ? NULL
+    return set.count == 0 ? nullptr
                           : bsearch(partition, set.data, member_set_count(set), sizeof *partition,
                                     compare_partitions);
 }
 
 const struct member_partition *member_set_find_topic(struct bytes set, const struct topic_id *topic)
 {
-    return set.count == 0 ? NULL
+    return set.count == 0 ? nullptr
                           : bsearch(topic, set.data, member_set_count(set),
                                     sizeof(struct member_partition), compare_recorded_topics);
 }

@@ -23,8 +23,8 @@ void group_wait_complete(struct group_wait **wait, enum group_result result)
         ASSERT((*wait)->result == GROUP_PENDING);
         (*wait)->member->group->coordinator->has_completions = true;
         (*wait)->result = result;
-        (*wait)->member = NULL;
-        *wait = NULL;
+        (*wait)->member = nullptr;
+        *wait = nullptr;
     }
 }
 
@@ -371,7 +371,7 @@ bool group_member_update(struct group_member *member, const struct group_join_re
 bool group_member_set_assignment(struct group_member *member, struct bytes assignment)
 {
     struct io *io = member->group->coordinator->io;
-    uint8_t *assignment_copy = NULL;
+    uint8_t *assignment_copy = nullptr;
     if (assignment.count > 0) {
         assignment_copy = io_alloc(io, assignment.count, 1);
         if (!assignment_copy) {
@@ -392,12 +392,12 @@ struct group_member *group_member_add(struct group *group, const struct group_jo
     struct group_member *member = io_alloc(io, sizeof *member, alignof(struct group_member));
     ASSERT(group->member_count < GROUP_MEMBERS_MAX);
     if (!member) {
-        return NULL;
+        return nullptr;
     }
     member->group = group;
     if (!group_member_update(member, request)) {
         io_free(io, member);
-        return NULL;
+        return nullptr;
     }
     list_push_back(&group->members, &member->node);
     group->member_count++;
@@ -415,7 +415,7 @@ void group_member_remove(struct group_member *member, enum group_result result)
     list_remove(&member->node);
     group->member_count--;
     if (group->leader == member) {
-        group->leader = NULL;
+        group->leader = nullptr;
     }
     io_free(io, member->join_data);
     io_free(io, member->assignment_data);
@@ -452,7 +452,7 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
 struct reserved_id *group_find_reserved_id(const struct group *group, struct bytes id)
 {
     if (!group) {
-        return NULL;
+        return nullptr;
     }
     LIST_FOREACH (node, &group->reserved_ids) {
         struct reserved_id *reserved = container_of(node, struct reserved_id, node);
@@ -460,7 +460,7 @@ struct reserved_id *group_find_reserved_id(const struct group *group, struct byt
             return reserved;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void group_release_id(struct group *group, struct reserved_id *reserved)

@@ -25,7 +25,7 @@ struct membership_member *membership_member(const struct membership *group,
             return member;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 size_t membership_member_bytes(const struct membership *group,
@@ -33,7 +33,7 @@ size_t membership_member_bytes(const struct membership *group,
                                const struct member_record *record)
 {
     /* The constant also exceeds the framing of the record. */
-    return MEMBER_LOADED_BYTES + group->name.count + id.count + member_record_put(record, NULL);
+    return MEMBER_LOADED_BYTES + group->name.count + id.count + member_record_put(record, nullptr);
 }
 
 void membership_mark_dirty(struct membership *group)
@@ -48,7 +48,7 @@ bool membership_update(struct membership *group,
                        struct membership_member *member,
                        const struct member_record *record)
 {
-    size_t bytes = member_record_put(record, NULL);
+    size_t bytes = member_record_put(record, nullptr);
     uint8_t *data = io_alloc_raw(group->all->io, bytes, 1);
     if (!data) {
         return false;
@@ -61,7 +61,7 @@ bool membership_update(struct membership *group,
     group->bytes = group->bytes + bytes - member->value.count;
     io_free(group->all->io, bytes_unconst(member->value.data));
     member->value = value;
-    enum pyr_err err = member_record_get(value, &member->record, NULL);
+    enum pyr_err err = member_record_get(value, &member->record, nullptr);
     ASSERT(err == PYR_OK);
     return true;
 }
@@ -74,7 +74,7 @@ struct membership_member *membership_add(struct membership *group,
         io_alloc(group->all->io, sizeof *member + id.count, alignof(struct membership_member));
     if (!member || !membership_update(group, member, record)) {
         io_free(group->all->io, member);
-        return NULL;
+        return nullptr;
     }
     member->id = (struct bytes){memcpy(member + 1, id.data, id.count), id.count};
     member->resolved_end = -1;
@@ -333,7 +333,7 @@ static bool load_members(struct membership *group,
         membership_touch(group, member, session_ms, now_ns);
     }
     size_t bytes = group->bytes;
-    enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);
+    enum group_result result = target_measure(group, nullptr, (struct bytes){0}, &bytes);
     group->reserved_bytes = group->member_count > 0 ? bytes : 0;
     membership_note_stored(group);
     membership_appended(group, 0);
@@ -355,9 +355,9 @@ struct membership *membership_load(struct memberships *all,
 
     if (!group ||
         kv_map_put(&all->names, name, (struct bytes){(const uint8_t *)&entry, sizeof entry}, 0,
-                   NULL) != PYR_OK) {
+                   nullptr) != PYR_OK) {
         io_free(all->io, group);
-        return NULL;
+        return nullptr;
     }
     *group = (struct membership){.all = all,
                                  .name = {memcpy(group + 1, name.data, name.count), name.count},
@@ -374,7 +374,7 @@ struct membership *membership_load(struct memberships *all,
     membership_mark_dirty(group);
     if (!load_members(group, offsets, session_ms, now_ns)) {
         membership_unload(group);
-        return NULL;
+        return nullptr;
     }
     return group;
 }
@@ -460,18 +460,18 @@ static enum pyr_err add_records(const struct membership *group,
     /* The tombstones come first, because a removed member may have joined again. */
     LIST_FOREACH (node, &group->removed) {
         const struct membership_member *member = container_of(node, struct membership_member, node);
-        TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, NULL));
+        TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, nullptr));
     }
     LIST_FOREACH (node, &group->members) {
         const struct membership_member *member = container_of(node, struct membership_member, node);
         if (group->is_downgrading) {
-            TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, NULL));
+            TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, nullptr));
         } else if (member->is_dirty) {
-            TRY(offsets_add_member(builder, &commit, member->id, member->value, NULL));
+            TRY(offsets_add_member(builder, &commit, member->id, member->value, nullptr));
         }
     }
-    return group->is_downgrading ? offsets_add_group(builder, &commit, classic_record, NULL)
-                                 : offsets_add_head(builder, &commit, &head, NULL);
+    return group->is_downgrading ? offsets_add_group(builder, &commit, classic_record, nullptr)
+                                 : offsets_add_head(builder, &commit, &head, nullptr);
 }
 
 struct bytes_mut membership_build_batch(const struct membership *group,

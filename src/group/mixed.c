@@ -174,7 +174,7 @@ bool mixed_adopt(struct membership *group,
         member_start_rebalance(member, now_ns);
         membership_touch(group, member, 0, now_ns);
     }
-    return member != NULL;
+    return member != nullptr;
 }
 
 /* Return whether the adopted members have been assigned as many partitions as their topics have. */
@@ -202,7 +202,7 @@ enum group_result mixed_finish_upgrade(struct membership *group,
                                        uint64_t account)
 {
     size_t bytes = 0;
-    enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);
+    enum group_result result = target_measure(group, nullptr, (struct bytes){0}, &bytes);
 
     if (result != GROUP_OK) {
         return result;
@@ -228,7 +228,7 @@ struct group_view mixed_classic_view(const struct membership *group)
     struct group_view view = membership_view(group);
     bool is_stable = view.state == GROUP_STATE_STABLE;
 
-    (void)mixed_find_common_protocol(group, NULL, leader->record.protocols, &view.protocol);
+    (void)mixed_find_common_protocol(group, nullptr, leader->record.protocols, &view.protocol);
     LIST_FOREACH (node, &group->members) { /* Each member has been told its first protocol. */
         const struct membership_member *member = container_of(node, struct membership_member, node);
         is_stable &= bytes_equal(protocol_first(member->record.protocols).name, view.protocol);

@@ -33,7 +33,7 @@ static_assert((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can b
 
 bool offsets_is_group_name(struct bytes name)
 {
-    return group_name_check(name, NULL) == PYR_OK;
+    return group_name_check(name, nullptr) == PYR_OK;
 }
 
 /* Validate a membership record. */
@@ -433,7 +433,7 @@ static enum pyr_err apply_batch(struct offsets *offsets,
         name_owner(offsets, &record);
     }
     enum pyr_err end_err =
-        kv_replay_end(&replay, &offsets->offset_end, err == PYR_OK ? reterr : NULL);
+        kv_replay_end(&replay, &offsets->offset_end, err == PYR_OK ? reterr : nullptr);
     struct marker marker;
     if (end_err == PYR_OK && is_new && marker_read(batch, header, &marker)) {
         err = apply_marker(offsets, &marker, header->base_offset, reterr);
@@ -515,7 +515,7 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire
     if (!offsets_is_group_name(group)) {
         return false;
     }
-    struct row_key prefix = offsets_row_key(group, NULL);
+    struct row_key prefix = offsets_row_key(group, nullptr);
     struct row_key key = row->partition < 0 ? prefix : offsets_row_key(group, row);
     struct kv_view entry;
     if (!kv_map_after(&offsets->rows, row_key_bytes(&key), &entry) ||
@@ -606,7 +606,7 @@ struct group_record_head offsets_group_head(const struct offsets *offsets, struc
     struct bytes record;
     struct group_record_head head = {0};
     if (offsets_members(offsets, group, &record)) {
-        enum pyr_err err = group_record_head(record, &head, NULL);
+        enum pyr_err err = group_record_head(record, &head, nullptr);
         ASSERT(err == PYR_OK); /* The record was validated when it was applied. */
     }
     return head;
@@ -630,7 +630,7 @@ bool offsets_member_next(const struct offsets *offsets,
         return false;
     }
     *id = bytes_after(entry.key, prefix.count);
-    return member_record_get(entry.value, ret_record, NULL) == PYR_OK;
+    return member_record_get(entry.value, ret_record, nullptr) == PYR_OK;
 }
 
 bool offsets_row_value(const struct offsets *offsets,

@@ -225,7 +225,7 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
         err = builder_add(&builder, &record, reterr);
     }
     struct row_key prefix =
-        offsets_is_group_name(group) ? offsets_row_key(group, NULL) : (struct row_key){0};
+        offsets_is_group_name(group) ? offsets_row_key(group, nullptr) : (struct row_key){0};
     struct pending_offset pending = {.producer_id = -1, .key = row_key_bytes(&prefix)};
     while (err == PYR_OK && prefix.count > 0 &&
            pending_offsets_next(&offsets->pending, row_key_bytes(&prefix), &pending)) {

@@ -81,7 +81,7 @@ void pending_offsets_remove(struct pending_offsets *pending, const struct pendin
         return;
     }
     enum pyr_err err =
-        kv_map_put(&pending->by_producer, keys.producer, (struct bytes){0}, count, NULL);
+        kv_map_put(&pending->by_producer, keys.producer, (struct bytes){0}, count, nullptr);
     ASSERT(err == PYR_OK); /* The value keeps its size. */
 }
 

@@ -100,7 +100,7 @@ struct bytes group_elect_protocol(const struct group *group)
     struct bytes rest = first->protocols;
     struct wire_group_protocol protocol;
     while (name_count < GROUP_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
-        if (protocol_is_supported(group, protocol.name, NULL)) {
+        if (protocol_is_supported(group, protocol.name, nullptr)) {
             names[name_count++] = protocol.name;
         }
     }

@@ -14,7 +14,7 @@ static uint32_t count_owned(struct bytes owned, struct bytes set)
     uint32_t count = 0;
 
     for (uint32_t index = 0; index < member_set_count(owned); index++) {
-        count += member_set_find(set, member_set_at(owned, index)) != NULL;
+        count += member_set_find(set, member_set_at(owned, index)) != nullptr;
     }
     return count;
 }
@@ -155,7 +155,7 @@ static struct membership_member *store_member(struct membership *group,
                                               const struct member_record *record)
 {
     if (member && bytes_equal(member->id, id)) {
-        return membership_update(group, member, record) ? member : NULL;
+        return membership_update(group, member, record) ? member : nullptr;
     }
     struct membership_member *added = membership_add(group, id, record);
     if (added && member) {
@@ -193,7 +193,7 @@ enum group_result membership_subscribe(struct membership *group,
                                        const struct member_request *request)
 {
     struct member_record record = membership_merge(*member, request);
-    const struct member_record *old = *member ? &(*member)->record : NULL;
+    const struct member_record *old = *member ? &(*member)->record : nullptr;
     bool is_changed = changes_subscription(old, &record);
     bool has_new_topics = old && !bytes_equal(old->topics, record.topics);
     bool has_new_partitions = finds_new_partitions(group, old, &record);
@@ -238,7 +238,7 @@ static struct bytes filter(struct bytes set,
     size_t count = 0;
 
     for (uint32_t index = 0; index < member_set_count(set); index++) {
-        if ((member_set_find(other, member_set_at(set, index)) != NULL) == is_inside) {
+        if ((member_set_find(other, member_set_at(set, index)) != nullptr) == is_inside) {
             space[count++] = *member_set_at(set, index);
         }
     }

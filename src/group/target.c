@@ -99,7 +99,7 @@ struct bytes target_topics(const struct membership *group, struct region *region
 {
     struct plan plan = {.scratch = *region};
 
-    (void)collect_topics(&plan, group, NULL);
+    (void)collect_topics(&plan, group, nullptr);
     *region = plan.scratch;
     return plan.topics;
 }
@@ -301,7 +301,7 @@ void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms)
         return;
     }
     struct plan plan = {.scratch = {.io = group->all->io, .bytes_max = SIZE_MAX}};
-    bool is_done = collect_topics(&plan, group, NULL) == GROUP_OK && prepare(&plan, group) &&
+    bool is_done = collect_topics(&plan, group, nullptr) == GROUP_OK && prepare(&plan, group) &&
                    assign_and_store(&plan, group);
 
     if (is_done) {

@@ -71,7 +71,7 @@ enum pyr_err topic_regex_compile(struct bytes pattern,
     TRY(check_syntax(pattern, reterr));
     struct topic_regex *regex = region_alloc(region, 1, sizeof *regex);
     pcre2_general_context *memory = pcre2_general_context_create(allocate, leave_to_region, region);
-    pcre2_compile_context *context = memory ? pcre2_compile_context_create(memory) : NULL;
+    pcre2_compile_context *context = memory ? pcre2_compile_context_create(memory) : nullptr;
     int code = 0;
     size_t position = 0;
 

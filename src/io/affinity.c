@@ -17,7 +17,8 @@ static thread_local cpu_set_t cores_before_pin;
 static bool prefer_numa_node(unsigned node)
 {
     int policy = MPOL_DEFAULT;
-    if (node >= NUMA_NODES_MAX || syscall(SYS_get_mempolicy, &policy, NULL, 0UL, NULL, 0UL) != 0 ||
+    if (node >= NUMA_NODES_MAX ||
+        syscall(SYS_get_mempolicy, &policy, nullptr, 0UL, nullptr, 0UL) != 0 ||
         policy != MPOL_DEFAULT) {
         return false;
     }
@@ -48,11 +49,11 @@ enum pyr_err affinity_pin(uint32_t index,
     cores_before_pin = allowed;
     *ret_place = (struct affinity_place){.core = core};
     ret_place->has_memory_policy =
-        getcpu(NULL, &ret_place->numa_node) == 0 && prefer_numa_node(ret_place->numa_node);
+        getcpu(nullptr, &ret_place->numa_node) == 0 && prefer_numa_node(ret_place->numa_node);
     return PYR_OK;
 }
 
 const cpu_set_t *affinity_before_pin(void)
 {
-    return CPU_COUNT(&cores_before_pin) > 0 ? &cores_before_pin : NULL;
+    return CPU_COUNT(&cores_before_pin) > 0 ? &cores_before_pin : nullptr;
 }

@@ -61,7 +61,7 @@ void budget_init(struct io *io)
     budget->step_bytes = STEP_BYTES_MAX;
     budget->peers_bytes_max = BUDGET_UNLIMITED;
     budget->peers_state_bytes_max = BUDGET_UNLIMITED;
-    (void)pthread_mutex_init(&budget->lock, NULL);
+    (void)pthread_mutex_init(&budget->lock, nullptr);
 }
 
 void budget_deinit(struct io *io)

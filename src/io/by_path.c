@@ -17,7 +17,7 @@ int io_path_read(struct io *io,
                  int64_t position,
                  size_t *ret_count)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     TRY_ERRNO(io_open(io, path, IO_OPEN_READ, &file));
     int error = io_read_whole(io, file, span, position, ret_count);
     io_close(io, file);
@@ -40,7 +40,7 @@ static int load(struct io *io, struct io_file *file, int64_t bytes_max, struct b
 
 int io_path_load(struct io *io, const char *path, int64_t bytes_max, struct bytes_mut *ret_data)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     struct bytes_mut data = {0};
     TRY_ERRNO(io_open(io, path, IO_OPEN_READ, &file));
     int error = load(io, file, bytes_max, &data);
@@ -70,7 +70,7 @@ enum pyr_err io_path_replace(struct io *io,
                              bool syncs,
                              struct pyr_error *reterr)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int error = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     TRY(err_check_errno(reterr, error, "create '%s'", path_new));
     error = overwrite(io, file, data, syncs);
@@ -214,7 +214,7 @@ enum pyr_err io_dir_sync_parent(struct io *io, const char *path, struct pyr_erro
 struct io_file *io_open_to_shrink(struct io *io, const char *path, int64_t step_bytes)
 {
     struct io_stat stat;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     if (step_bytes < INT64_MAX && io_stat(io, path, &stat) == 0 && stat.bytes > step_bytes) {
         (void)!io_open(io, path, IO_OPEN_WRITE, &file);
     }
@@ -228,6 +228,6 @@ void io_shrink(struct io *io, struct io_file **file, int64_t step_bytes)
         !io_is_last_reference(io, *file) ||
         io_truncate(io, *file, (bytes - 1) / step_bytes * step_bytes) != 0) {
         io_close(io, *file);
-        *file = NULL;
+        *file = nullptr;
     }
 }

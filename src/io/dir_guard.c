@@ -31,7 +31,7 @@ void io_guard_stop(struct io_file *lock)
     for (enum io_guard_kind kind = 0; kind < IO_GUARD_KINDS; kind++) {
         struct io_guard *guard = &lock->io->guards[kind];
         if (atomic_load(&guard->lock) == lock) {
-            atomic_store(&guard->lock, NULL);
+            atomic_store(&guard->lock, nullptr);
         }
     }
 }
@@ -52,8 +52,8 @@ static int guard_look_up(struct io *io,
 /* Return 0 if the directory is the one in which @lock was taken, or else an errno value. */
 static int guard_identify(struct io *io, const struct io_guard *guard, struct io_file *lock)
 {
-    if (guard_look_up(io, guard, guard->marker_name, "", NULL) != 0) {
-        TRY_ERRNO(guard_look_up(io, guard, guard->marker_name, IO_MIRROR_SUFFIX, NULL));
+    if (guard_look_up(io, guard, guard->marker_name, "", nullptr) != 0) {
+        TRY_ERRNO(guard_look_up(io, guard, guard->marker_name, IO_MIRROR_SUFFIX, nullptr));
     }
     int error = guard_look_up(io, guard, guard->lock_name, "", lock);
     return error == ENOENT ? 0 : error;

@@ -191,7 +191,7 @@ static uint32_t number_in_file(const char *path)
     }
     ssize_t count = read(fd, text, sizeof text - 1);
     (void)close(fd);
-    unsigned long number = count > 0 ? strtoul(text, NULL, 10) : 0;
+    unsigned long number = count > 0 ? strtoul(text, nullptr, 10) : 0;
     return number <= UINT32_MAX ? (uint32_t)number : 0;
 }
 

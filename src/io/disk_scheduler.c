@@ -60,7 +60,7 @@ void disk_scheduler_probe(struct disk_scheduler *scheduler, struct io *io, const
     /* The estimate needs a dozen writes to fall from fast to slow. */
     enum { WRITE_COUNT = 16, WRITE_BYTES = 1 << 20 };
 
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint8_t *data = io_alloc(io, WRITE_BYTES, BLOCK_BYTES);
     int error =
         data ? io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_DIRECT, &file) : ENOMEM;

@@ -357,7 +357,7 @@ static int file_posix_truncate(struct io *io, struct io_file *file, int64_t byte
 
 static int file_posix_map(struct io *, struct io_file *file, size_t count, const uint8_t **ret_data)
 {
-    void *data = mmap(NULL, count, PROT_READ, MAP_SHARED, file_posix_fd(file), 0);
+    void *data = mmap(nullptr, count, PROT_READ, MAP_SHARED, file_posix_fd(file), 0);
 
     if (data == MAP_FAILED) {
         return errno;
@@ -418,7 +418,7 @@ static int64_t lock_holder(int fd)
     int64_t holder = 0;
 
     if (pread(fd, text, sizeof text - 1, 0) > 0) {
-        holder = strtoll(text, NULL, 10);
+        holder = strtoll(text, nullptr, 10);
     }
     return MAX(holder, 0);
 }
@@ -441,7 +441,7 @@ static int file_posix_lock(struct io *io,
                            int64_t *ret_holder,
                            struct io_file **ret_file)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     TRY_ERRNO(file_posix_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
     int fd = file_posix_fd(file);
     if (TEMP_FAILURE_RETRY(flock(fd, LOCK_EX | LOCK_NB)) != 0) {

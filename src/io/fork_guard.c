@@ -12,7 +12,7 @@ enum { FORK_MARK_BYTES = 4096 };
 enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr)
 {
     void *page =
-        mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) {
         return err_set_errno(reterr, errno, "cannot map a page for fork detection");
     }

@@ -26,7 +26,7 @@ static void submit_rest(struct io_transfer *transfer, size_t from)
 {
     ASSERT(from < transfer->count || transfer->kind == IO_OP_SYNC);
 
-    transfer->op.data = transfer->data ? transfer->data + from : NULL;
+    transfer->op.data = transfer->data ? transfer->data + from : nullptr;
     transfer->op.count = transfer->count - from;
     transfer->op.position = transfer->position + (int64_t)from;
     io_submit(transfer->loop, &transfer->op);

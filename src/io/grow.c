@@ -8,7 +8,7 @@ bool io_resize_for(struct io *io,
                    size_t count,
                    const char *file)
 {
-    void *old = NULL;
+    void *old = nullptr;
     void *grown = io_alloc_for(io, count * row_bytes, alignof(max_align_t), true, file);
     if (!grown) {
         return false;

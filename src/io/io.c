@@ -48,14 +48,14 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     atomic_init(&io->failed_allocations, 0);
     atomic_init(&io->file_shortages, 0);
     memset(&io->usage, 0, sizeof io->usage);
-    (void)pthread_mutex_init(&io->usage.lock, NULL);
+    (void)pthread_mutex_init(&io->usage.lock, nullptr);
     budget_init(io);
     io->expiry_clock = (struct expiry_clock){0};
     for (enum io_guard_kind kind = 0; kind < IO_GUARD_KINDS; kind++) {
-        atomic_init(&io->guards[kind].lock, NULL);
+        atomic_init(&io->guards[kind].lock, nullptr);
     }
     atomic_init(&io->allocations_until_failure, 0);
-    io->block_watch = NULL;
+    io->block_watch = nullptr;
     io->description[0] = 0;
 }
 
@@ -309,7 +309,7 @@ bool io_map_is_resident(struct io *io, struct bytes span)
 
 bool io_is_cached(struct io *io, struct io_file *file, int64_t position, size_t count)
 {
-    const uint8_t *map = NULL;
+    const uint8_t *map = nullptr;
     size_t end = (size_t)position + count;
     ASSERT(position >= 0);
 
@@ -363,7 +363,7 @@ int io_sync_dir_waiting(struct io *io, const char *path)
 
     int error = io_sync_dir(io, path);
     while (io_lacks_files(error)) { /* The fsync has not been tried, so IO-4 does not apply. */
-        (void)nanosleep(&pause, NULL);
+        (void)nanosleep(&pause, nullptr);
         error = io_sync_dir(io, path);
     }
     return error;

@@ -34,7 +34,7 @@ struct job_pool {
  * bulk_count_max of them are running. */
 static struct io_job *queue_take(struct job_pool *pool, struct job_queue *queue)
 {
-    struct io_job *before = NULL;
+    struct io_job *before = nullptr;
     struct io_job **link = &queue->first;
     while (*link && (*link)->is_bulk && pool->bulk_count == pool->bulk_count_max) {
         before = *link;
@@ -48,7 +48,7 @@ static struct io_job *queue_take(struct job_pool *pool, struct job_queue *queue)
         if (!job->is_urgent) {
             pool->background_count++;
         }
-        job->next = NULL;
+        job->next = nullptr;
     }
     return job;
 }
@@ -57,7 +57,7 @@ static struct io_job *pool_dequeue(struct job_pool *pool)
 {
     /* Bulk jobs do not count here, because they may run for long. */
     bool is_starved = pool->background_count == pool->bulk_count;
-    struct io_job *job = is_starved ? queue_take(pool, &pool->background) : NULL;
+    struct io_job *job = is_starved ? queue_take(pool, &pool->background) : nullptr;
     job = job ? job : queue_take(pool, &pool->urgent);
     if (!job && pool->background_count < pool->background_count_max) {
         job = queue_take(pool, &pool->background);
@@ -100,7 +100,7 @@ static void *pool_run(void *ctx)
             loop_job_finished(job->loop, job);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool)
@@ -115,7 +115,7 @@ int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool
                               .bulk_count_max = thread_count > 1 ? thread_count / 2 : 1,
                               .background_count_max = thread_count - thread_count / 4};
     io_mutex_init(&pool->lock, io, USAGE_SITE_JOB_POOL);
-    (void)pthread_cond_init(&pool->arrived, NULL);
+    (void)pthread_cond_init(&pool->arrived, nullptr);
     for (uint32_t index = 0; index < thread_count; index++) {
         int error = kernel_thread_start(&pool->threads[index], "pyr-job", pool_run, pool);
         if (error != 0) {
@@ -140,7 +140,7 @@ void pool_destroy(struct job_pool *pool)
     io_mutex_unlock(&pool->lock);
 
     for (uint32_t index = 0; index < pool->thread_count; index++) {
-        (void)pthread_join(pool->threads[index], NULL);
+        (void)pthread_join(pool->threads[index], nullptr);
     }
     ASSERT(!pool->urgent.first && !pool->background.first); /* IO-1: no job is dropped. */
     (void)pthread_cond_destroy(&pool->arrived);
@@ -154,7 +154,7 @@ void pool_push(struct job_pool *pool, struct io_job *job)
     ASSERT(job->run);
     ASSERT(!job->is_bulk || !job->is_urgent);
 
-    job->next = NULL;
+    job->next = nullptr;
     job->queued_ns = io_now_mono_ns(job->loop->io);
     io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);

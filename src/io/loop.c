@@ -155,7 +155,7 @@ int io_loop_create(struct io *io, const struct io_loop_options *options, struct 
 {
     ASSERT(options->ops_max <= IO_OPS_MAX);
 
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     int error = io->ops->loop_create(io, options, &loop);
     if (error == 0 && io->job_threads > 0) {
         error = pool_create(io, io->job_threads, &loop->pool);
@@ -198,7 +198,7 @@ void io_submit(struct io_loop *loop, struct io_op *op)
 
     op->error = 0;
     op->count_done = 0;
-    op->next = NULL;
+    op->next = nullptr;
     op->submitted_ns = io_now_mono_ns(loop->io);
     loop->pending++;
     loop->io->ops->submit(loop, op);
@@ -275,7 +275,7 @@ void io_job_start(struct io_loop *loop, struct io_job *job)
     ASSERT(job->run);
 
     job->loop = loop;
-    job->next = NULL;
+    job->next = nullptr;
     loop->pending++;
     loop->io->ops->job_start(loop, job);
 }
@@ -323,8 +323,8 @@ static size_t deliver_completed(struct io_loop *loop)
         return 0;
     }
 
-    struct io_op *oldest = NULL;
-    struct io_op *op = atomic_exchange(&loop->completed, NULL);
+    struct io_op *oldest = nullptr;
+    struct io_op *op = atomic_exchange(&loop->completed, nullptr);
     while (op) {
         struct io_op *next = op->next;
         op->next = oldest;
@@ -336,7 +336,7 @@ static size_t deliver_completed(struct io_loop *loop)
     while (oldest) {
         op = oldest;
         oldest = op->next;
-        op->next = NULL;
+        op->next = nullptr;
         ASSERT(loop->pending > 0); /* IO-1 */
         loop->pending--;
         count++;
@@ -351,8 +351,8 @@ static size_t deliver_jobs(struct io_loop *loop)
         return 0;
     }
 
-    struct io_job *oldest = NULL;
-    struct io_job *job = atomic_exchange(&loop->jobs_finished, NULL);
+    struct io_job *oldest = nullptr;
+    struct io_job *job = atomic_exchange(&loop->jobs_finished, nullptr);
     while (job) {
         struct io_job *next = job->next;
         job->next = oldest;
@@ -364,7 +364,7 @@ static size_t deliver_jobs(struct io_loop *loop)
     while (oldest) {
         job = oldest;
         oldest = job->next;
-        job->next = NULL;
+        job->next = nullptr;
         ASSERT(loop->pending > 0); /* IO-1 */
         loop->pending--;
         count++;

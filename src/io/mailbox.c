@@ -46,7 +46,7 @@ void io_mailbox_deinit(struct io_mailbox *mailbox)
         ASSERT(!mailbox->loop->is_dispatching);
         list_remove(&mailbox->link);
         io_free(mailbox->loop->io, mailbox->cells);
-        mailbox->cells = NULL;
+        mailbox->cells = nullptr;
     }
 }
 

@@ -133,10 +133,10 @@ static void tag_block(struct io *io, void *memory, size_t counted, const char *f
 
 void *io_alloc_scratch(struct io *io, size_t count)
 {
-    void *memory = NULL;
+    void *memory = nullptr;
 
     if (must_fail(io, 0) || posix_memalign(&memory, BLOCK_BYTES, count + sizeof(struct tag)) != 0) {
-        return NULL;
+        return nullptr;
     }
     tag_block(io, memory, 0, __FILE__, __builtin_frame_address(0));
     return memory;
@@ -149,14 +149,14 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     ASSERT((alignment & (alignment - 1)) == 0);
 
     if (must_fail(io, count)) {
-        return NULL;
+        return nullptr;
     }
-    void *memory = NULL;
+    void *memory = nullptr;
     size_t bytes = count + sizeof(struct tag);
     if (alignment <= alignof(max_align_t)) {
         memory = is_zeroed ? calloc(1, bytes) : malloc(bytes);
     } else if (posix_memalign(&memory, alignment, bytes) != 0) {
-        memory = NULL;
+        memory = nullptr;
     } else if (is_zeroed) {
         memset(memory, 0, count);
     } else if (alignment >= IO_LARGE_PAGE_BYTES && count >= IO_LARGE_PAGE_BYTES) {

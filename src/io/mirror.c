@@ -65,7 +65,7 @@ static int mirror_fill(struct io *io, struct io_file *file, struct bytes data)
 static int mirror_write_new(const struct io_mirror *mirror, const char *path, struct bytes data)
 {
     struct io *io = mirror->io;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     TRY_ERRNO(io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
     int error = mirror->reserves_space ? mirror_reserve(io, file, (int64_t)data.count) : 0;
     if (error != 0) {
@@ -108,7 +108,7 @@ static enum pyr_err mirror_replace(const struct io_mirror *mirror,
     /* If this fails, the renames may or may not be durable, so a retry is unsafe. */
     TRY(io_dir_commit(io, mirror->dir, reterr)); /* TWIN-1 */
     for (int copy = first; copy <= last && mirror->reserves_space; copy++) {
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         mirror_path(mirror, copy, MIRROR_NEW_SUFFIX, path_new);
         if (io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) == 0) {
             (void)mirror_reserve(io, file, (int64_t)data.count); /* TWIN-3 */
@@ -143,7 +143,7 @@ static enum pyr_err mirror_overwrite(const struct io_mirror *mirror,
 {
     for (int copy = 0; copy < MIRROR_COPIES; copy++) {
         char path[PATH_BYTES_MAX];
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         mirror_path(mirror, copy, "", path);
         int error = io_open(mirror->io, path, IO_OPEN_WRITE, &file);
         if (error == 0) {

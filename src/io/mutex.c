@@ -64,7 +64,7 @@ static struct usage_edge *find_edge(struct io_mutex *mutex, const char *waiter)
             return edge;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Sleep if another thread is taking @mutex again and again, and then take the lock from it. Return
@@ -83,7 +83,7 @@ static bool back_off_and_lock(struct io_mutex *mutex)
     if (atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed) - before < 2) {
         return false;
     }
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, nullptr);
     until_ns = kernel_now_mono_ns(mutex->io) + WATCH_NS;
     while (kernel_now_mono_ns(mutex->io) < until_ns) {
         if (pthread_mutex_trylock(&mutex->mutex) == 0) {
@@ -100,7 +100,7 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
     uint64_t number = usage_add(&site->started, 1);
     int64_t weight = number < SAMPLE_INTERVAL ? 1 : SAMPLE_INTERVAL;
     struct usage_sampler *sampler = usage_of(mutex->io)->sampler;
-    _Atomic int64_t *stack = NULL;
+    _Atomic int64_t *stack = nullptr;
     if (sampler && number % (uint64_t)weight == 0) {
         stack =
             sampler->find(sampler, true, usage_site_name(mutex->site), __builtin_frame_address(0));

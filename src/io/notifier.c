@@ -19,7 +19,7 @@ static void notifier_set_timer(const struct notifier *notifier, uint64_t due_ns)
         timer.it_value = (struct timespec){(time_t)(due_ns / NS_PER_S), (long)(due_ns % NS_PER_S)};
     }
     /* This fails only if the application has closed the descriptor, and then nobody polls it. */
-    (void)timerfd_settime(notifier->fd, TFD_TIMER_ABSTIME, &timer, NULL);
+    (void)timerfd_settime(notifier->fd, TFD_TIMER_ABSTIME, &timer, nullptr);
 }
 
 enum pyr_err notifier_open(struct notifier *notifier, int *ret_fd, struct pyr_error *reterr)

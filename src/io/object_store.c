@@ -10,7 +10,7 @@ void object_store_start(struct object_store *store,
     request->count = 0;
     request->error = (struct pyr_error){.code = PYR_OK};
     request->loop = loop;
-    request->next = NULL;
+    request->next = nullptr;
     store->start(store, loop, request);
 }
 

@@ -136,8 +136,8 @@ static struct io_op *queue_pop(struct posix_loop *loop)
 
     if (op) {
         loop->first = op->next;
-        loop->last = loop->first ? loop->last : NULL;
-        op->next = NULL;
+        loop->last = loop->first ? loop->last : nullptr;
+        op->next = nullptr;
         loop->queued_count--;
     }
     return op;
@@ -186,7 +186,7 @@ static void *worker_run(void *ctx)
         io_mutex_lock(&loop->lock);
     }
     io_mutex_unlock(&loop->lock);
-    return NULL;
+    return nullptr;
 }
 
 /* -- Creating and destroying -- */
@@ -205,7 +205,7 @@ static void posix_loop_destroy(struct io_loop *base)
     }
     io_mutex_unlock(&loop->lock);
     for (uint32_t index = 0; index < loop->worker_count; index++) {
-        (void)pthread_join(loop->workers[index], NULL);
+        (void)pthread_join(loop->workers[index], nullptr);
     }
     if (loop->wake_fd >= 0) {
         (void)close(loop->wake_fd);
@@ -292,7 +292,7 @@ static bool replace_in_set(int host, int *added, int fd, uint64_t tag)
     struct epoll_event event = {.events = EPOLLIN, .data.u64 = tag};
 
     if (*added >= 0 && *added != fd) {
-        (void)epoll_ctl(host, EPOLL_CTL_DEL, *added, NULL);
+        (void)epoll_ctl(host, EPOLL_CTL_DEL, *added, nullptr);
         *added = -1;
     }
     if (*added != fd && epoll_ctl(host, EPOLL_CTL_ADD, fd, &event) == 0) {
@@ -329,7 +329,7 @@ static void leave_set(struct posix_loop *loop)
     for (uint32_t index = 0; index < HOST_WATCH; index++) {
         (void)replace_in_set(loop->host_fd, &loop->nested_fds[index], -1, 0);
     }
-    (void)epoll_ctl(loop->host_fd, EPOLL_CTL_DEL, loop->wake_fd, NULL);
+    (void)epoll_ctl(loop->host_fd, EPOLL_CTL_DEL, loop->wake_fd, nullptr);
     loop->host_fd = -1;
 }
 
@@ -397,7 +397,7 @@ static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 
     /* The caller checks again after EINTR, EAGAIN or a timeout. */
     (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAIT_BITSET_PRIVATE, 1,
-                  until_ns == IO_TIME_NEVER ? NULL : &until, NULL, FUTEX_BITSET_MATCH_ANY);
+                  until_ns == IO_TIME_NEVER ? nullptr : &until, nullptr, FUTEX_BITSET_MATCH_ANY);
 }
 
 static void posix_kick(struct io_loop *loop)
@@ -409,7 +409,7 @@ static void posix_kick(struct io_loop *loop)
         (void)!write(wake_fd, &one, sizeof one); /* If the counter is full, a wake-up is pending. */
         return;
     }
-    (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAKE_PRIVATE, INT_MAX, NULL, NULL, 0);
+    (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAKE_PRIVATE, INT_MAX, nullptr, nullptr, 0);
 }
 
 /* Execute the oldest operation on this thread, unless events are pending or the deadline has
@@ -427,7 +427,7 @@ static bool execute_inline(struct posix_loop *loop, uint64_t deadline_ns)
     if (op) {
         execute(loop, op);
     }
-    return op != NULL;
+    return op != nullptr;
 }
 
 static void posix_wait(struct io_loop *base, uint64_t deadline_ns)

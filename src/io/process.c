@@ -29,9 +29,9 @@ static uint64_t resident_bytes(void)
         return 0;
     }
     /* The second field is the number of resident pages. */
-    const char *pages = fgets(line, sizeof line, file) ? strchr(line, ' ') : NULL;
+    const char *pages = fgets(line, sizeof line, file) ? strchr(line, ' ') : nullptr;
     (void)fclose(file); /* Read-only, so errors do not matter. */
-    return pages ? strtoull(pages, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+    return pages ? strtoull(pages, nullptr, 10) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
 }
 
 struct process_usage process_read_usage(const char *path)

@@ -18,7 +18,7 @@ static bool add_block(struct region *region, size_t needed)
     bytes = bytes < needed || bytes > left ? needed : bytes;
     struct region_block *block =
         bytes <= left ? io_alloc_raw(region->io, sizeof *block + bytes, alignof(max_align_t))
-                      : NULL;
+                      : nullptr;
     if (!block) {
         return false;
     }
@@ -36,7 +36,7 @@ static uint8_t *alloc_raw(struct region *region, size_t count, size_t bytes)
     bool fits = region->spare.data && needed <= region->spare.count;
     if (!is_possible || (!fits && !add_block(region, needed))) {
         region->has_failed = true;
-        return NULL;
+        return nullptr;
     }
     uint8_t *memory = region->spare.data;
     region->spare = (struct bytes_mut){memory + needed, region->spare.count - needed};
@@ -46,14 +46,14 @@ static uint8_t *alloc_raw(struct region *region, size_t count, size_t bytes)
 void *region_alloc(struct region *region, size_t count, size_t bytes)
 {
     uint8_t *memory = alloc_raw(region, count, bytes);
-    return memory ? memset(memory, 0, count * bytes) : NULL;
+    return memory ? memset(memory, 0, count * bytes) : nullptr;
 }
 
 struct bytes region_copy(struct region *region, struct bytes text)
 {
-    uint8_t *memory = text.data ? alloc_raw(region, text.count, 1) : NULL;
+    uint8_t *memory = text.data ? alloc_raw(region, text.count, 1) : nullptr;
     if (!memory) {
-        return (struct bytes){text.data ? (const uint8_t *)"" : NULL, 0};
+        return (struct bytes){text.data ? (const uint8_t *)"" : nullptr, 0};
     }
     return (struct bytes){memcpy(memory, text.data, text.count), text.count};
 }

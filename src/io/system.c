@@ -67,7 +67,7 @@ int64_t kernel_now_wall_ms(struct io *)
 
 static uint64_t ns_until(uint64_t until_ns)
 {
-    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    uint64_t now_ns = kernel_now_mono_ns(nullptr);
 
     return until_ns > now_ns ? until_ns - now_ns : 0;
 }
@@ -79,7 +79,7 @@ static int poll_until(struct pollfd *rows, size_t count, uint64_t until_ns)
     struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
                             .tv_nsec = (long)(left_ns % NS_PER_S)};
 
-    return ppoll(rows, count, until_ns == IO_TIME_NEVER ? NULL : &left, NULL);
+    return ppoll(rows, count, until_ns == IO_TIME_NEVER ? nullptr : &left, nullptr);
 }
 
 int kernel_epoll_wait_until(int fd, struct epoll_event *events, int count_max, uint64_t until_ns)
@@ -90,7 +90,7 @@ int kernel_epoll_wait_until(int fd, struct epoll_event *events, int count_max, u
 
     /* Older C libraries have no wrapper. */
     return (int)syscall(SYS_epoll_pwait2, fd, events, count_max,
-                        until_ns == IO_TIME_NEVER ? NULL : left, NULL, 0);
+                        until_ns == IO_TIME_NEVER ? nullptr : left, nullptr, 0);
 }
 
 bool kernel_barrier_all_threads(void)
@@ -105,7 +105,7 @@ bool kernel_barrier_all_threads(void)
 
 void kernel_sleep_until(uint64_t until_ns)
 {
-    (void)poll_until(NULL, 0, until_ns);
+    (void)poll_until(nullptr, 0, until_ns);
 }
 
 void kernel_sleep_watching(int wake_fd, struct loop_watch *watches, uint64_t until_ns)
@@ -145,7 +145,7 @@ static int create_unpinned(pthread_t *ret_thread, void *(*run)(void *ctx), void 
             return error;
         }
     }
-    return pthread_create(ret_thread, NULL, run, ctx);
+    return pthread_create(ret_thread, nullptr, run, ctx);
 }
 
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)
@@ -159,7 +159,7 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
     int error = pthread_sigmask(SIG_BLOCK, &all, &before);
     ASSERT(error == 0);
     error = create_unpinned(ret_thread, run, ctx);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (error == 0) {
         (void)pthread_setname_np(*ret_thread, name); /* Best effort. */
     }
@@ -242,7 +242,7 @@ enum pyr_err io_create(const struct io_options *options,
     kernel->without_direct = options->without_direct;
     kernel->block_bytes = options->block_bytes;
     atomic_init(&kernel->without_dsync, options->without_dsync);
-    (void)pthread_mutex_init(&kernel->probe_lock, NULL);
+    (void)pthread_mutex_init(&kernel->probe_lock, nullptr);
 
     uint32_t threads = options->job_threads > 0 ? options->job_threads : 1;
     kernel->base.job_threads = options->without_jobs ? 0 : threads;

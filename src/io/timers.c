@@ -37,8 +37,8 @@ static struct io_timer *shift(struct io_timer **first)
     struct io_timer *timer = *first;
     if (timer) {
         *first = timer->sibling;
-        timer->sibling = NULL;
-        timer->back = NULL;
+        timer->sibling = nullptr;
+        timer->back = nullptr;
     }
     return timer;
 }
@@ -47,7 +47,7 @@ static struct io_timer *shift(struct io_timer **first)
  * left. That order makes the cost logarithmic. */
 static struct io_timer *meld_siblings(struct io_timer *first)
 {
-    struct io_timer *pairs = NULL;
+    struct io_timer *pairs = nullptr;
     while (first) {
         struct io_timer *left = shift(&first);
         struct io_timer *pair = meld(left, shift(&first));
@@ -55,7 +55,7 @@ static struct io_timer *meld_siblings(struct io_timer *first)
         pairs = pair;
     }
 
-    struct io_timer *root = NULL;
+    struct io_timer *root = nullptr;
     while (pairs) {
         root = meld(root, shift(&pairs));
     }
@@ -66,9 +66,9 @@ void timers_add(struct io_timer **root, struct io_timer *timer)
 {
     ASSERT(!timer->is_started);
 
-    timer->child = NULL;
-    timer->sibling = NULL;
-    timer->back = NULL;
+    timer->child = nullptr;
+    timer->sibling = nullptr;
+    timer->back = nullptr;
     timer->is_started = true;
     *root = meld(*root, timer);
 }
@@ -93,8 +93,8 @@ void timers_remove(struct io_timer **root, struct io_timer *timer)
         }
         *root = meld(*root, meld_siblings(timer->child));
     }
-    timer->child = NULL;
-    timer->sibling = NULL;
-    timer->back = NULL;
+    timer->child = nullptr;
+    timer->sibling = nullptr;
+    timer->back = nullptr;
     timer->is_started = false;
 }

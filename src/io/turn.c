@@ -23,7 +23,7 @@ struct io_turn *io_turn_swap(struct io_turn *turn)
 
 struct io_loop *io_turn_loop(void)
 {
-    return current_turn ? current_turn->loop : NULL;
+    return current_turn ? current_turn->loop : nullptr;
 }
 
 void io_turn_end_phase(const char *phase)

@@ -109,14 +109,14 @@ static struct uring_loop *uring_of(struct io_loop *loop)
 
 static int match_valgrind_library(struct dl_phdr_info *library, size_t, void *)
 {
-    return strstr(library->dlpi_name, "/vgpreload_core-") != NULL;
+    return strstr(library->dlpi_name, "/vgpreload_core-") != nullptr;
 }
 
 /* Valgrind runs one thread at a time, and does not switch to another while one sleeps in a ring. It
  * also does not see what the kernel writes to buffers. */
 static bool is_under_valgrind(void)
 {
-    return dl_iterate_phdr(match_valgrind_library, NULL) != 0;
+    return dl_iterate_phdr(match_valgrind_library, nullptr) != 0;
 }
 
 int uring_probe(void)
@@ -246,7 +246,7 @@ static void fail_ring(struct uring_loop *loop)
         loop->waiting_first = op->next;
         loop_op_completed(&loop->base, op, EIO, 0);
     }
-    loop->waiting_last = NULL;
+    loop->waiting_last = nullptr;
 }
 
 /* -- Completions -- */
@@ -341,8 +341,8 @@ static void fill_ring(struct uring_loop *loop)
     while (loop->waiting_first && loop->slot_free != SLOT_NONE) {
         struct io_op *op = loop->waiting_first;
         loop->waiting_first = op->next;
-        loop->waiting_last = op->next ? loop->waiting_last : NULL;
-        op->next = NULL;
+        loop->waiting_last = op->next ? loop->waiting_last : nullptr;
+        op->next = nullptr;
         uint32_t index = (uint32_t)loop->slot_free;
         loop->slot_free = loop->slots[index].next_free;
         loop->slots_used++;

@@ -32,7 +32,7 @@ struct usage *usage_local(struct io *io)
     memset(local, 0, sizeof *local);
     io_block_add(io, (struct bytes_mut){(uint8_t *)local, sizeof *local});
     usage_raise(&state->core_count, core + 1);
-    struct usage *none = NULL;
+    struct usage *none = nullptr;
     if (!atomic_compare_exchange_strong(&state->cores[core], &none, local)) {
         io_block_free(io, local);
     }
@@ -247,7 +247,7 @@ bool usage_set_trace(struct io *io, struct strbuf *trace)
     bool is_free = !trace || !io->usage.trace;
     if (is_free) {
         io->usage.trace = trace;
-        io->usage.is_tracing = trace != NULL;
+        io->usage.is_tracing = trace != nullptr;
     }
     (void)pthread_mutex_unlock(&io->usage.lock);
     return is_free;

@@ -124,7 +124,7 @@ static inline struct kv_entry *kv_index_first_candidate(const struct kv_index *i
     uint64_t matches =
         kv_tags_match(atomic_load_explicit(&bucket->tags, memory_order_acquire), hash);
     if (matches == 0) {
-        return NULL;
+        return nullptr;
     }
     const _Atomic uint64_t *slot = bucket->slots + kv_first_match(matches);
     struct kv_entry *entry = kv_slot_entry(atomic_load_explicit(slot, memory_order_acquire));
@@ -144,7 +144,8 @@ static inline struct kv_entry *kv_index_find(const struct kv_index *index,
                                              uint64_t hash,
                                              struct bytes key)
 {
-    struct kv_entry *entry = kv_is_short(key) ? kv_index_first_candidate(index, hash, key) : NULL;
+    struct kv_entry *entry =
+        kv_is_short(key) ? kv_index_first_candidate(index, hash, key) : nullptr;
     bool is_found = entry && entry->key_bytes == key.count && kv_entry_short_key_equals(entry, key);
     return is_found ? entry : kv_index_search(index, hash, key);
 }

@@ -124,7 +124,7 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table)
 {
     struct kv_entry *entry = kv_pages_scan_next(&table->pages);
     if (!entry || kv_table_newest(table, kv_entry_key(entry)) != entry) {
-        return NULL; /* The entry has already been overwritten or deleted. */
+        return nullptr; /* The entry has already been overwritten or deleted. */
     }
     uint8_t uses = atomic_load_explicit(kv_entry_uses(entry), memory_order_relaxed);
     if (uses == 0 || MUTANT(kv_evicts_hot_entries)) {
@@ -137,7 +137,7 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table)
         atomic_store_explicit(kv_entry_uses(copy), uses - 1, memory_order_relaxed);
         table->reinserted++;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void set_memory_target(struct kv_table *table, uint64_t bytes)

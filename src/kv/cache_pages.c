@@ -67,7 +67,7 @@ void kv_pages_deinit(struct kv_pages *pages)
     if (pages->filling) {
         free_page(pages, pages->filling);
     }
-    *pages = (struct kv_pages){.pool = NULL};
+    *pages = (struct kv_pages){.pool = nullptr};
 }
 
 /* -- List of full pages -- */
@@ -129,7 +129,7 @@ static struct kv_page *alloc_page(struct kv_pages *pages, size_t bytes, bool use
 {
     ASSERT(bytes >= pages->page_bytes);
     if (!kv_pool_charge(pages->pool, bytes, use_reserve)) { /* KV-5 */
-        return NULL;
+        return nullptr;
     }
     struct kv_page *page = io_alloc_raw(pages->pool->io, bytes, pages->page_bytes);
     if (page) {
@@ -142,7 +142,7 @@ static struct kv_page *alloc_page(struct kv_pages *pages, size_t bytes, bool use
 
 void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes)
 {
-    struct kv_page *page = NULL;
+    struct kv_page *page = nullptr;
     pages->prefault_bytes = MIN(bytes, pages->pool->bytes_max) + pages->page_bytes;
     while (pages->spare_bytes < bytes && (page = alloc_page(pages, pages->page_bytes, false))) {
         kv_pool_touch((uint8_t *)page + PAGE_HEADER_BYTES, page->bytes - PAGE_HEADER_BYTES);
@@ -194,7 +194,7 @@ void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve)
     size_t total_bytes = (size_t)align_up(bytes, ENTRY_ALIGNMENT);
     struct kv_page *page = page_for(pages, total_bytes, use_reserve);
     if (!page) {
-        return NULL;
+        return nullptr;
     }
     void *memory = (uint8_t *)page + page->end;
     page->end += total_bytes;
@@ -264,12 +264,12 @@ struct kv_entry *kv_pages_scan_next(struct kv_pages *pages)
 {
     struct kv_page *page = LIST_FRONT(&pages->full, struct kv_page, link);
     if (!page) {
-        return NULL;
+        return nullptr;
     }
     if (pages->scan_position == page->end) {
         unlink_page(pages, page);
         append(pages, page);
-        return NULL;
+        return nullptr;
     }
     size_t at = pages->scan_position == 0 ? PAGE_HEADER_BYTES : pages->scan_position;
     struct kv_entry *entry = (void *)((uint8_t *)page + at);

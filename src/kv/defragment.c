@@ -30,14 +30,14 @@ bool kv_table_is_movable(const struct kv_table *table, const struct kv_entry *en
 const struct kv_entry *kv_table_move(struct kv_table *table, struct kv_entry *entry)
 {
     if (!kv_table_is_movable(table, entry) || !kv_epochs_reserve(&table->epochs, 1)) {
-        return NULL;
+        return nullptr;
     }
     size_t bytes = kv_entry_bytes(entry);
     struct kv_entry *copy = kv_entry_is_paged(entry)
                                 ? kv_pages_alloc(&table->pages, bytes, true)
                                 : kv_pool_alloc_if_draining(&table->pool, entry);
     if (!copy) {
-        return NULL;
+        return nullptr;
     }
     /* Readers update the use count concurrently, so it is copied by itself. */
     size_t at = sizeof *entry + entry->key_bytes + entry->value_bytes;
@@ -114,7 +114,7 @@ static int64_t step_pages(struct kv_table *table)
         return 1;
     }
     struct kv_entry *entry =
-        kv_pages_skip_dense(&table->pages) ? NULL : kv_pages_scan_next(&table->pages);
+        kv_pages_skip_dense(&table->pages) ? nullptr : kv_pages_scan_next(&table->pages);
     if (!entry) {
         state->pages_left--;
         return 1;

@@ -63,7 +63,7 @@ static enum pyr_err prepare_definitions(struct kv_engine *engine,
         const char *field = indexes[index].field;
         bytes += strlen(indexes[index].name) + (field ? strlen(field) : 0) + 2;
     }
-    engine->strings = bytes > 0 ? io_alloc(engine->io, bytes, 1) : NULL;
+    engine->strings = bytes > 0 ? io_alloc(engine->io, bytes, 1) : nullptr;
     if (bytes > 0 && !engine->strings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while copying the index names");
     }
@@ -107,7 +107,7 @@ void kv_engine_deinit(struct kv_engine *engine)
     kv_table_destroy(engine->table);
     io_free(engine->io, engine->strings);
     io_free(engine->io, engine->write.records);
-    *engine = (struct kv_engine){.io = NULL};
+    *engine = (struct kv_engine){.io = nullptr};
 }
 
 enum pyr_err kv_engine_build_indexes(struct kv_engine *engine, struct pyr_error *reterr)

@@ -143,7 +143,8 @@ enum pyr_err kv_scan_begin(struct kv_scan *scan,
     enum pyr_err err = PYR_OK;
     bool wants_others = false;
     if (range->index) {
-        wants_others = range->index[0] == ':' && find_index(&fresh, range->index, NULL) != PYR_OK;
+        wants_others =
+            range->index[0] == ':' && find_index(&fresh, range->index, nullptr) != PYR_OK;
         err = find_index(&fresh, range->index + wants_others, reterr);
     } else if (!engine->table->is_ordered) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
@@ -176,7 +177,7 @@ void kv_scan_end(struct kv_scan *scan)
     if (scan->buffer) {
         io_free(scan->engine->io, scan->buffer);
     }
-    *scan = (struct kv_scan){.engine = NULL};
+    *scan = (struct kv_scan){.engine = nullptr};
 }
 
 /* -- Iteration -- */
@@ -216,7 +217,7 @@ static const struct kv_entry *seek_first(struct kv_scan *scan)
 
 const struct kv_entry *kv_scan_next(struct kv_scan *scan)
 {
-    const struct kv_entry *found = NULL;
+    const struct kv_entry *found = nullptr;
     while (scan->is_active) {
         const struct kv_entry *entry =
             scan->has_started
@@ -226,7 +227,7 @@ const struct kv_entry *kv_scan_next(struct kv_scan *scan)
         const struct kv_entry *at = scan->cursor.entry;
         scan->is_active = at && (scan->is_backward ? kv_compare(kv_entry_key(at), scan->first) >= 0
                                                    : is_below_end(scan, kv_entry_key(at)));
-        found = scan->is_active ? entry : NULL;
+        found = scan->is_active ? entry : nullptr;
         if (found && scan->index) { /* The lookup finds nothing if the value has expired. */
             found = kv_table_get(scan->engine->table, scan->slot, kv_secondary_primary_key(entry));
         }
@@ -241,7 +242,7 @@ const struct kv_entry *kv_scan_next(struct kv_scan *scan)
 struct bytes kv_scan_position(const struct kv_scan *scan)
 {
     return scan->is_active && scan->has_started ? kv_entry_key(scan->cursor.entry)
-                                                : (struct bytes){NULL, 0};
+                                                : (struct bytes){nullptr, 0};
 }
 
 static uint64_t estimate_entries(const struct kv_scan *scan)
@@ -255,7 +256,7 @@ static uint64_t estimate_entries(const struct kv_scan *scan)
         if (!cursor.entry || !is_below_end(scan, kv_entry_key(cursor.entry))) {
             return count;
         }
-        count += kv_table_visible_version(table, cursor.entry, visible_end) != NULL;
+        count += kv_table_visible_version(table, cursor.entry, visible_end) != nullptr;
         kv_order_step(&table->order, &cursor, false);
     }
     uint64_t estimate =
@@ -268,6 +269,6 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan)
     ASSERT(!scan->has_started);
     uint64_t epoch = kv_epochs_read_begin(&table_of(scan)->epochs, slot_of(scan));
     uint64_t count = estimate_entries(scan);
-    kv_epochs_read_end(slot_of(scan), epoch, NULL);
+    kv_epochs_read_end(slot_of(scan), epoch, nullptr);
     return count;
 }

@@ -93,7 +93,7 @@ static void confirm_change(struct kv_engine *engine,
 static void free_buffers(struct kv_engine *engine)
 {
     io_free(engine->io, engine->write.records);
-    engine->write.records = NULL;
+    engine->write.records = nullptr;
     engine->write.capacity = 0;
 }
 
@@ -185,10 +185,10 @@ static const struct kv_entry *observe(struct kv_engine *engine, const struct kv_
         engine->write.depends_on_end = version + 1;
     }
     if (!newest || newest->is_deleted) {
-        return NULL;
+        return nullptr;
     }
     bool has_expired = newest->has_expiry && kv_entry_expiry_ms(newest) <= ttl_start_ms(engine);
-    return has_expired ? NULL : newest;
+    return has_expired ? nullptr : newest;
 }
 
 /* Return how many bytes of @key an error message shows. */
@@ -399,7 +399,7 @@ static enum pyr_err stage_record(struct kv_engine *engine,
                                      .value = {change->value, change->value_bytes},
                                      .is_deletion = !change->value,
                                      .expiry_ms = ttl_ms > 0 ? ttl_start_ms(engine) + ttl_ms : 0};
-    staged->entry = NULL;
+    staged->entry = nullptr;
     if (!change->is_event) {
         TRY(stage_change(engine, &wanted, staged, reterr));
     }
@@ -414,8 +414,8 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
                              const struct pyr_kv_write *change,
                              struct pyr_error *reterr)
 {
-    const struct kv_entry *newest = NULL;
-    const struct kv_entry *live = NULL;
+    const struct kv_entry *newest = nullptr;
+    const struct kv_entry *live = nullptr;
     TRY(check_condition(engine, change, &newest, &live, reterr));
     if (!change->value && (!newest || newest->is_deleted)) {
         return PYR_OK;
@@ -437,7 +437,7 @@ enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
 
     TRY(kv_engine_stage(engine, change, reterr));
     if (write->record_count == count) {
-        next_staged(engine)->entry = NULL;
+        next_staged(engine)->entry = nullptr;
         (void)append_record(write, change);
     }
     return PYR_OK;
@@ -452,8 +452,8 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     struct pyr_kv_write put = *change;
     put.value = ""; /* The sum is not known yet. */
     put.value_bytes = 0;
-    const struct kv_entry *newest = NULL;
-    const struct kv_entry *live = NULL;
+    const struct kv_entry *newest = nullptr;
+    const struct kv_entry *live = nullptr;
     TRY(check_condition(engine, &put, &newest, &live, reterr));
     if (live && kv_entry_value_bytes(live) != sizeof(int64_t)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -481,7 +481,8 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
 /* Begin a write that deletes the keys of the @count @entries, and return whether it has any. */
 static bool begin_deletions(struct kv_engine *engine, const struct kv_entry **entries, size_t count)
 {
-    if (count == 0 || kv_engine_begin(engine, count, io_now_wall_ms(engine->io), NULL) != PYR_OK) {
+    if (count == 0 ||
+        kv_engine_begin(engine, count, io_now_wall_ms(engine->io), nullptr) != PYR_OK) {
         return false;
     }
     /* If a tombstone cannot be staged, a later sweep finds its key again. */
@@ -491,7 +492,7 @@ static bool begin_deletions(struct kv_engine *engine, const struct kv_entry **en
         const struct pyr_kv_write deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
         /* A tombstone would also delete the value that an open transaction has written. */
         if (!kv_pending_has_key(engine, kv_entry_key(entry))) {
-            err = stage_record(engine, &deletion, NULL);
+            err = stage_record(engine, &deletion, nullptr);
         }
     }
     return engine->write.record_count > 0;
@@ -602,7 +603,7 @@ enum pyr_err kv_engine_replay(struct kv_engine *engine,
         if (is_at_limit) {
             break;
         }
-        err = kv_engine_apply(engine, &record, record.offset, NULL);
+        err = kv_engine_apply(engine, &record, record.offset, nullptr);
         if (err != PYR_OK) { /* The table may be full of old versions. Free them and retry. */
             publish_and_prune(engine, record.offset);
             err = kv_engine_apply(engine, &record, record.offset, reterr);
@@ -611,7 +612,7 @@ enum pyr_err kv_engine_replay(struct kv_engine *engine,
             publish_and_prune(engine, record.offset + 1);
         }
     }
-    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
+    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : nullptr);
     *offset_end = is_at_limit ? limit : *offset_end;
     TRY(err);
     TRY(end_err);

@@ -109,7 +109,7 @@ static inline _Atomic(uint8_t) *kv_entry_uses(const struct kv_entry *entry)
 static inline _Atomic(struct kv_entry *) *kv_entry_older_link(struct kv_entry *entry)
 {
     size_t at = kv_entry_tail(entry);
-    return entry->has_older ? (void *)(entry->data + at) : NULL;
+    return entry->has_older ? (void *)(entry->data + at) : nullptr;
 }
 
 /** Return the expiry time of @entry, on the expiry clock. The entry must have one. */
@@ -127,7 +127,7 @@ static inline int64_t kv_entry_expiry_ms(const struct kv_entry *entry)
 static inline struct kv_entry *kv_entry_previous(const struct kv_entry *entry)
 {
     _Atomic(struct kv_entry *) *older = kv_entry_older_link(bytes_unconst(entry));
-    return older ? atomic_load_explicit(older, memory_order_acquire) : NULL;
+    return older ? atomic_load_explicit(older, memory_order_acquire) : nullptr;
 }
 
 /** Return the version (log offset) of @entry, or KV_VERSION_NONE if its record is not appended

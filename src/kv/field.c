@@ -52,7 +52,7 @@ static bool skip_char(struct cursor *cursor, uint8_t ch)
 static struct bytes skip_string(struct cursor *cursor)
 {
     ASSERT(cursor->at <= cursor->end);
-    const struct bytes nothing = {NULL, 0};
+    const struct bytes nothing = {nullptr, 0};
     if (cursor->at == cursor->end || *cursor->at != '"') {
         return nothing;
     }
@@ -184,7 +184,7 @@ static bool is_name(struct bytes source, struct bytes name, bool ignores_case)
  * member exists. If @ignores_case, the first member in another case is the second choice. */
 static bool enter_member(struct cursor *cursor, struct bytes name, bool ignores_case)
 {
-    const uint8_t *similar = NULL;
+    const uint8_t *similar = nullptr;
     bool has_more = skip_char(cursor, '{');
     while (has_more) {
         struct bytes key = skip_string(cursor);
@@ -199,7 +199,7 @@ static bool enter_member(struct cursor *cursor, struct bytes name, bool ignores_
         has_more = skip_char(cursor, ',');
     }
     cursor->at = similar ? similar : cursor->at;
-    return similar != NULL;
+    return similar != nullptr;
 }
 
 static bool find_path(struct bytes value,
@@ -215,7 +215,7 @@ static bool find_path(struct bytes value,
         const uint8_t *dot = memchr(at, '.', (size_t)(end - at));
         const uint8_t *name_end = dot ? dot : end;
         is_found = enter_member(&cursor, (struct bytes){at, (size_t)(name_end - at)}, ignores_case);
-        at = name_end + (dot != NULL);
+        at = name_end + (dot != nullptr);
     }
     *ret_cursor = cursor;
     return is_found;
@@ -224,18 +224,18 @@ static bool find_path(struct bytes value,
 struct bytes kv_field_find(struct bytes value, struct bytes path)
 {
     if (value.count == 0) {
-        return (struct bytes){NULL, 0};
+        return (struct bytes){nullptr, 0};
     }
     struct cursor cursor = {value.data, value.data + value.count};
     if (!find_path(value, path, true, &cursor)) {
         cursor.at = value.data;
         if (!memchr(path.data, '.', path.count) || !enter_member(&cursor, path, true)) {
-            return (struct bytes){NULL, 0};
+            return (struct bytes){nullptr, 0};
         }
     }
     const uint8_t *first = cursor.at;
     skip_value(&cursor);
-    return (struct bytes){cursor.at > first ? first : NULL, (size_t)(cursor.at - first)};
+    return (struct bytes){cursor.at > first ? first : nullptr, (size_t)(cursor.at - first)};
 }
 
 size_t kv_field_unescape(struct bytes json, uint8_t *out)
@@ -436,10 +436,10 @@ static bool survives_double(const struct number *number)
 
     (void)snprintf(text, sizeof text, "%.*se%lld", (int)number->count, (const char *)number->digits,
                    (long long)number->exponent - (long long)number->count);
-    double real = strtod(text, NULL);
+    double real = strtod(text, nullptr);
     do {
         (void)snprintf(text, sizeof text, "%.*e", count++, real);
-    } while (count < DBL_DECIMAL_DIG && strtod(text, NULL) != real);
+    } while (count < DBL_DECIMAL_DIG && strtod(text, nullptr) != real);
     for (const char *at = text; *at && *at != 'e'; at++) {
         if (*at < '0' || *at > '9') {
             continue;

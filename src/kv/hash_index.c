@@ -185,7 +185,7 @@ static struct kv_entry *bucket_search(const struct kv_bucket *bucket,
             return entry;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key)
@@ -199,7 +199,7 @@ struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, st
             return entry;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct kv_bucket *make_subtable(struct kv_pool *pool, bool use_reserve)

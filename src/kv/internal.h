@@ -108,21 +108,21 @@ static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get
     kv_epochs_set_reading(slot);
     bool is_short = kv_is_short(key);
     if (!(is_short || kv_is_medium(key)) || !kv_epochs_is_current(&table->epochs, slot)) {
-        return NULL;
+        return nullptr;
     }
     int64_t limit = kv_table_limit(table, slot);
     uint64_t hash = is_short ? kv_hash_short(table->seed, key) : kv_hash_medium(table->seed, key);
     const struct kv_entry *entry = kv_index_first_candidate(&table->index, hash, key);
     if (!entry) {
-        return NULL;
+        return nullptr;
     }
     *ret_version = kv_entry_version(entry);
     if (!kv_entry_is_plain(entry, key.count) || *ret_version >= limit) {
-        return NULL;
+        return nullptr;
     }
     if (is_short ? !kv_entry_short_key_equals(entry, key)
                  : !kv_entry_medium_key_equals(entry, key)) {
-        return NULL;
+        return nullptr;
     }
     kv_epochs_set_result(slot, entry);
     return entry;

@@ -24,7 +24,7 @@ void kv_local_table_init(struct kv_local_table *rows,
 void kv_local_table_clear(struct kv_local_table *rows)
 {
     kv_table_destroy(rows->table);
-    rows->table = NULL;
+    rows->table = nullptr;
     rows->bytes = 0;
 }
 
@@ -47,7 +47,7 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
     kv_table_publish(rows->table, version);
     kv_table_prune(rows->table);
 
-    struct kv_entry *entry = NULL;
+    struct kv_entry *entry = nullptr;
     TRY(kv_table_stage(rows->table, change, &entry, reterr));
     kv_table_confirm(rows->table, entry, version);
     ASSERT(rows->bytes >= row_bytes(older));
@@ -57,14 +57,14 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
 
 const struct kv_entry *kv_local_table_get(const struct kv_local_table *rows, struct bytes key)
 {
-    const struct kv_entry *entry = rows->table ? kv_table_newest(rows->table, key) : NULL;
-    return entry && !entry->is_deleted ? entry : NULL;
+    const struct kv_entry *entry = rows->table ? kv_table_newest(rows->table, key) : nullptr;
+    return entry && !entry->is_deleted ? entry : nullptr;
 }
 
 const struct kv_entry *kv_local_table_after(const struct kv_local_table *rows, struct bytes key)
 {
     if (!rows->table) {
-        return NULL;
+        return nullptr;
     }
     struct kv_cursor cursor;
     kv_order_seek(&rows->table->order, key, KV_SEEK_AFTER, &cursor);

@@ -232,10 +232,10 @@ uint64_t kv_order_estimate(const struct kv_order *order,
 {
     /* How full the nodes are depends on the order of the inserts, so infer it from the total. */
     uint32_t fanout = 1;
-    while (fanout < ROWS && rank_of(order, NULL, fanout) < (double)total) {
+    while (fanout < ROWS && rank_of(order, nullptr, fanout) < (double)total) {
         fanout++;
     }
-    double all = rank_of(order, NULL, fanout);
+    double all = rank_of(order, nullptr, fanout);
     double count =
         (end.count > 0 ? rank_of(order, &end, fanout) : all) - rank_of(order, &first, fanout);
     return count <= 0 ? 0 : count < all ? (uint64_t)(count / all * (double)total) : total;
@@ -271,7 +271,7 @@ static void *update_alloc(struct update *update, size_t bytes)
 {
     ASSERT(update->allocated_count < 3 * LEVELS_MAX);
     if (update->has_failed) {
-        return NULL;
+        return nullptr;
     }
     void *allocated = kv_pool_alloc(update->order->pool, bytes, update->use_reserve);
     update->has_failed = !allocated;
@@ -292,7 +292,7 @@ static struct kv_order_node *make_order_node(struct update *update,
     ASSERT(end - first <= ROWS);
     struct kv_order_node *node = update_alloc(update, order_node_bytes(content->level));
     if (!node) {
-        return NULL;
+        return nullptr;
     }
     node->count = end - first;
     node->live = end - first;
@@ -301,7 +301,7 @@ static struct kv_order_node *make_order_node(struct update *update,
     for (uint32_t row = 0; row < node->count; row++) {
         atomic_init(&node->rows[row], content->rows[first + row]);
         if (content->level > 0) {
-            node->separators[row] = row > 0 ? content->separators[first + row] : NULL;
+            node->separators[row] = row > 0 ? content->separators[first + row] : nullptr;
         }
     }
     return node;
@@ -333,7 +333,7 @@ static struct separator *make_separator(struct update *update,
  * inserts produce full leaves. */
 static void build_or_split(struct update *update, const struct content *content, uint32_t row)
 {
-    update->second = NULL;
+    update->second = nullptr;
     if (content->count <= ROWS) {
         update->first = make_order_node(update, content, 0, content->count);
         return;
@@ -365,7 +365,7 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
             at = content->count;
             content->rows[content->count++] = entry;
         }
-        void *existing = from < leaf->count ? row_of(leaf, from) : NULL;
+        void *existing = from < leaf->count ? row_of(leaf, from) : nullptr;
         if (existing) {
             content->rows[content->count++] = existing;
         }
@@ -439,7 +439,7 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
         content.rows[1] = update.second;
         content.separators[1] = update.separator;
         update.first = make_order_node(&update, &content, 0, 2);
-        update.second = NULL;
+        update.second = nullptr;
     }
     if (update.has_failed || update.second) {
         for (uint32_t index = 0; index < update.allocated_count; index++) {
@@ -524,7 +524,7 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
     if (depth == 0) {
         return; /* The tree is empty. */
     }
-    (void)remove_child(order, path, depth - 1, path->rows[depth - 1], NULL);
+    (void)remove_child(order, path, depth - 1, path->rows[depth - 1], nullptr);
 }
 
 /* Merge the leaves at @row - 1 and @row of the last inner node of @path, of which one is the leaf
@@ -544,7 +544,7 @@ static bool merge_leaves(struct kv_order *order, const struct path *path, uint32
     for (size_t side = 0; side < 2; side++) {
         for (uint32_t from = 0; from < leaves[side]->count; from++) {
             content.rows[content.count] = row_of(leaves[side], from);
-            content.count += content.rows[content.count] != NULL;
+            content.count += content.rows[content.count] != nullptr;
         }
     }
     struct update update = {.order = order, .use_reserve = true};
@@ -559,7 +559,7 @@ static bool merge_leaves(struct kv_order *order, const struct path *path, uint32
 
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry)
 {
-    struct path path = set_row(order, entry, NULL);
+    struct path path = set_row(order, entry, nullptr);
     struct kv_order_node *leaf = path.nodes[path.depth - 1];
     ASSERT(leaf->live > 0);
     leaf->live--;
@@ -593,7 +593,7 @@ static void move_last_node(struct kv_order *order, struct path *path)
     uint32_t depth = path->depth - 1;
     const struct kv_order_node *node = path->nodes[depth];
     uint32_t row = path->rows[depth];
-    struct separator *separator = node->level > 0 ? node->separators[row] : NULL;
+    struct separator *separator = node->level > 0 ? node->separators[row] : nullptr;
     bool moves_separator = separator && kv_pool_is_draining(order->pool, separator);
     if (!moves_separator && !kv_pool_is_draining(order->pool, node)) {
         return;
@@ -603,7 +603,7 @@ static void move_last_node(struct kv_order *order, struct path *path)
         return;
     }
     memcpy(copy, node, order_node_bytes(node->level));
-    struct separator *moved = moves_separator ? copy_separator(order, separator) : NULL;
+    struct separator *moved = moves_separator ? copy_separator(order, separator) : nullptr;
     if (moved) {
         copy->separators[row] = moved;
         kv_epochs_retire(order->epochs, separator, separator->bytes);
@@ -618,11 +618,11 @@ bool kv_order_defragment(struct kv_order *order)
     descend(order, position ? (struct bytes){position->data, position->bytes} : (struct bytes){0},
             &path);
     kv_pool_free(order->pool, position);
-    order->position = NULL;
+    order->position = nullptr;
     if (!kv_epochs_reserve(order->epochs, 2 * LEVELS_MAX)) {
         return false;
     }
-    const struct separator *next = NULL; /* The lower bound of the next leaf. */
+    const struct separator *next = nullptr; /* The lower bound of the next leaf. */
     for (; path.depth > 0; path.depth--) {
         const struct kv_order_node *node = path.nodes[path.depth - 1];
         uint32_t row = path.rows[path.depth - 1];
@@ -631,8 +631,8 @@ bool kv_order_defragment(struct kv_order *order)
         }
         move_last_node(order, &path);
     }
-    order->position = next ? copy_separator(order, next) : NULL;
-    return order->position != NULL;
+    order->position = next ? copy_separator(order, next) : nullptr;
+    return order->position != nullptr;
 }
 
 /* -- Building -- */

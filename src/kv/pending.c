@@ -52,11 +52,11 @@ static const struct kv_entry *row_find(const struct kv_engine *engine,
                                        struct bytes key)
 {
     if (!engine->pending || key.count > KV_KEY_BYTES_MAX) {
-        return NULL;
+        return nullptr;
     }
     const struct kv_entry *row =
         kv_table_newest(engine->pending, row_key(engine, kind, number, key));
-    return row && !row->is_deleted ? row : NULL;
+    return row && !row->is_deleted ? row : nullptr;
 }
 
 static enum pyr_err row_write(struct kv_engine *engine,
@@ -64,7 +64,7 @@ static enum pyr_err row_write(struct kv_engine *engine,
                               int64_t version,
                               struct pyr_error *reterr)
 {
-    struct kv_entry *row = NULL;
+    struct kv_entry *row = nullptr;
 
     TRY(kv_table_stage(engine->pending, change, &row, reterr));
     kv_table_confirm(engine->pending, row, version);
@@ -128,8 +128,8 @@ void kv_pending_free(struct kv_engine *engine)
 {
     kv_table_destroy(engine->pending);
     io_free(engine->io, engine->pending_key);
-    engine->pending = NULL;
-    engine->pending_key = NULL;
+    engine->pending = nullptr;
+    engine->pending_key = nullptr;
 }
 
 enum pyr_err kv_pending_add(struct kv_engine *engine,

@@ -38,7 +38,7 @@ void kv_queue_trim(struct kv_queue *queue)
     while (queue->space >= (uint64_t)2 * BLOCK_ROWS) {
         struct kv_queue_block *spare = queue->end;
         queue->end = spare->prev;
-        queue->end->next = NULL;
+        queue->end->next = nullptr;
         queue->space -= BLOCK_ROWS;
         kv_pool_free(queue->pool, spare);
     }
@@ -61,7 +61,7 @@ void kv_queue_push(struct kv_queue *queue, void *pointer, int64_t number)
 const struct kv_queue_item *kv_queue_first(const struct kv_queue *queue)
 {
     if (queue->count == 0) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(queue->first->first < queue->first->end);
     return &queue->first->rows[queue->first->first];
@@ -79,7 +79,7 @@ void kv_queue_pop(struct kv_queue *queue)
     }
     if (block != queue->last) {
         queue->first = block->next;
-        queue->first->prev = NULL;
+        queue->first->prev = nullptr;
         kv_pool_free(queue->pool, block);
         return;
     }
@@ -90,7 +90,7 @@ void kv_queue_pop(struct kv_queue *queue)
 
 const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue)
 {
-    return queue->count > 0 ? &queue->last->rows[queue->last->end - 1] : NULL;
+    return queue->count > 0 ? &queue->last->rows[queue->last->end - 1] : nullptr;
 }
 
 void kv_queue_pop_last(struct kv_queue *queue)

@@ -75,7 +75,7 @@ struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
             return slot;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot)
@@ -270,7 +270,7 @@ static bool copy_hazards(const struct kv_epochs *epochs,
         return false;
     }
     /* NOLINTNEXTLINE(performance-no-int-to-ptr): a hazard pointer is a tagged address. */
-    const struct kv_hazard_list *list = hazard & LIST_TAG ? (void *)(hazard - LIST_TAG) : NULL;
+    const struct kv_hazard_list *list = hazard & LIST_TAG ? (void *)(hazard - LIST_TAG) : nullptr;
     size_t count = list ? atomic_load_explicit(&list->count, memory_order_acquire) : 1;
     if (!IO_RESERVE(epochs->retired.pool->io, &set->addresses, &set->capacity,
                     set->count + count)) {

@@ -20,7 +20,7 @@ void kv_replay_begin(struct kv_replay *replay,
 static void free_decompressed(struct kv_replay *replay)
 {
     io_free(replay->io, replay->decompressed);
-    replay->decompressed = NULL;
+    replay->decompressed = nullptr;
 }
 
 /* Decompress @compressed into a buffer of @bytes_max that @replay owns. */
@@ -60,7 +60,7 @@ static enum pyr_err decompress_records(struct kv_replay *replay,
     TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error));
     /* That may be an upper bound that exceeds the whole budget, so try what a leader accepts. */
     if (bytes_max > accepted) {
-        if (decompress_up_to(replay, codec, compressed, accepted, ret_records, NULL) == PYR_OK) {
+        if (decompress_up_to(replay, codec, compressed, accepted, ret_records, nullptr) == PYR_OK) {
             return PYR_OK;
         }
         free_decompressed(replay);
@@ -93,10 +93,10 @@ bool kv_replay_is_slow(struct bytes batches)
     struct batch_header header;
     size_t bytes = 0;
 
-    return batch_header_read(batches, &header, NULL) == PYR_OK && header.bytes <= batches.count &&
-           batch_codec(&header) != BATCH_CODEC_NONE &&
+    return batch_header_read(batches, &header, nullptr) == PYR_OK &&
+           header.bytes <= batches.count && batch_codec(&header) != BATCH_CODEC_NONE &&
            compress_decoded_bytes_max(batch_codec(&header), batch_records(batches, &header), &bytes,
-                                      NULL) == PYR_OK &&
+                                      nullptr) == PYR_OK &&
            bytes > (size_t)MIB;
 }
 

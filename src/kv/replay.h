@@ -60,7 +60,7 @@ bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
  * is valid for as long as the batches are. */
 static inline bool kv_replay_frees_record(const struct kv_replay *replay)
 {
-    return replay->decompressed != NULL;
+    return replay->decompressed != nullptr;
 }
 
 /**

@@ -23,12 +23,12 @@ static const struct kv_entry *skip_to_visible(const struct kv_table *table,
             return visible;
         }
         if (slot->skips_left == 0) {
-            return NULL;
+            return nullptr;
         }
         slot->skips_left--;
         kv_order_step(&table->order, cursor, is_backward);
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct kv_entry *kv_table_seek(const struct kv_table *table,

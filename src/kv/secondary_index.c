@@ -25,7 +25,7 @@ static struct bytes make_key(const struct kv_secondary *secondary,
         bytes = kv_field_index_key(&secondary->field, change->value, out);
     }
     if (bytes == 0) {
-        return (struct bytes){NULL, 0};
+        return (struct bytes){nullptr, 0};
     }
     put_le16(head, (uint16_t)bytes);
     if (key.count > 0) {
@@ -56,9 +56,9 @@ enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
                                 struct pyr_error *reterr)
 {
     uint8_t heads[2][sizeof(uint16_t)];
-    struct bytes old_key = {NULL, 0};
-    struct bytes new_key = {NULL, 0};
-    *ret_staged = (struct kv_secondary_staged){.removed = NULL};
+    struct bytes old_key = {nullptr, 0};
+    struct bytes new_key = {nullptr, 0};
+    *ret_staged = (struct kv_secondary_staged){.removed = nullptr};
     if (older && !older->is_deleted) {
         const struct kv_change old = change_of(older);
         old_key = make_key(secondary, &old, secondary->scratch, heads[0]);
@@ -116,7 +116,7 @@ enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
         for (size_t index = 0; index < count; index++) {
             const struct kv_change change = change_of(entries[index]);
             struct kv_secondary_staged staged;
-            TRY(kv_secondary_stage(secondary, NULL, &change, &staged, reterr));
+            TRY(kv_secondary_stage(secondary, nullptr, &change, &staged, reterr));
             kv_secondary_confirm(secondary, &staged, kv_entry_version(entries[index]));
         }
     }
@@ -147,5 +147,5 @@ void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io)
 {
     kv_table_destroy(secondary->table);
     io_free(io, secondary->scratch);
-    *secondary = (struct kv_secondary){.table = NULL};
+    *secondary = (struct kv_secondary){.table = nullptr};
 }

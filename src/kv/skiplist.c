@@ -69,7 +69,7 @@ static struct kv_node *find(const struct kv_map *map,
                             struct bytes key,
                             struct predecessors *ret_path)
 {
-    struct kv_node *node = NULL;
+    struct kv_node *node = nullptr;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
         struct kv_node *next = next_of(map, node, level);
         while (next && kv_compare(node_key(next), key) < 0) { /* KV-1 */
@@ -126,7 +126,7 @@ static struct kv_node *make_node(const struct kv_map *map,
     struct kv_node *node =
         io_alloc(map->io, node_bytes(levels, key.count, value.count), alignof(struct kv_node));
     if (!node) {
-        return NULL;
+        return nullptr;
     }
     node->version = version;
     node->key_bytes = (uint32_t)key.count;
@@ -246,7 +246,7 @@ bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *r
 
 bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view)
 {
-    const struct kv_node *node = NULL;
+    const struct kv_node *node = nullptr;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
         const struct kv_node *next = next_of(map, node, level);
         while (next) {

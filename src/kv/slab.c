@@ -171,13 +171,13 @@ static struct kv_chunk *add_chunk(struct kv_pool *pool, size_t bytes)
 
     struct kv_chunk *chunk = io_alloc(pool->io, sizeof *chunk, alignof(struct kv_chunk));
     if (!chunk) {
-        return NULL;
+        return nullptr;
     }
     size_t alignment = bytes < IO_LARGE_PAGE_BYTES ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES;
     chunk->memory = io_alloc_raw(pool->io, bytes, alignment);
     if (!chunk->memory) {
         io_free(pool->io, chunk);
-        return NULL;
+        return nullptr;
     }
     chunk->bytes = bytes;
     chunk->fresh_bytes = bytes;
@@ -199,7 +199,7 @@ static void release_chunk(struct kv_pool *pool, struct kv_chunk *chunk)
 
 static struct kv_chunk *chunk_of_unit(const struct kv_pool *pool, const void *unit)
 {
-    struct kv_chunk *found = NULL;
+    struct kv_chunk *found = nullptr;
     LIST_FOREACH (node, &pool->chunks) {
         struct kv_chunk *chunk = container_of(node, struct kv_chunk, link);
         if ((uintptr_t)unit - (uintptr_t)chunk->memory < chunk->bytes) {
@@ -279,7 +279,7 @@ static struct kv_chunk *chunk_with_space(struct kv_pool *pool, bool use_reserve)
     while (bytes > KV_UNIT_BYTES && !has_space(pool, bytes, false)) {
         bytes = (size_t)align_down(bytes / 2, KV_UNIT_BYTES);
     }
-    return has_space(pool, bytes, use_reserve) ? add_chunk(pool, bytes) : NULL; /* KV-5 */
+    return has_space(pool, bytes, use_reserve) ? add_chunk(pool, bytes) : nullptr; /* KV-5 */
 }
 
 /* Allocate a unit from @chunk, which must have a free one. */
@@ -303,7 +303,7 @@ void *kv_pool_alloc_unit(struct kv_pool *pool, bool use_reserve)
 {
     struct kv_chunk *chunk = chunk_with_space(pool, use_reserve);
     if (!chunk) {
-        return NULL;
+        return nullptr;
     }
     count_used(pool, (int64_t)KV_UNIT_BYTES);
     return take_unit(pool, chunk);
@@ -332,11 +332,11 @@ static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
     size_t total_bytes = bytes + SLAB_HEADER_BYTES;
     if (!has_space(pool, total_bytes, use_reserve)) { /* KV-5 */
-        return NULL;
+        return nullptr;
     }
     struct kv_slab *slab = io_alloc_raw(pool->io, total_bytes, KV_UNIT_BYTES);
     if (!slab) {
-        return NULL;
+        return nullptr;
     }
     *slab = (struct kv_slab){.bytes = total_bytes, .class = CLASS_LARGE};
     list_push_front(&pool->large, &slab->link);
@@ -364,7 +364,7 @@ static struct kv_slab *add_slab(struct kv_pool *pool,
 {
     struct kv_chunk *chunk = chunk_with_space(pool, use_reserve);
     if (!chunk) {
-        return NULL;
+        return nullptr;
     }
     struct kv_slab *slab = take_unit(pool, chunk);
     uint64_t capacity = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / object_bytes;
@@ -390,7 +390,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
         slab = add_slab(pool, class, object_bytes, use_reserve);
     }
     if (!slab) {
-        return NULL;
+        return nullptr;
     }
     void *object = slab->free;
     if (slab->free) {
@@ -413,7 +413,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
 static struct kv_slab *slab_of(const void *object)
 {
     size_t past = (uintptr_t)object % KV_UNIT_BYTES;
-    return past == 0 ? NULL : bytes_unconst((const uint8_t *)object - past);
+    return past == 0 ? nullptr : bytes_unconst((const uint8_t *)object - past);
 }
 
 void kv_pool_free(struct kv_pool *pool, void *object)
@@ -514,7 +514,7 @@ bool kv_pool_is_draining(const struct kv_pool *pool, const void *object)
 void *kv_pool_alloc_if_draining(struct kv_pool *pool, const void *object)
 {
     if (!kv_pool_is_draining(pool, object)) {
-        return NULL;
+        return nullptr;
     }
     const struct kv_slab *slab = slab_of(object);
     return slab ? kv_pool_alloc(pool, slab->bytes, true) : kv_pool_alloc_unit(pool, true);

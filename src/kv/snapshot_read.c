@@ -241,5 +241,5 @@ enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
 void kv_snapshot_reader_close(struct kv_snapshot_reader *reader)
 {
     io_close(reader->io, reader->file);
-    reader->file = NULL;
+    reader->file = nullptr;
 }

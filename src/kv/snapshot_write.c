@@ -228,7 +228,7 @@ enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
         error = io_sync(writer->io, writer->file);
     }
     io_close(writer->io, writer->file);
-    writer->file = NULL;
+    writer->file = nullptr;
     TRY(err_check_errno(reterr, error, "write table snapshot '%s'", writer->path));
     error = io_rename(writer->io, writer->temp_path, writer->path);
     TRY(err_check_errno(reterr, error, "rename '%s'", writer->temp_path));

@@ -157,13 +157,13 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
             ? kv_pages_alloc(&table->pages, total_bytes, use_reserve)
             : kv_pool_alloc(&table->pool, total_bytes + spare_bytes, use_reserve);
     if (!entry) {
-        return NULL;
+        return nullptr;
     }
     atomic_init(&entry->version, KV_VERSION_NONE);
     entry->value_bytes = (uint32_t)value_bytes;
     entry->key_bytes = (uint32_t)change->key.count & KV_KEY_BYTES_MASK;
     entry->is_deleted = change->is_deletion;
-    entry->has_older = older != NULL;
+    entry->has_older = older != nullptr;
     entry->has_expiry = change->expiry_ms != 0;
     entry->has_uses = has_uses;
     entry->is_on_disk = change->is_on_disk;
@@ -215,7 +215,7 @@ static struct kv_entry *make_entry(struct kv_table *table,
 {
     bool use_reserve = change->is_deletion || may_shrink(table, change, older);
     if (!use_reserve && !fits_limit(table, change)) {
-        return NULL;
+        return nullptr;
     }
     struct kv_entry *entry = table->values && is_evictable(table, change)
                                  ? kv_values_make_entry(table, change, older)
@@ -343,11 +343,11 @@ static struct kv_entry *stage(struct kv_table *table, const struct kv_change *ch
 {
     uint64_t hash = kv_hash(table->seed, change->key);
     struct kv_entry *older = kv_index_find(&table->index, hash, change->key);
-    struct kv_entry *entry = reserve(table) ? make_entry(table, change, older) : NULL;
+    struct kv_entry *entry = reserve(table) ? make_entry(table, change, older) : nullptr;
     if (entry && older) {
         kv_table_replace(table, hash, older, entry);
     } else if (entry && !add_to_indexes(table, hash, entry)) {
-        return NULL;
+        return nullptr;
     }
     return entry;
 }
@@ -410,7 +410,7 @@ enum pyr_err kv_table_restore(struct kv_table *table,
         kv_values_make_space(table, 0);
         kv_pages_trim(&table->pages);
     }
-    struct kv_entry *entry = reserve(table) ? make_entry(table, change, NULL) : NULL;
+    struct kv_entry *entry = reserve(table) ? make_entry(table, change, nullptr) : nullptr;
     if (!entry) {
         return PYR_ERR_NO_MEMORY;
     }
@@ -549,7 +549,7 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
     if (older) {
         /* Old versions are removed oldest first, so `older` has no predecessor left. */
         ASSERT(!kv_entry_previous(older));
-        atomic_store_explicit(kv_entry_older_link(entry), NULL, memory_order_release);
+        atomic_store_explicit(kv_entry_older_link(entry), nullptr, memory_order_release);
         kv_defragment_pay(&table->defragment, kv_entry_bytes(older));
         kv_table_retire(table, older);
     }
@@ -690,7 +690,7 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
         }
         entry = older;
     }
-    return kv_table_is_live(table, entry) ? entry : NULL;
+    return kv_table_is_live(table, entry) ? entry : nullptr;
 }
 
 __attribute__((noinline)) const struct kv_entry *kv_table_get_slow(const struct kv_table *table,
@@ -743,7 +743,7 @@ size_t kv_table_get_group(const struct kv_table *table,
         bool is_done =
             entry && kv_entry_is_plain(entry, keys[index].count) && kv_entry_version(entry) < limit;
         ret_entries[index] = is_done ? entry : kv_table_visible_version(table, entry, limit);
-        found += ret_entries[index] != NULL;
+        found += ret_entries[index] != nullptr;
         if (table->pages.pool) {
             kv_table_count_use(table, slot, hashes[index], entry, ret_entries[index]);
         }

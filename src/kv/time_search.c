@@ -34,7 +34,7 @@ void time_search_begin(struct time_search *search,
     if (partition_check(partition, &search->error) != PYR_OK) {
         return;
     }
-    if (segment_log_view_time(partition->segments, timestamp_ms, &view, NULL) == PYR_OK) {
+    if (segment_log_view_time(partition->segments, timestamp_ms, &view, nullptr) == PYR_OK) {
         search->offset = view.info.identity.offset_base;
         segment_log_view_release(partition->segments, &view);
     } else {

@@ -50,7 +50,7 @@ enum pyr_err kv_values_extract(struct io *io,
                                struct pyr_error *reterr)
 {
     struct batch_header header;
-    if (batch_header_read(batches, &header, NULL) == PYR_OK) {
+    if (batch_header_read(batches, &header, nullptr) == PYR_OK) {
         batches.count = header.bytes;
     }
     struct kv_replay replay;
@@ -210,7 +210,7 @@ struct kv_entry *kv_values_make_entry(struct kv_table *table,
     wanted.frequency = older ? kv_values_frequency(table, older) : change->frequency;
     /* A value that replaces a cached one displaces no other key. */
     uint8_t rank = older && older->has_uses && !older->is_on_disk ? UINT8_MAX : wanted.frequency;
-    struct kv_entry *entry = NULL;
+    struct kv_entry *entry = nullptr;
     size_t bytes = wanted.key.count + wanted.value.count;
     /* Entries that are staged or in the prune queue cannot be evicted. A large write makes many of
      * the former, and a pinned reader of the latter. */
@@ -252,13 +252,13 @@ static bool replace_entry(struct kv_table *table,
     /* The copy keeps an empty link, which tells a slow reader that there were older versions. */
     struct kv_entry *copy =
         kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)
-            ? kv_table_make_entry(table, &change, entry->has_older ? entry : NULL, is_on_disk)
-            : NULL;
+            ? kv_table_make_entry(table, &change, entry->has_older ? entry : nullptr, is_on_disk)
+            : nullptr;
     if (!copy) {
         return false;
     }
     if (copy->has_older) {
-        atomic_init(kv_entry_older_link(copy), NULL);
+        atomic_init(kv_entry_older_link(copy), nullptr);
     }
     atomic_init(&copy->version, kv_entry_version(entry));
     if (newer) {
@@ -282,7 +282,7 @@ void kv_values_admit(struct kv_table *table, struct bytes key, int64_t version, 
     if (entry && entry->is_on_disk && kv_entry_offset(entry) == version &&
         is_replaceable(table, entry) &&
         should_admit(table, key.count + value.count, kv_values_frequency(table, entry))) {
-        values->admitted += replace_entry(table, NULL, entry, value, false);
+        values->admitted += replace_entry(table, nullptr, entry, value, false);
     }
     kv_epochs_collect(&table->epochs, false);
     kv_values_make_space(table, 0);
@@ -306,7 +306,7 @@ static bool is_victim(const struct kv_table *table, const struct kv_entry *entry
 /* Move @entry or evict its value, so that the oldest memory page, which holds it, can be freed. */
 static void move_or_evict(struct kv_table *table, struct kv_entry *entry, bool may_evict)
 {
-    struct kv_entry *newer = NULL;
+    struct kv_entry *newer = nullptr;
     struct kv_entry *at = bytes_unconst(kv_table_newest(table, kv_entry_key(entry)));
     for (; at && at != entry; at = kv_entry_previous(at)) {
         newer = at;
@@ -342,7 +342,7 @@ void kv_values_make_space(struct kv_table *table, uint64_t bytes)
          free_bytes(table) + pages->live_bytes - values->cached_bytes < wanted;) {
         bool may_evict = is_dense(pages);
         struct kv_entry *entry =
-            !may_evict && kv_pages_skip_dense(pages) ? NULL : kv_pages_scan_next(pages);
+            !may_evict && kv_pages_skip_dense(pages) ? nullptr : kv_pages_scan_next(pages);
         scanned += entry ? kv_entry_bytes(entry) : sizeof *entry;
         if (entry) {
             move_or_evict(table, entry, may_evict);

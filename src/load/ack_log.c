@@ -182,7 +182,7 @@ static struct ack_stream *stream_of(struct acks *acks, uint32_t run, uint32_t st
 {
     /* Keep the table at most half full, so that probing is short and terminates. */
     if (acks->row_count * 2 >= acks->slot_count && !table_grow(acks)) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(acks->row_count < acks->slot_count / 2);
     size_t slot = slot_of(acks, run, stream);
@@ -201,7 +201,7 @@ void acks_deinit(struct acks *acks)
     }
     free(acks->rows);
     free(acks->slots);
-    *acks = (struct acks){.rows = NULL};
+    *acks = (struct acks){.rows = nullptr};
 }
 
 /* Add a range to @stream, or extend its last range. */
@@ -210,7 +210,7 @@ static enum pyr_err range_add(struct ack_stream *stream,
                               struct pyr_error *reterr)
 {
     struct ack_range *last =
-        stream->range_count > 0 ? &stream->ranges[stream->range_count - 1] : NULL;
+        stream->range_count > 0 ? &stream->ranges[stream->range_count - 1] : nullptr;
     if (last && last->offset + (int64_t)(last->sequence_end - last->sequence) == ack->offset) {
         ASSERT(last->sequence_end == ack->sequence);
         last->sequence_end += ack->count;
@@ -226,7 +226,7 @@ static enum pyr_err range_add(struct ack_stream *stream,
         stream->ranges = ranges;
         stream->range_capacity = capacity;
     }
-    ASSERT(stream->ranges != NULL);
+    ASSERT(stream->ranges != nullptr);
     stream->ranges[stream->range_count++] = (struct ack_range){
         .sequence = ack->sequence,
         .sequence_end = ack->sequence + ack->count,

@@ -47,7 +47,7 @@ enum pyr_err saved_result_read(const char *path,
     if (!file) {
         return err_set_errno(reterr, errno, "open '%s'", path);
     }
-    char *text = NULL;
+    char *text = nullptr;
     size_t capacity = 0;
     /* Reads the whole file, because JSON contains no NUL. */
     ssize_t bytes = getdelim(&text, &capacity, '\0', file);
@@ -66,7 +66,7 @@ void saved_result_free(struct saved_result *saved_result)
 {
     cJSON_Delete(saved_result->root);
     free(saved_result->text);
-    *saved_result = (struct saved_result){.name = NULL};
+    *saved_result = (struct saved_result){.name = nullptr};
 }
 
 /* -- Figures -- */
@@ -201,7 +201,7 @@ static void print_value(const cJSON *value, FILE *out)
 
 static void print_differences(const cJSON *before, const cJSON *now, FILE *out)
 {
-    const cJSON *field = NULL;
+    const cJSON *field = nullptr;
     cJSON_ArrayForEach(field, now)
     {
         const cJSON *old = cJSON_GetObjectItemCaseSensitive(before, field->string);

@@ -118,7 +118,7 @@ static void child_kill(struct demo *demo)
         return;
     }
     (void)kill(demo->child, SIGKILL);
-    pid_t gone = waitpid(demo->child, NULL, 0);
+    pid_t gone = waitpid(demo->child, nullptr, 0);
     ASSERT(gone == demo->child);
     demo->child = 0;
 }

@@ -25,9 +25,9 @@ static void put_curve(struct json *json, const struct histogram *latency)
     json_begin_array(json, "curve");
     while (tail * (double)latency->count >= 1) {
         double percent = 100 * (1 - tail);
-        json_begin_array(json, NULL);
-        json_put_double(json, NULL, percent, 8);
-        json_put_uint(json, NULL, histogram_percentile(latency, percent));
+        json_begin_array(json, nullptr);
+        json_put_double(json, nullptr, percent, 8);
+        json_put_uint(json, nullptr, histogram_percentile(latency, percent));
         json_end(json);
         tail *= CURVE_STEP;
     }
@@ -68,7 +68,7 @@ static void put_tally(struct json *json, const char *name, const struct load_tot
     json_begin_array(json, "over_time");
     for (uint64_t index = 0; index < tally->sample_count; index++) {
         const struct load_sample *sample = &tally->samples[index];
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_uint(json, "end_ns", sample->end_ns);
         json_put_uint(json, "duration_ns", sample->duration_ns);
         json_put_uint(json, "records", sample->records);
@@ -161,7 +161,7 @@ static void put_environment(struct json *json, const struct load_report *report)
     json_put_text(json, "started", format_time(stats->started_ms).text);
     json_begin_array(json, "command");
     for (const char *const *word = options->words; *word; word++) {
-        json_put_text(json, NULL, *word);
+        json_put_text(json, nullptr, *word);
     }
     json_end(json);
     json_begin_object(json, "machine");
@@ -230,7 +230,7 @@ static void put_soak(struct json *json, const struct soak *soak)
     json_begin_array(json, "trends");
     for (size_t index = 0; index < soak->trend_count; index++) {
         const struct soak_trend *trend = &soak->trends[index];
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "name", trend->name);
         json_put_text(json, "unit", trend->is_memory ? "bytes" : "ns");
         json_put_uint(json, "early", trend->early);

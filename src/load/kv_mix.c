@@ -20,7 +20,7 @@ const struct load_mix load_mixes[] = {
     {"d", {95, 0, 5, 0, 0}, true},   /* Read latest. */
     {"e", {0, 0, 5, 95, 0}, false},  /* Short ranges. */
     {"f", {50, 0, 0, 0, 50}, false}, /* Read-modify-write. */
-    {"mixed", {50, 25, 0, 25, 0}, false}, {NULL, {0}, false},
+    {"mixed", {50, 25, 0, 25, 0}, false}, {nullptr, {0}, false},
 };
 
 /* Return the sum of 1/n^THETA for n from 1 to @count. */

@@ -68,7 +68,7 @@ static enum pyr_err write_fill_batch(const struct kv_workload *workload,
                                      int signal_fd,
                                      struct pyr_error *reterr)
 {
-    TRY(pyr_kv_write(workload->kv, workload->fill_batch->writes, count, NULL, reterr));
+    TRY(pyr_kv_write(workload->kv, workload->fill_batch->writes, count, nullptr, reterr));
     if (watch_signal_read(signal_fd)) {
         return err_set(reterr, PYR_ERR_FAILED, "interrupted while filling the table");
     }
@@ -126,7 +126,7 @@ static enum pyr_err scan(struct worker *worker, const char key[LOAD_KEY_BYTES])
     const struct pyr_kv_range range = {.first = {key, LOAD_KEY_BYTES},
                                        .limit = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX)};
     TRY(pyr_kv_scan(worker->reader, &range, &worker->error));
-    while (pyr_kv_next(worker->reader, NULL)) {
+    while (pyr_kv_next(worker->reader, nullptr)) {
     }
     return pyr_kv_scan_error(worker->reader, &worker->error);
 }
@@ -165,13 +165,13 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
         return pyr_kv_transact(workload->kv, increment_value, key, &worker->error);
     }
     if (op == LOAD_OP_GET) {
-        enum pyr_err err = pyr_kv_get(worker->reader, key, sizeof key, NULL, &worker->error);
+        enum pyr_err err = pyr_kv_get(worker->reader, key, sizeof key, nullptr, &worker->error);
         if (err != PYR_ERR_NOT_FOUND || !workload->is_cache) {
             return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* Its insert may still be running. */
         }
     }
     struct pyr_kv_write write = write_of(workload, &worker->draw.prng, key);
-    return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
+    return pyr_kv_write(workload->kv, &write, 1, nullptr, &worker->error);
 }
 
 void kv_workload_run(struct kv_workload *workload, struct load_worker *thread)

@@ -24,7 +24,7 @@ int watch_signals_block(void)
     int fd = signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC);
     /* Block SIGPIPE too: dying of it would leave the temporary directory behind. */
     (void)sigaddset(&set, SIGPIPE);
-    (void)pthread_sigmask(SIG_BLOCK, &set, NULL);
+    (void)pthread_sigmask(SIG_BLOCK, &set, nullptr);
     return fd;
 }
 
@@ -44,7 +44,7 @@ void watch_signal_die(int number)
     (void)sigaddset(&set, number);
     (void)fflush(stdout);
     (void)raise(number);
-    (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+    (void)pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
     exit(1); /* Reached only if the signal is ignored. */
 }
 

@@ -22,7 +22,7 @@ static void page_put(const struct saved_result *results, size_t count, FILE *out
 {
     const char *page = (const char *)load_pages[0].content.data;
     const char *mark = strstr(page, ">" PAGE_MARK);
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *memory = open_memstream(&text, &bytes);
     ASSERT(mark && memory);
@@ -30,12 +30,12 @@ static void page_put(const struct saved_result *results, size_t count, FILE *out
     struct json json = json_start(memory);
     json_begin_array(&json, "names");
     for (size_t index = 0; index < count; index++) {
-        json_put_text(&json, NULL, results[index].name);
+        json_put_text(&json, nullptr, results[index].name);
     }
     json_end(&json);
     json_begin_array(&json, "runs");
     for (size_t index = 0; index < count; index++) {
-        json_put_raw(&json, NULL, results[index].text);
+        json_put_raw(&json, nullptr, results[index].text);
     }
     json_finish(&json);
     (void)fclose(memory);
@@ -55,7 +55,7 @@ static enum pyr_err report_to_result(const struct load_report *report,
                                      struct saved_result *ret_result,
                                      struct pyr_error *reterr)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *memory = open_memstream(&text, &bytes);
     if (!memory) {
@@ -111,7 +111,7 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
     if (!options->baseline) {
         return PYR_OK;
     }
-    struct saved_result baseline = {.name = NULL};
+    struct saved_result baseline = {.name = nullptr};
     TRY_WRAP(saved_result_read(options->baseline, &baseline, reterr), reterr, "--baseline");
     saved_result_free(&baseline);
     return PYR_OK;
@@ -147,8 +147,8 @@ enum pyr_err results_check_baseline(const struct load_report *report,
                                     struct pyr_error *reterr)
 {
     const struct load_options *options = report->options;
-    struct saved_result before = {.name = NULL};
-    struct saved_result now = {.name = NULL};
+    struct saved_result before = {.name = nullptr};
+    struct saved_result now = {.name = nullptr};
 
     TRY(saved_result_read(options->baseline, &before, reterr));
     enum pyr_err err = report_to_result(report, "this run", &now, reterr);

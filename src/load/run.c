@@ -165,9 +165,9 @@ static struct load_report report_of(const struct run *run)
         .result = run->result,
         .stats = run->stats,
         .table = run->table,
-        .recovery = options->cluster || run->table ? NULL : &run->stats->recovery,
-        .verify = run->has_verified ? &run->verify : NULL,
-        .soak = options->must_verify ? run->soak : NULL,
+        .recovery = options->cluster || run->table ? nullptr : &run->stats->recovery,
+        .verify = run->has_verified ? &run->verify : nullptr,
+        .soak = options->must_verify ? run->soak : nullptr,
     };
 }
 
@@ -243,7 +243,7 @@ enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
     if (err == PYR_OK && run.result) {
         err = run_report(&run, true, &session->status, reterr);
     } else if (result_has_records(run.result)) {
-        (void)run_report(&run, false, &session->status, NULL);
+        (void)run_report(&run, false, &session->status, nullptr);
     }
     run_close(&run);
     return err;
@@ -252,7 +252,7 @@ enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
 enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct load_options *options = session->options;
-    struct acks acks = {.rows = NULL};
+    struct acks acks = {.rows = nullptr};
     struct pyr_recovery recovery = {.partitions = 0};
     struct verify_report verify = {.records = 0};
 
@@ -264,7 +264,7 @@ enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *
     acks_deinit(&acks);
     TRY(err);
     report_print(&(struct load_report){.options = options,
-                                       .recovery = options->cluster ? NULL : &recovery,
+                                       .recovery = options->cluster ? nullptr : &recovery,
                                        .verify = &verify});
     if (!verify_has_passed(&verify)) {
         session->status = verify.signal ? 1 : err_exit_status(PYR_ERR_CORRUPT);

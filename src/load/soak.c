@@ -46,7 +46,7 @@ static void *soak_main(void *arg)
         }
         (void)usleep((useconds_t)(PAUSE_US / soak->options.partitions));
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err soak_start(struct soak *soak,
@@ -71,7 +71,7 @@ enum pyr_err soak_start(struct soak *soak,
                              .report = &soak->verify,
                              .is_running = true,
                              .positions = calloc((size_t)options->partitions, sizeof(int64_t))};
-    if (soak->scan.positions && pthread_create(&soak->thread, NULL, soak_main, soak) == 0) {
+    if (soak->scan.positions && pthread_create(&soak->thread, nullptr, soak_main, soak) == 0) {
         return PYR_OK;
     }
     if (options->cluster) {
@@ -111,7 +111,7 @@ static void trend_add(struct soak *soak, struct soak_trend trend, uint64_t *valu
 
 void soak_finish(struct soak *soak, const struct load_totals *appends)
 {
-    (void)pthread_join(soak->thread, NULL);
+    (void)pthread_join(soak->thread, nullptr);
     if (soak->options.cluster) {
         soak->scan.target->ops->close(soak->scan.target);
     }

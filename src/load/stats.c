@@ -10,7 +10,7 @@
 
 uint64_t load_now_ns(void)
 {
-    return kernel_now_mono_ns(NULL);
+    return kernel_now_mono_ns(nullptr);
 }
 
 /* -- Shared memory -- */
@@ -57,7 +57,7 @@ enum pyr_err load_stats_create(const struct load_options *options,
     uint32_t writers = load_writer_count(options);
     uint32_t lane_count = writers + load_reader_count(options);
 
-    void *memory = mmap(NULL, stats_bytes(lane_count), PROT_READ | PROT_WRITE,
+    void *memory = mmap(nullptr, stats_bytes(lane_count), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
         return err_set_errno(reterr, errno, "cannot allocate statistics for %u threads",

@@ -116,7 +116,7 @@ static void put_suite(struct json *json, const struct load_summary *summaries)
     json_begin_array(json, "suite");
     for (size_t index = 0; index < COUNT_OF(suite_rows); index++) {
         const struct suite_row *row = &suite_rows[index];
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "name", row->name);
         json_put_int(json, "batch", row->batch);
         json_put_int(json, "threads", row->threads);

@@ -93,7 +93,7 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
     TRY(client_batch_begin(cluster->api->client, bytes, ret_batch, reterr));
     for (size_t index = 0; index < wanted->count; index++) {
         enum pyr_err err =
-            public_record_add(&ret_batch->builder, &wanted->records[index], now_ms, NULL);
+            public_record_add(&ret_batch->builder, &wanted->records[index], now_ms, nullptr);
         ASSERT(err == PYR_OK); /* The batch was sized for all records. */
     }
     return PYR_OK;
@@ -266,7 +266,7 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
         options.offset_end = MIN(offset + cluster->options->batch, bounds.committed);
     }
     client_reader_close(reader->reader);
-    reader->reader = NULL;
+    reader->reader = nullptr;
     reader->offset_end = bounds.committed;
     if (options.offset >= bounds.committed && !reader->is_following) {
         return PYR_OK;
@@ -316,7 +316,7 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
         reader->reader, reader->is_following ? (uint32_t)timeout_ms : reader->cluster->timeout_ms,
         &view, reterr);
     if (err == PYR_OK) {
-        *ret_record = public_record_from_view(&view, NULL, 0);
+        *ret_record = public_record_from_view(&view, nullptr, 0);
     }
     if (err == PYR_ERR_TIMEOUT && !reader->is_following) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -341,7 +341,7 @@ static void cluster_reader_close(struct target_reader *reader)
 static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
 {
     struct client *client = cluster_of(target)->api->client;
-    struct view *view = NULL;
+    struct view *view = nullptr;
     struct pyr_error error;
     bool has_view = view_open(client, cluster_of(target)->options->topic, &view, &error) == PYR_OK;
     uint32_t new_count = has_view && nodes[0] == 0 ? view->response->node_count : 0;
@@ -350,7 +350,7 @@ static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t 
     }
     for (uint32_t index = 0; index < TARGET_WATCHED_MAX && nodes[index]; index++) {
         const struct view_node *node =
-            has_view ? view_find_node(view, (struct node_id){nodes[index]}) : NULL;
+            has_view ? view_find_node(view, (struct node_id){nodes[index]}) : nullptr;
         if (node && node->status.anonymous_bytes > 0 && node->shards_unresponsive == 0) {
             uint64_t cached = node->counters.storage.cache_bytes;
             bytes[index] = MAX(node->status.anonymous_bytes, cached + 1) - cached;
@@ -401,7 +401,7 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
     cluster->lane_count = load_writer_count(options);
     cluster->appends_max = options->async_max > 0 ? (uint32_t)options->async_max : 1;
     cluster->lanes = calloc(cluster->lane_count + 1, sizeof *cluster->lanes);
-    bool has_memory = cluster->lanes != NULL;
+    bool has_memory = cluster->lanes != nullptr;
     for (uint32_t index = 0; has_memory && index < cluster->lane_count; index++) {
         struct lane *lane = &cluster->lanes[index];
         lane->producers = calloc((size_t)options->partitions, sizeof(struct client_producer *));

@@ -62,11 +62,11 @@ static enum pyr_err store_wait(struct load_target *target,
     ASSERT(append->offset_end > append->offset);
     if (timeout_ms == 0 && timeout_ns > 0) { /* pyr_log_wait() has millisecond resolution. */
         const struct timespec nap = {.tv_nsec = MIN(timeout_ns, NAP_NS)};
-        (void)nanosleep(&nap, NULL);
+        (void)nanosleep(&nap, nullptr);
     }
     /* A poll usually times out, so do not spend time formatting an error for it. */
     enum pyr_err err =
-        pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? NULL : reterr);
+        pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? nullptr : reterr);
     bool has_failed = err != PYR_OK && err != PYR_ERR_TIMEOUT;
     if (has_failed && timeout_ms == 0) {
         return pyr_log_wait(log, append->offset_end, 0, reterr);
@@ -102,7 +102,7 @@ static enum pyr_err store_reader_open(struct load_target *target,
                                       struct target_reader **ret_reader,
                                       struct pyr_error *reterr)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     TRY(pyr_reader_open(store_of(target)->logs[partition], place, &reader, reterr));
     *ret_reader = (struct target_reader *)reader;
     return PYR_OK;

@@ -68,11 +68,11 @@ static enum pyr_err child_run(struct tuner *tuner,
                                               .file = "node.json",
                                               .nodes = config->topic.replication_factor,
                                               .port = -1,
-                                              .defaults = (const char *const[]){NULL},
+                                              .defaults = (const char *const[]){nullptr},
                                               .assignments = isolated,
                                               .assignment_count = COUNT_OF(isolated),
                                               .failed = node_failed};
-    struct dev_cluster *cluster = NULL;
+    struct dev_cluster *cluster = nullptr;
     TRY(dev_cluster_start(&nodes, &cluster, reterr));
     struct load_options *options = tuner->options;
     (void)snprintf(tuner->paths[0], sizeof tuner->paths[0], "%d.json", tuner->search.run_count);
@@ -126,7 +126,7 @@ static double measure_config(struct tune_search *search,
         enum pyr_err err = child_run(tuner, config, text, &error);
         _exit(err == PYR_OK ? tuner->session->status : args_fail(&load_command, &error));
     }
-    struct saved_result result = {.name = NULL};
+    struct saved_result result = {.name = nullptr};
     double score = 0;
     if (child > 0 && child_wait(tuner, child) &&
         saved_result_read(result_path(tuner, 0, search->run_count), &result, &error) == PYR_OK) {
@@ -185,7 +185,7 @@ static enum pyr_err make_scratch(struct tuner *tuner, const char *data, struct p
 static enum pyr_err prepare(struct tuner *tuner, struct pyr_error *reterr)
 {
     const char *path = tuner->options->config;
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     enum pyr_err err = settings_load(&(struct settings_sources){.file = path}, &settings, reterr);
     if (err == PYR_OK) {
         err = make_scratch(tuner, settings->loaded.config.node.data_dir, reterr);
@@ -210,7 +210,7 @@ static enum pyr_err report(struct tuner *tuner, bool is_better, struct pyr_error
     const struct tune_pair *median = &pairs[(TUNE_CONFIRM_PAIRS - 1) / 2];
     struct load_options *options = tuner->options;
     options->compared[0] = result_path(tuner, 0, is_better ? median->runs[0] : 0);
-    options->compared[1] = is_better ? result_path(tuner, 1, median->runs[1]) : NULL;
+    options->compared[1] = is_better ? result_path(tuner, 1, median->runs[1]) : nullptr;
     (void)printf("\n");
     TRY(results_compare(tuner->session, reterr));
     if (!is_better) {
@@ -263,7 +263,7 @@ enum pyr_err load_tune(struct cli_session *session, struct pyr_error *reterr)
     struct load_options *options = session->options;
     int signal_fd = watch_signals_block();
     struct tuner *tuner = calloc(1, sizeof *tuner);
-    FILE *output = tuner ? fopen(options->output, "wxe") : NULL;
+    FILE *output = tuner ? fopen(options->output, "wxe") : nullptr;
     if (!output) {
         int errnum = errno;
         free(tuner);

@@ -41,7 +41,7 @@ bool tune_has_key(const char *text)
 {
     bool has_key = false;
     for (size_t index = 0; index < COUNT_OF(changes); index++) {
-        has_key |= strstr(changes[index].key, text) != NULL;
+        has_key |= strstr(changes[index].key, text) != nullptr;
     }
     return has_key;
 }

@@ -117,7 +117,7 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
 {
     const struct target_ops *ops = scan->target->ops;
     struct verify_report *report = scan->report;
-    struct target_reader *reader = NULL;
+    struct target_reader *reader = nullptr;
     TRY(ops->reader_open(scan->target, partition, *next, &reader, reterr));
     ASSERT(report->signal == 0);
     enum pyr_err err = PYR_OK;
@@ -211,7 +211,7 @@ enum pyr_err verify_target(const struct load_options *options,
                            struct pyr_error *reterr)
 {
     struct load_options reopened = *options;
-    struct load_target *target = NULL;
+    struct load_target *target = nullptr;
     reopened.must_exist = true;
     TRY(target_open(&reopened, &target, reterr));
     *ret_recovery = target->recovery;

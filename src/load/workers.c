@@ -60,7 +60,7 @@ void worker_sleep_until(const struct load_worker *worker, uint64_t due_ns)
         uint64_t until_ns = due_ns - now_ns > SLEEP_NS_MAX ? now_ns + SLEEP_NS_MAX : due_ns;
         const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                                        .tv_nsec = (long)(until_ns % NS_PER_S)};
-        (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+        (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, nullptr);
         now_ns = load_now_ns();
     }
 }
@@ -91,7 +91,7 @@ static bool worker_allocate(struct load_worker *worker)
     worker->acked = calloc((size_t)options->partitions, sizeof *worker->acked);
     worker->values = malloc(batch * (size_t)options->record_bytes);
     worker->records = calloc(batch, sizeof *worker->records);
-    worker->keys = options->keys > 0 ? malloc(batch * WORKER_KEY_BYTES) : NULL;
+    worker->keys = options->keys > 0 ? malloc(batch * WORKER_KEY_BYTES) : nullptr;
     size_t slots = options->async_max > 0 ? (size_t)options->async_max : 1;
     worker->pending = calloc(slots, sizeof *worker->pending);
     return worker->sequences && worker->acked && worker->values && worker->records &&
@@ -212,7 +212,7 @@ static void *worker_main(void *arg)
         worker_run_reader(worker);
     }
     workers_exited(workers, 1);
-    return NULL;
+    return nullptr;
 }
 
 void workers_start(struct load_workers *workers)
@@ -232,7 +232,7 @@ void workers_start(struct load_workers *workers)
     atomic_store(&workers->stats->has_started, true);
     for (uint32_t index = 0; index < workers->thread_count; index++) {
         struct load_worker *worker = &workers->threads[index];
-        int error = pthread_create(&worker->thread, NULL, worker_main, worker);
+        int error = pthread_create(&worker->thread, nullptr, worker_main, worker);
         if (error) {
             struct pyr_error failure;
             (void)err_set_errno(&failure, error, "cannot start thread %u of %u", index + 1,
@@ -249,7 +249,7 @@ void workers_start(struct load_workers *workers)
 void workers_join(struct load_workers *workers)
 {
     for (uint32_t index = 0; index < workers->threads_started; index++) {
-        int error = pthread_join(workers->threads[index].thread, NULL);
+        int error = pthread_join(workers->threads[index].thread, nullptr);
         ASSERT(error == 0);
     }
     workers->threads_started = 0;

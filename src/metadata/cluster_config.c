@@ -136,7 +136,7 @@ static enum pyr_err find_key(struct bytes name,
 
 bool cluster_config_exists(struct bytes name)
 {
-    return find_key(name, &(enum cluster_config_key){0}, NULL) == PYR_OK;
+    return find_key(name, &(enum cluster_config_key){0}, nullptr) == PYR_OK;
 }
 
 /* Check the value of @setting, whose key is @key, and store it in @config. */
@@ -186,7 +186,7 @@ enum pyr_err cluster_config_translate(const char *name,
     struct cluster_config config = {0};
     enum cluster_config_key key = 0;
 
-    if (find_key(bytes_of_text(name), &key, NULL) != PYR_OK || !row_of(key).node_name ||
+    if (find_key(bytes_of_text(name), &key, nullptr) != PYR_OK || !row_of(key).node_name ||
         !is_named(bytes_of_text(name), row_of(key).kafka_name)) {
         return PYR_ERR_NOT_FOUND;
     }
@@ -239,7 +239,7 @@ static bool load_record(const struct metadata_image *meta,
     struct cluster_setting setting = tombstone_of(key, node).as.setting;
 
     return metadata_image_setting(meta, &setting) &&
-           parse_into(config, key, &setting, NULL) == PYR_OK;
+           parse_into(config, key, &setting, nullptr) == PYR_OK;
 }
 
 static void load_key(const struct metadata_image *meta,
@@ -347,7 +347,7 @@ struct wire_config_response cluster_config_list(const struct metadata_image *met
                                     region_alloc(region, LISTED_SETTINGS_MAX, sizeof *list.rows)};
     struct cluster_node node = {0}; /* Node 0 stands for all nodes. */
 
-    for (bool has_node = list.rows != NULL; has_node;
+    for (bool has_node = list.rows != nullptr; has_node;
          has_node = metadata_image_next_node(meta, &node)) {
         list_node(&list, node.id);
     }
@@ -508,7 +508,7 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
         if (changes.replaces_all && config.is_set[key]) {
             const struct wire_config_change reset =
-                topic_config_pair(cluster_config_name(key, false), NULL);
+                topic_config_pair(cluster_config_name(key, false), nullptr);
             TRY(apply_cluster_change(ctx->meta, &config, &reset, ret_result, reterr));
         }
     }

@@ -69,7 +69,7 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
         return PYR_ERR_CONDITION;
     }
     record.as.node.is_decommissioning = !cancel;
-    return cluster_write_record(ctx, is_same ? NULL : &record, ret_result, reterr);
+    return cluster_write_record(ctx, is_same ? nullptr : &record, ret_result, reterr);
 }
 
 /* -- Moving replicas off a node -- */
@@ -171,10 +171,10 @@ __attribute__((noinline)) static bool add_move(struct drain *drain,
     }
     bool is_added =
         is_target &&
-        cluster_partition_check_reassignment(ctx, &topic, partition, &move, NULL) == PYR_OK &&
+        cluster_partition_check_reassignment(ctx, &topic, partition, &move, nullptr) == PYR_OK &&
         cluster_partition_assign(ctx->meta, move.nodes, move.node_count, &record.as.partition,
-                                 NULL) == PYR_OK &&
-        controller_result_add(drain->result, &record, NULL) == PYR_OK;
+                                 nullptr) == PYR_OK &&
+        controller_result_add(drain->result, &record, nullptr) == PYR_OK;
     drain->assigned[to.value] += is_added;
     return is_added;
 }

@@ -91,7 +91,7 @@ static int64_t parse_iso_duration(const char *text)
         size_t digits = strspn(text, "0123456789.");
         bool is_present = strncasecmp(&text[digits], &units[unit], 1) == 0;
         bool is_separator = units[unit] == 'T';
-        char *end = NULL;
+        char *end = nullptr;
         double count = strtod(text, &end);
         if (is_present && end == text + digits && is_separator == (digits == 0)) {
             total_ms += count * unit_ms[unit];
@@ -165,7 +165,7 @@ static const char *find_group_override(struct bytes overrides, uint32_t key)
         }
         at += strlen(text) + 2;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct group_config group_config_resolve(struct bytes overrides,
@@ -190,7 +190,7 @@ struct group_config group_config_resolve(struct bytes overrides,
             *number_of(&config, row) = row->standard;
         }
         if (text) { /* A value that only a newer version understands is ignored. */
-            (void)parse_group_setting(&config, row, text, NULL);
+            (void)parse_group_setting(&config, row, text, nullptr);
         }
         if (text && row->min_at) {
             const struct parse_range range = allowed_range(&config, row);
@@ -214,7 +214,7 @@ struct group_setting group_config_describe(const struct group_config *config,
                                     .type = row->type,
                                     .range = allowed_range(bytes_unconst(config), row),
                                     .words = {row->words[0], row->words[1]},
-                                    .is_set = given != NULL};
+                                    .is_set = given != nullptr};
     struct strbuf text = strbuf_of(setting.value.text, sizeof setting.value.text);
 
     if (given) {

@@ -148,7 +148,7 @@ struct metadata_record metadata_image_decode_entry(const struct kv_entry *entry)
 {
     struct metadata_record record;
     enum pyr_err err =
-        metadata_record_decode(kv_entry_key(entry), kv_entry_value(entry), &record, NULL);
+        metadata_record_decode(kv_entry_key(entry), kv_entry_value(entry), &record, nullptr);
     ASSERT(err == PYR_OK);
     ASSERT(!record.is_tombstone);
     return record;
@@ -392,7 +392,7 @@ enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
         err = metadata_image_apply(meta, raw.key, raw.value, raw.offset, raw.timestamp, reterr);
     }
     int64_t offset_end = 0;
-    enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
+    enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : nullptr);
     if (err == PYR_OK && offset_end > meta->offset_end) {
         meta->offset_end = offset_end; /* Skip control batches after the last record. */
     }

@@ -211,7 +211,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         break;
     case METADATA_RECORD_PARTITION:
         /* Cannot fail: decrementing a count allocates no memory. */
-        (void)count_copyset(index, &record->as.partition, -1, NULL);
+        (void)count_copyset(index, &record->as.partition, -1, nullptr);
         for (int32_t position = 0; position < host_count(&record->as.partition); position++) {
             delete_row(index, hosted_key(&record->as.partition, position));
         }

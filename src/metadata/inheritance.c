@@ -13,7 +13,7 @@ static bool inherit_defaults(const struct controller_ctx *ctx,
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         if (topic_config_is_outdated(topic, defaults, key)) {
-            resets[count++] = topic_config_pair(topic_config_info(key)->name, NULL);
+            resets[count++] = topic_config_pair(topic_config_info(key)->name, nullptr);
         }
     }
     if (count == 0) {
@@ -78,7 +78,7 @@ uint32_t inheritance_continue(struct inheritance *walk,
             continue;
         }
         walk->checked_end = -1;
-        if (controller_result_add(ret_result, &record, NULL) != PYR_OK) {
+        if (controller_result_add(ret_result, &record, nullptr) != PYR_OK) {
             return 0;
         }
         ret_result->topic = *topic;

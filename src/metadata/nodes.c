@@ -32,7 +32,7 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
                        known.name, self->name);
     }
     struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER, .as.self = *self};
-    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? nullptr : &record, ret_result, reterr);
 }
 
 /* Record that @partition's replica on @node is now on the node's current disk. Returns false if
@@ -143,7 +143,7 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     struct metadata_record record = {.kind = METADATA_RECORD_NODE, .as.node = *node};
     /* Only an operator changes this flag. */
     record.as.node.is_decommissioning = is_found && known.is_decommissioning;
-    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? nullptr : &record, ret_result, reterr);
 }
 
 enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
@@ -168,5 +168,5 @@ enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
                                                         .nonce = nonce,
                                                         .first = first,
                                                         .end = first + PRODUCER_BLOCK_IDS}};
-    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? nullptr : &record, ret_result, reterr);
 }

@@ -20,7 +20,7 @@ static enum pyr_err make_placement(const struct controller_ctx *ctx,
                                    struct placement **ret_placement,
                                    struct pyr_error *reterr)
 {
-    struct placement *placement = NULL;
+    struct placement *placement = nullptr;
     TRY(placement_create(metadata_image_io(ctx->meta), replica_count, ctx->scatter_width,
                          &placement, reterr));
     struct cluster_node node = {0};
@@ -79,7 +79,7 @@ static enum pyr_err check_assignment(const struct controller_ctx *ctx,
             : node.is_decommissioning                  ? "it is being decommissioned"
             : has_node(&assignment->nodes[index - index % width], index % width, id)
                 ? "it is listed twice for one partition"
-                : NULL;
+                : nullptr;
         if (problem) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "cannot assign a replica to node %" PRId32 ": %s", id.value, problem);
@@ -174,7 +174,7 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
     int32_t first_count = topic->initial_rules.voter_count;
     int32_t count = topic->rules.voter_count;
     int32_t most = MAX(first_count, count);
-    struct placement *placement = NULL;
+    struct placement *placement = nullptr;
     ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
     enum pyr_err err = PYR_OK;
     if ((uint32_t)most > cluster_active_node_count(ctx->meta)) {

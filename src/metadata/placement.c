@@ -427,7 +427,7 @@ static uint32_t try_placing(struct placement *placement, struct prng prng, int32
     memcpy(partners, placement->partners, sizeof partners);
     for (int32_t partition = 0; partition < count; partition++) {
         struct node_id chosen[REPLICATION_FACTOR_MAX];
-        enum pyr_err err = placement_choose(placement, &prng, chosen, NULL);
+        enum pyr_err err = placement_choose(placement, &prng, chosen, nullptr);
         ASSERT(err == PYR_OK);
     }
     for (int32_t index = 0; index < placement->node_count; index++) {

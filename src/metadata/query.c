@@ -236,7 +236,7 @@ bool metadata_image_is_new_replica(const struct metadata_image *meta,
 int64_t metadata_image_store_binding(const struct metadata_image *meta)
 {
     struct cluster_setting setting = {.name = STORE_BOUND_SETTING};
-    return metadata_image_setting(meta, &setting) ? strtoll(setting.value, NULL, 10) : 0;
+    return metadata_image_setting(meta, &setting) ? strtoll(setting.value, nullptr, 10) : 0;
 }
 
 bool metadata_image_has_tiered_topic(const struct metadata_image *meta)

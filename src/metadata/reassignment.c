@@ -13,7 +13,7 @@ static const struct replica_id *member_at(const struct replica_id *members,
                                           int32_t count,
                                           struct node_id node)
 {
-    const struct replica_id *found = NULL;
+    const struct replica_id *found = nullptr;
     for (int32_t index = 0; index < count; index++) {
         found = node_id_equal(members[index].node, node) ? &members[index] : found;
     }

@@ -154,7 +154,7 @@ static void code_rules(struct codec *codec, struct quorum_rules *rules)
     CODE(codec, rules->read_quorum, 1);
     rules->unclean_election = code_flag(codec, rules->unclean_election);
     require(codec, rules->voter_count <= REPLICATION_FACTOR_MAX &&
-                       quorum_rules_check(rules, NULL) == PYR_OK);
+                       quorum_rules_check(rules, nullptr) == PYR_OK);
 }
 
 /* Unknown keys are kept. */
@@ -265,7 +265,7 @@ static void code_access(struct codec *codec, struct wire_access *entry)
         require(codec, secrets[index]->count <= WIRE_HASH_BYTES_MAX);
         code_slice(codec, secrets[index]);
     }
-    require(codec, access_check(entry, NULL) == PYR_OK);
+    require(codec, access_check(entry, nullptr) == PYR_OK);
 }
 
 /* Code the part of the value that follows the @version byte. */
@@ -377,7 +377,7 @@ static void code_access_key(struct codec *codec, struct wire_access *entry)
         entry->host = codec->rest;
         struct wire_access deletion = *entry;
         deletion.is_deletion = true;
-        require(codec, access_check(&deletion, NULL) == PYR_OK);
+        require(codec, access_check(&deletion, nullptr) == PYR_OK);
     }
     code_slice(codec, &entry->host);
 }
@@ -504,7 +504,7 @@ enum pyr_err metadata_record_decode(struct bytes key,
     struct metadata_record record;
 
     memset(&record, 0, sizeof record); /* An initializer need not zero the whole union. */
-    record.is_tombstone = value.data == NULL;
+    record.is_tombstone = value.data == nullptr;
     code_key(&codec, &record);
     if (codec.is_malformed || codec.rest.count > 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed metadata record key of %zu bytes",

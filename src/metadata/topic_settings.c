@@ -36,14 +36,14 @@ static const char *stored_text(const struct cluster_topic *topic, enum topic_con
     const struct topic_overrides *overrides = &topic->overrides;
     size_t at = find_override(overrides, key);
     bool is_stored = at < overrides->bytes && key_at(overrides, at) == key;
-    return is_stored ? overrides->data + at + 1 : NULL;
+    return is_stored ? overrides->data + at + 1 : nullptr;
 }
 
 const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
 {
     const char *text = stored_text(topic, key);
     bool is_inherited = text && (text[-1] & TOPIC_OVERRIDE_INHERITED) != 0;
-    return is_inherited ? NULL : text;
+    return is_inherited ? nullptr : text;
 }
 
 static void remove_override(struct cluster_topic *topic, uint32_t key)
@@ -110,8 +110,8 @@ static int64_t parse_override(const struct cluster_topic *topic, enum topic_conf
     int64_t number = topic->rules.write_quorum; /* The default of min.insync.replicas. */
 
     /* An override can be invalid only if another version of Pyralog wrote it. */
-    if ((!text || topic_config_parse(key, text, &number, NULL) != PYR_OK) && standard) {
-        enum pyr_err err = topic_config_parse(key, standard, &number, NULL);
+    if ((!text || topic_config_parse(key, text, &number, nullptr) != PYR_OK) && standard) {
+        enum pyr_err err = topic_config_parse(key, standard, &number, nullptr);
         ASSERT(err == PYR_OK);
     }
     return number;
@@ -139,7 +139,7 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
 bool topic_config_has_configured_default(const struct cluster_topic *topic, enum topic_config key)
 {
     if (topic_number_index(key) < 0) {
-        return stored_text(topic, key) != NULL;
+        return stored_text(topic, key) != nullptr;
     }
     return topic_config_number(topic, key) != parse_override(topic, key);
 }
@@ -183,7 +183,7 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic)
 
 int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t count)
 {
-    bool is_set = stored_text(topic, TOPIC_CONFIG_MIN_IN_SYNC) != NULL;
+    bool is_set = stored_text(topic, TOPIC_CONFIG_MIN_IN_SYNC) != nullptr;
     int64_t least = is_set ? topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC) : 1;
     return least < count ? (int32_t)least : count;
 }
@@ -202,7 +202,7 @@ bool topic_is_migrating(const struct cluster_topic *topic)
 
 enum cluster_topic_state topic_state(const struct cluster_topic *topic)
 {
-    bool was_tiered = topic_config_override(topic, TOPIC_CONFIG_TIER_PHASE) != NULL;
+    bool was_tiered = topic_config_override(topic, TOPIC_CONFIG_TIER_PHASE) != nullptr;
     return topic->state == CLUSTER_TOPIC_PURGED && was_tiered ? CLUSTER_TOPIC_PURGING
                                                               : topic->state;
 }
@@ -218,10 +218,10 @@ struct topic_source topic_source(const struct cluster_topic *topic)
         return none;
     }
     for (size_t index = 0; index < LOG_ID_TOPIC_BYTES; index++, text += 2) {
-        source.id.value[index] = (uint8_t)strtoul((char[]){text[0], text[1], 0}, NULL, 16);
+        source.id.value[index] = (uint8_t)strtoul((char[]){text[0], text[1], 0}, nullptr, 16);
     }
     for (size_t index = 0; index < COUNT_OF(numbers) && *text == ':'; index++) {
-        char *end = NULL;
+        char *end = nullptr;
         *numbers[index] = (int32_t)(strtoul(text + 1, &end, 10) & INT32_MAX);
         text = end;
     }
@@ -273,7 +273,7 @@ struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults, 
         } else if (number != built_in ||
                    (key == TOPIC_CONFIG_MIN_IN_SYNC && defaults->is_set[key])) {
             enum pyr_err err =
-                put_inherited(&topic, key, topic_config_format(key, number).text, NULL);
+                put_inherited(&topic, key, topic_config_format(key, number).text, nullptr);
             ASSERT(err == PYR_OK);
         }
     }
@@ -350,7 +350,7 @@ static enum pyr_err apply_configs(struct editor *editor, struct pyr_error *reter
     for (enum topic_config key = 0; configs->replaces_all && key < TOPIC_CONFIG_COUNT; key++) {
         /* Leaving pyralog.migration.source out must not open a copy to producers. */
         if (topic_config_override(editor->topic, key) && key != TOPIC_CONFIG_MIGRATION_SOURCE) {
-            TRY(apply_text(editor, key, NULL, reterr));
+            TRY(apply_text(editor, key, nullptr, reterr));
         }
     }
     for (uint32_t index = 0; index < configs->count; index++) {
@@ -500,7 +500,7 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
     int64_t phase = topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE);
     bool was_on = tier_mode_of((uint32_t)phase) == TIER_ON;
     bool is_on = topic_config_number(topic, key) != 0;
-    const char *refusal = NULL;
+    const char *refusal = nullptr;
 
     if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_DELETE) {
         refusal = "compacted topics and tables stay local; use cleanup.policy=delete";

@@ -516,11 +516,11 @@ bool cluster_topic_try_reset(const struct controller_ctx *ctx,
 {
     struct cluster_topic changed = *topic;
 
-    if (configure(ctx, &changed, (struct topic_edit){.configs = resets}, NULL) != PYR_OK) {
+    if (configure(ctx, &changed, (struct topic_edit){.configs = resets}, nullptr) != PYR_OK) {
         return false;
     }
     bool keeps_quorum = changed.rules.write_quorum == topic->rules.write_quorum;
-    if (!keeps_quorum || check_replica_counts(ctx->meta, &changed, NULL) != PYR_OK) {
+    if (!keeps_quorum || check_replica_counts(ctx->meta, &changed, nullptr) != PYR_OK) {
         return false;
     }
     *topic = changed;
@@ -626,8 +626,8 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     topic_set_replication_factor(&topic, count);
     init_result(ctx, ret_result);
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
-    if (controller_result_add(ret_result, &record, NULL) == PYR_OK &&
-        cluster_topic_apply_replication_factor(ctx, &topic, ret_result, NULL) == PYR_OK) {
+    if (controller_result_add(ret_result, &record, nullptr) == PYR_OK &&
+        cluster_topic_apply_replication_factor(ctx, &topic, ret_result, nullptr) == PYR_OK) {
         controller_result_finish(ret_result);
     }
 }

@@ -83,10 +83,10 @@ static const struct view_topic *topic_find(const struct metadata_view *view,
     const struct view_version *version = (const struct view_version *)view;
     uint32_t index = lower_bound(version, is_id, key);
     if (index >= view->topic_count) {
-        return NULL;
+        return nullptr;
     }
     const struct view_topic *topic = is_id ? version->by_id[index] : version->by_name[index];
-    return key_compare(topic, is_id, key) == 0 ? topic : NULL;
+    return key_compare(topic, is_id, key) == 0 ? topic : nullptr;
 }
 
 const struct view_topic *view_topic_by_name(const struct metadata_view *view, struct bytes name)
@@ -169,7 +169,7 @@ const struct cluster_node *view_node(const struct metadata_view *view, struct no
             return &view->nodes[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_node_bit(const uint8_t *bits, struct node_id id)
@@ -242,7 +242,7 @@ static void *draft_alloc(struct draft *draft, size_t bytes)
         io_alloc_raw(draft->source->io, sizeof *block + bytes, alignof(struct view_block));
     if (!block) {
         draft->has_failed = true;
-        return NULL;
+        return nullptr;
     }
     *block = (struct view_block){draft->added, draft->number};
     draft->added = block;
@@ -328,7 +328,7 @@ static void retire_group_configs(struct draft *draft, const struct metadata_view
 
 void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
 {
-    const struct view_version *newest = atomic_exchange(&publisher->newest, NULL);
+    const struct view_version *newest = atomic_exchange(&publisher->newest, nullptr);
     struct draft draft = {.retired = publisher->retired};
 
     if (newest) {
@@ -341,7 +341,7 @@ void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
         draft_retire(&draft, newest);
     }
     blocks_free(io, draft.retired);
-    publisher->retired = NULL;
+    publisher->retired = nullptr;
 }
 
 /* -- Topics -- */
@@ -399,7 +399,7 @@ static const struct view_topic *topic_build(struct draft *draft,
     struct view_topic *topic = draft_alloc(draft, sizeof *topic + bytes);
     int32_t copied = 0;
     if (!topic) {
-        return NULL;
+        return nullptr;
     }
     topic->topic = *record;
     topic->name = bytes_of_text(topic->topic.name);
@@ -433,8 +433,8 @@ static void index_replace(struct view_version *version,
     while (old && topics[at] != old) {
         at++;
     }
-    uint32_t rest = at + (old != NULL);
-    memmove(topics + at + (topic != NULL), topics + rest,
+    uint32_t rest = at + (old != nullptr);
+    memmove(topics + at + (topic != nullptr), topics + rest,
             (version->view.topic_count - rest) * sizeof(void *));
     if (topic) {
         topics[at] = topic;
@@ -447,7 +447,7 @@ static const struct view_topic *topic_update(struct draft *draft, const struct t
 {
     struct view_version *next = draft->next;
     const struct view_topic *old = view_topic_by_id(&next->view, id);
-    const struct view_topic *topic = NULL;
+    const struct view_topic *topic = nullptr;
     struct cluster_topic record;
 
     if (old && block_of(old)->number == next->number) {
@@ -459,7 +459,7 @@ static const struct view_topic *topic_update(struct draft *draft, const struct t
     if (old || topic) {
         index_replace(next, false, old, topic);
         index_replace(next, true, old, topic);
-        next->view.topic_count += (uint32_t)(topic != NULL) - (uint32_t)(old != NULL);
+        next->view.topic_count += (uint32_t)(topic != nullptr) - (uint32_t)(old != nullptr);
         next->view.partition_count -= old ? (uint32_t)old->topic.partition_count : 0;
         draft_retire(draft, old);
     }
@@ -474,7 +474,7 @@ static void successor_update(struct draft *draft, const struct topic_id *id)
     const struct view_topic *successor =
         metadata_image_topic(draft->meta, id, &record)
             ? view_topic_by_name(&draft->next->view, bytes_of_text(record.name))
-            : NULL;
+            : nullptr;
 
     if (successor) {
         (void)topic_update(draft, &successor->topic.id);
@@ -497,7 +497,7 @@ static void topics_rebuild(struct draft *draft)
     next->view.topic_count = next->view.partition_count = 0;
     while (!draft->has_failed && metadata_image_next_topic(draft->meta, &record)) {
         uint32_t index = next->view.topic_count++;
-        next->by_name[index] = next->by_id[index] = topic_build(draft, &record, NULL);
+        next->by_name[index] = next->by_id[index] = topic_build(draft, &record, nullptr);
     }
     if (!draft->has_failed) {
         qsort(next->by_id, next->view.topic_count, sizeof(void *), id_compare);
@@ -622,7 +622,7 @@ static void changes_apply(struct draft *draft, uint64_t first)
         bool is_partition = change.kind == METADATA_RECORD_PARTITION;
         const struct view_topic *topic = is_partition || change.kind == METADATA_RECORD_TOPIC
                                              ? topic_update(draft, &change.topic)
-                                             : NULL;
+                                             : nullptr;
         if (is_partition && view_partition(topic, change.partition)) {
             partition_load(draft, topic, change.partition);
         } else if (change.kind == METADATA_RECORD_TOPIC && !topic) {
@@ -717,7 +717,7 @@ bool view_publish(struct view_publisher *publisher,
     next->view.received_end = status->received_end;
     next->view.applied_end = status->applied_end;
     next->view.is_current = status->is_current;
-    next->view.not_ready = status->not_ready[0] ? next->status.not_ready : NULL;
+    next->view.not_ready = status->not_ready[0] ? next->status.not_ready : nullptr;
     if (has_changes) {
         records_update(&draft, old);
     }
@@ -725,7 +725,7 @@ bool view_publish(struct view_publisher *publisher,
         blocks_free(source->io, draft.added);
         return false;
     }
-    draft_retire(&draft, old->number > 0 ? old : NULL);
+    draft_retire(&draft, old->number > 0 ? old : nullptr);
     atomic_store(&publisher->newest, next);
     publisher->node_count = next->view.is_current ? next->view.node_count : 0;
     *(publisher->retired ? &publisher->retired_last->next : &publisher->retired) = draft.retired;

@@ -136,7 +136,7 @@ static inline const struct view_partition *view_partition(const struct view_topi
                                                           int32_t number)
 {
     bool exists = topic && number >= 0 && number < topic->topic.partition_count;
-    return exists ? &topic->partitions[number] : NULL;
+    return exists ? &topic->partitions[number] : nullptr;
 }
 
 /** Return the partition whose log is @log, or NULL. */

@@ -55,7 +55,7 @@ static const char *find_setting(const char *text, const char *heading, const cha
             return line + strlen(name) + strspn(line + strlen(name), " \t=");
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool aws_profile_get(struct io *io, const char *name, char *ret_value, size_t bytes_max)
@@ -85,7 +85,7 @@ const char *aws_xml_get(const char *xml, const char *tag, char *ret_text, size_t
                                            "\"&#34;", "'&apos;", "'&#39;"};
     struct strbuf text = strbuf_of(ret_text, bytes_max);
     const char *at = strstr(xml, tag);
-    for (at = at ? at + strlen(tag) : NULL; at && *at && *at != '<';) {
+    for (at = at ? at + strlen(tag) : nullptr; at && *at && *at != '<';) {
         const char *from = at;
         for (size_t index = 0; *at == '&' && index < COUNT_OF(entities); index++) {
             const char *entity = entities[index] + 1;
@@ -219,7 +219,7 @@ static enum pyr_err load_container(struct loader *loader,
                                    const char *path,
                                    struct pyr_error *reterr)
 {
-    const char *file = aws_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", NULL);
+    const char *file = aws_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", nullptr);
     struct strbuf header = strbuf_of(loader->request, sizeof loader->request);
     TRY(file ? read_token(loader, file, reterr) : PYR_OK);
     strbuf_format(&header, "Authorization: %s",
@@ -254,20 +254,20 @@ static enum pyr_err load_first_source(struct loader *loader, struct pyr_error *r
     struct io *io = loader->client->io;
     struct aws_keys *keys = &loader->keys;
     const char *path = aws_variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "");
-    const char *base =
-        *path ? "http://169.254.170.2" : aws_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", NULL);
-    if (aws_variable("AWS_ACCESS_KEY_ID", NULL)) {
+    const char *base = *path ? "http://169.254.170.2"
+                             : aws_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", nullptr);
+    if (aws_variable("AWS_ACCESS_KEY_ID", nullptr)) {
         keys->source = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
         set_keys(keys, getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY"),
                  getenv("AWS_SESSION_TOKEN"));
         return PYR_OK;
     }
-    if (aws_variable("AWS_WEB_IDENTITY_TOKEN_FILE", NULL)) {
+    if (aws_variable("AWS_WEB_IDENTITY_TOKEN_FILE", nullptr)) {
         keys->source = "the web identity";
         return load_web_identity(loader, reterr);
     }
     if (aws_profile_get(io, "aws_access_key_id", keys->id, sizeof keys->id) ||
-        aws_variable("AWS_PROFILE", NULL)) {
+        aws_variable("AWS_PROFILE", nullptr)) {
         keys->source = "the static keys of the AWS profile";
         (void)aws_profile_get(io, "aws_secret_access_key", keys->secret, sizeof keys->secret);
         (void)aws_profile_get(io, "aws_session_token", keys->token, sizeof keys->token);

@@ -41,7 +41,7 @@ static int write_file(struct object_path *path,
                       const char *temporary,
                       const struct object_request *request)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     TRY_ERRNO(visit_parents(path, path->root_bytes + 1, io_create_dir));
     TRY_ERRNO(
         io_open(path->io, temporary, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &file));
@@ -107,7 +107,7 @@ static bool list_entry(const struct object_path *path,
     const char *key = path->text + path->root_bytes + 1;
     bool is_dir = entry->kind == IO_KIND_DIR;
     if (strncmp(entry->name, TEMPORARY, strlen(TEMPORARY)) == 0 &&
-        strtoll(entry->name + strlen(TEMPORARY), NULL, 10) <
+        strtoll(entry->name + strlen(TEMPORARY), nullptr, 10) <
             io_now_wall_ms(path->io) - TEMPORARY_AGE_MS_MAX) {
         (void)unlink(path->text);
     }

@@ -75,7 +75,7 @@ static void *run_lane(void *ctx)
         lane->request_count--;
     }
     (void)pthread_mutex_unlock(&client->lock);
-    return NULL;
+    return nullptr;
 }
 
 static void on_done(struct io_job *job)
@@ -167,11 +167,11 @@ enum pyr_err object_store_open(struct io *io,
         return err;
     }
     (void)sched_getaffinity(0, sizeof client->cores, &client->cores);
-    (void)pthread_mutex_init(&client->lock, NULL);
-    (void)pthread_mutex_init(&client->keys_lock, NULL);
+    (void)pthread_mutex_init(&client->lock, nullptr);
+    (void)pthread_mutex_init(&client->keys_lock, nullptr);
     for (size_t index = 0; index < COUNT_OF(client->lanes); index++) {
         client->lanes[index].client = client;
-        (void)pthread_cond_init(&client->lanes[index].arrived, NULL);
+        (void)pthread_cond_init(&client->lanes[index].arrived, nullptr);
     }
     *ret_store = &client->base;
     return PYR_OK;
@@ -190,7 +190,7 @@ void object_store_close(struct object_store *store)
         struct store_lane *lane = &client->lanes[index];
         (void)pthread_cond_broadcast(&lane->arrived);
         while (lane->thread_count > 0) {
-            (void)pthread_join(lane->threads[--lane->thread_count], NULL);
+            (void)pthread_join(lane->threads[--lane->thread_count], nullptr);
         }
     }
     s3_close(client);

@@ -39,7 +39,7 @@ static const struct cause {
     const char *advice; /* NULL: name the permission that the request needs. */
 } causes[] = {
     {404, 404, "NoSuchKey", PYR_ERR_NOT_FOUND, "the object does not exist"},
-    {412, 412, NULL, PYR_ERR_EXISTS, "the object already exists"},
+    {412, 412, nullptr, PYR_ERR_EXISTS, "the object already exists"},
     {300, 599, "NoSuchBucket", PYR_ERR_INVALID, "create the bucket, or correct its name"},
     {300, 599, "InvalidAccessKeyId", PYR_ERR_DENIED, "the store does not know the key id"},
     {300, 599, "SignatureDoesNotMatch", PYR_ERR_DENIED, "the secret key is wrong"},
@@ -51,12 +51,12 @@ static const struct cause {
     {300, 599, "InvalidObjectState", PYR_ERR_INVALID, "the object was archived; restore it"},
     {300, 599, "AuthorizationHeaderMalformed", PYR_ERR_INVALID,
      "set the region to that of the bucket"},
-    {300, 309, NULL, PYR_ERR_INVALID, "set the region and the endpoint to those of the bucket"},
-    {403, 403, NULL, PYR_ERR_DENIED, NULL},
+    {300, 309, nullptr, PYR_ERR_INVALID, "set the region and the endpoint to those of the bucket"},
+    {403, 403, nullptr, PYR_ERR_DENIED, nullptr},
     {300, 599, "BadDigest", PYR_ERR_IO, "the upload was damaged in transit"},
-    {409, 409, NULL, PYR_ERR_IO, "another request is writing the object"},
-    {429, 429, NULL, PYR_ERR_IO, "the store is overloaded"},
-    {500, 599, NULL, PYR_ERR_IO, "the store is overloaded or failing"},
+    {409, 409, nullptr, PYR_ERR_IO, "another request is writing the object"},
+    {429, 429, nullptr, PYR_ERR_IO, "the store is overloaded"},
+    {500, 599, nullptr, PYR_ERR_IO, "the store is overloaded or failing"},
 };
 
 static const struct cause untrusted_cause = {
@@ -90,7 +90,7 @@ static enum pyr_err set_region(struct store_client *client,
 {
     char *region = client->region;
     if (!given || !*given) {
-        given = aws_variable("AWS_REGION", aws_variable("AWS_DEFAULT_REGION", NULL));
+        given = aws_variable("AWS_REGION", aws_variable("AWS_DEFAULT_REGION", nullptr));
     }
     if (given || !aws_profile_get(client->io, "region", region, AWS_NAME_BYTES)) {
         (void)snprintf(region, AWS_NAME_BYTES, "%s", given ? given : "us-east-1");
@@ -119,7 +119,7 @@ enum pyr_err s3_configure(struct store_client *client,
     struct strbuf endpoint = strbuf_of(client->endpoint, sizeof client->endpoint);
     const char *given = options->endpoint;
     if (!given || !*given) {
-        given = aws_variable("AWS_ENDPOINT_URL_S3", aws_variable("AWS_ENDPOINT_URL", NULL));
+        given = aws_variable("AWS_ENDPOINT_URL_S3", aws_variable("AWS_ENDPOINT_URL", nullptr));
     }
     if (given) {
         strbuf_format(&endpoint, "%.*s", (int)strlen(given) - (given[strlen(given) - 1] == '/'),
@@ -275,7 +275,7 @@ static enum pyr_err list_page(struct s3_connection *connection,
     }
     TRY(exchange(connection, request, buffer));
     xml[connection->call.buffer_count] = '\0';
-    bool is_truncated = strstr(xml, "<IsTruncated>true") != NULL;
+    bool is_truncated = strstr(xml, "<IsTruncated>true") != nullptr;
     (void)aws_xml_get(is_truncated ? xml : "", "<NextContinuationToken>", token,
                       (size_t)2 * S3_KEY_BYTES);
     if (!strstr(xml, "</ListBucketResult>") || (is_truncated && !*token)) {
@@ -335,7 +335,7 @@ enum pyr_err s3_run(struct store_client *client, struct object_request *request)
 {
     (void)pthread_mutex_lock(&client->lock);
     struct s3_connection *connection = client->idle;
-    client->idle = connection ? connection->next : NULL;
+    client->idle = connection ? connection->next : nullptr;
     (void)pthread_mutex_unlock(&client->lock);
     if (!connection) {
         connection = io_alloc(client->io, sizeof *connection, alignof(struct s3_connection));

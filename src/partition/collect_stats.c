@@ -44,12 +44,12 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
     const char *dash = strrchr(partition->name, '-'); /* The name is <topic>-<partition>. */
     struct stats_partition *row = stats_add_partition(partition->shard->io, rows);
     if (!row) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(dash);
     size_t count = (size_t)(dash - partition->name);
     memcpy(row->topic, partition->name, MIN(count, sizeof row->topic - 1));
-    row->number = (uint32_t)strtoul(dash + 1, NULL, 10);
+    row->number = (uint32_t)strtoul(dash + 1, nullptr, 10);
 
     const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
     row->digest_offset = written.offset;
@@ -65,7 +65,8 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
 void shard_collect_logs(const struct shard *shard, struct stats_rows *rows)
 {
     for (const struct partition *log = shard->partitions; log; log = log->next) {
-        struct stats_partition *row = log->is_deleting ? NULL : partition_collect_stats(log, rows);
+        struct stats_partition *row =
+            log->is_deleting ? nullptr : partition_collect_stats(log, rows);
         if (row) {
             partition_collect_log(log, &row->replica);
             row->replica.is_leader = true;

@@ -82,7 +82,7 @@ static struct log_move *move_create(struct shard *shard, const char *name, const
 {
     struct log_move *move = io_alloc(shard->io, sizeof *move, alignof(struct log_move));
     if (!move) {
-        return NULL;
+        return nullptr;
     }
     char trash_name[DELETED_NAME_BYTES_MAX];
     deleted_name_format(name, id, trash_name);
@@ -234,7 +234,8 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     }
     checkpoint_cover(partition);
     struct bytes_mut state = deleted_state_encode(partition);
-    struct log_move *move = state.data ? move_create(shard, partition->name, &partition->id) : NULL;
+    struct log_move *move =
+        state.data ? move_create(shard, partition->name, &partition->id) : nullptr;
     if (!move) {
         io_free(shard->io, state.data);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for " DELETED_STATE_FILE_NAME);
@@ -242,7 +243,7 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     move->state = state;
     move->removes_progress_file =
         shard->progress_file.may_exist && shard->progress_file.may_list_live_logs;
-    move->inline_log = partition->is_inline ? partition : NULL;
+    move->inline_log = partition->is_inline ? partition : nullptr;
     move->task.run = delete_run;
     io_task_start(shard->loop, &move->task);
     return PYR_OK;
@@ -264,9 +265,9 @@ static enum pyr_err delete_step(struct partition *partition, struct pyr_error *r
     }
     /* The directory has been renamed, so the deletion can no longer fail. It can only be
      * delayed. */
-    bool can_finish = check_can_move(shard, NULL) == PYR_OK;
+    bool can_finish = check_can_move(shard, nullptr) == PYR_OK;
     struct deleted *deleted =
-        can_finish ? deleted_add(shard, partition->name, &partition->id) : NULL;
+        can_finish ? deleted_add(shard, partition->name, &partition->id) : nullptr;
     if (!deleted) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being deleted; retry", partition->name);
     }
@@ -306,7 +307,7 @@ static enum pyr_err restore_find(struct shard *shard,
                                  struct deleted **ret_deleted,
                                  struct pyr_error *reterr)
 {
-    struct deleted *found = NULL;
+    struct deleted *found = nullptr;
     uint32_t count = 0;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         bool is_match = strcmp(at->name, name) == 0 && (!id || log_id_equal(&at->id, id));
@@ -379,7 +380,7 @@ static enum pyr_err restore_start(struct shard *shard,
                                   const struct log_id *id,
                                   struct pyr_error *reterr)
 {
-    struct deleted *deleted = NULL;
+    struct deleted *deleted = nullptr;
     TRY(shard_health(shard, reterr));
     TRY(restore_find(shard, name, id, &deleted, reterr));
     ASSERT(deleted);
@@ -425,7 +426,7 @@ enum pyr_err shard_partition_restore(struct shard *shard,
         TRY(restore_start(shard, name, id, reterr));
     }
     move = move_find(shard, name);
-    if (io_task_result(&move->task, NULL) == PYR_OK) {
+    if (io_task_result(&move->task, nullptr) == PYR_OK) {
         TRY(check_can_move(shard, reterr));
         if (!restore_has_space(shard, &move->load.state)) {
             return err_set(reterr, PYR_ERR_BUSY,
@@ -466,7 +467,7 @@ static struct deleted *find_deleted_until(struct shard *shard,
     while (deleted && !log_id_equal(&deleted->id, id)) {
         deleted = deleted->next;
     }
-    return deleted && deleted->assignment_epoch <= assignment_epoch ? deleted : NULL;
+    return deleted && deleted->assignment_epoch <= assignment_epoch ? deleted : nullptr;
 }
 
 void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch)

@@ -247,7 +247,7 @@ static void shard_run_until(struct shard *shard, bool (*is_done)(const struct sh
 static bool shard_is_saved(const struct shard *shard)
 {
     if (shard->failure.code != PYR_OK || shard->is_disk_full ||
-        flush_check_shortage(shard, NULL) != PYR_OK) {
+        flush_check_shortage(shard, nullptr) != PYR_OK) {
         return true;
     }
     bool can_start_checkpoint = shard->checkpoint.is_requested && shard->checkpoint.retry_ns == 0;
@@ -298,7 +298,7 @@ static void shrink_wal_to_rest(struct shard *shard)
 {
     wal_load_stop(shard);
     for (int round = 0; round < 2 && wal_needs_checkpoint_to_shrink(shard->wal); round++) {
-        (void)!shard_save(shard, NULL);
+        (void)!shard_save(shard, nullptr);
     }
     shard_await_wal_shrink(shard);
 }

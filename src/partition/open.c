@@ -89,7 +89,7 @@ static enum pyr_err log_create(struct shard *shard,
 static bool create_log_job(struct log_load *opening)
 {
     opening->err = log_create_dir(opening->shard, &opening->state, false, &opening->error);
-    opening->undo = opening->err == PYR_ERR_EXISTS ? NULL : log_undo_create;
+    opening->undo = opening->err == PYR_ERR_EXISTS ? nullptr : log_undo_create;
     return opening->err == PYR_OK;
 }
 

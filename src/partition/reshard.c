@@ -89,7 +89,7 @@ static enum pyr_err collect_shard(struct reshard *reshard,
 {
     ASSERT(!report->was_resharded);
 
-    struct shard *shard = NULL;
+    struct shard *shard = nullptr;
     struct shard_report found;
     reshard->options.index = index;
     TRY(shard_open(reshard->loop, &reshard->options, &shard, &found, reterr));
@@ -149,8 +149,8 @@ static bool parse_wal_name(const char *name, uint32_t *ret_generation)
     int64_t wal_generation = 0;
     int64_t index = 0;
     const struct parse_range range = {0, UINT32_MAX};
-    bool is_pair = parse_number(text, range, &wal_generation, NULL) == PYR_OK &&
-                   parse_number(dot + 1, range, &index, NULL) == PYR_OK;
+    bool is_pair = parse_number(text, range, &wal_generation, nullptr) == PYR_OK &&
+                   parse_number(dot + 1, range, &index, nullptr) == PYR_OK;
     if (!is_pair) {
         return false;
     }
@@ -295,7 +295,7 @@ static void run_until(struct reshard *reshard, struct wal *wal, bool (*is_done)(
 
 static bool checkpoint_is_done(const struct wal *wal)
 {
-    return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
+    return !wal_checkpoint_is_running(wal) || wal_state(wal, nullptr) != WAL_STATE_OPEN;
 }
 
 /* Start the empty @wal and write @body as its checkpoint. */
@@ -304,11 +304,11 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
                                            const struct checkpoint_body *body,
                                            struct pyr_error *reterr)
 {
-    ASSERT(wal_state(wal, NULL) == WAL_STATE_REPLAYING);
+    ASSERT(wal_state(wal, nullptr) == WAL_STATE_REPLAYING);
     ASSERT(body->bytes >= checkpoint_header_bytes());
     ASSERT(body->rows <= SHARD_PARTITIONS_MAX);
 
-    const struct wal_replay_entry *entry = NULL;
+    const struct wal_replay_entry *entry = nullptr;
     TRY(wal_replay_next(wal, &entry, reterr));
     if (entry) {
         return err_set(reterr, PYR_ERR_CORRUPT, "a newly created WAL is not empty");
@@ -339,7 +339,7 @@ static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct p
 
     struct checkpoint_body *body = &reshard->tables[index];
     checkpoint_header_encode(body->data, body->rows);
-    struct wal *wal = NULL;
+    struct wal *wal = nullptr;
     reshard->options.index = index;
     TRY(shard_wal_open(reshard->loop, &reshard->options, reshard->wal_generation, true, &wal,
                        reterr));

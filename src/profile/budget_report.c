@@ -59,9 +59,9 @@ void profile_put_budget(const struct profile_request *request, struct json *json
     for (const struct budget_account *one = accounts; one < accounts + count; one++) {
         char id[sizeof "0x0123456789abcdef"];
         (void)snprintf(id, sizeof id, "0x%016" PRIx64, one->id);
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "id", id);
-        json_put_text(json, "name", one->name[0] != '\0' ? one->name : NULL);
+        json_put_text(json, "name", one->name[0] != '\0' ? one->name : nullptr);
         json_put_uint(json, "bytes", one->bytes);
         put_uses(json, one->uses);
         json_end(json);

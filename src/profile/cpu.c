@@ -44,18 +44,18 @@ void pyr_profile_options_init(struct pyr_profile_options *options)
 static struct profile_info describe(const struct pyr_profile *profile,
                                     enum pyr_profile_format format)
 {
-    int64_t duration_ms = (int64_t)(kernel_now_mono_ns(NULL) - profile->start_ns) / NS_PER_MS;
+    int64_t duration_ms = (int64_t)(kernel_now_mono_ns(nullptr) - profile->start_ns) / NS_PER_MS;
     return (struct profile_info){.title = "CPU profile",
                                  .values = {{"samples", "count"}, {"cpu", "nanoseconds"}},
                                  .shown = format == PYR_PROFILE_PPROF ? 1 : 0,
                                  .period = NS_PER_S / profile->options.hz,
-                                 .start_ms = kernel_now_wall_ms(NULL) - duration_ms,
+                                 .start_ms = kernel_now_wall_ms(nullptr) - duration_ms,
                                  .duration_ms = duration_ms};
 }
 
 static void delete_old_files(const struct pyr_profile *profile)
 {
-    DIR *directory = profile->options.retention_ms ? opendir(profile->directory) : NULL;
+    DIR *directory = profile->options.retention_ms ? opendir(profile->directory) : nullptr;
     if (!directory) {
         return;
     }
@@ -67,7 +67,7 @@ static void delete_old_files(const struct pyr_profile *profile)
             fstatat(dirfd(directory), entry->d_name, &status, 0) != 0) {
             continue;
         }
-        int64_t age_ms = kernel_now_wall_ms(NULL) - (status.st_mtime + 1) * MS_PER_S;
+        int64_t age_ms = kernel_now_wall_ms(nullptr) - (status.st_mtime + 1) * MS_PER_S;
         if (age_ms > 0 && (uint64_t)age_ms > profile->options.retention_ms) {
             (void)unlinkat(dirfd(directory), entry->d_name, 0); /* Retried at the next export. */
         }
@@ -115,26 +115,26 @@ static void export_profile(struct pyr_profile *profile)
     sampler_set_table(&profile->sampler, next);
     (void)pthread_mutex_lock(&profile->lock);
     profile->table = next;
-    profile->start_ns = kernel_now_mono_ns(NULL);
+    profile->start_ns = kernel_now_mono_ns(nullptr);
     (void)pthread_mutex_unlock(&profile->lock);
 
     struct pyr_error error;
     enum pyr_err err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory exporting the profile");
-    char *data = NULL;
+    char *data = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&data, &bytes);
     if (out) {
-        enum pyr_err written = profile_write(finished, &info, PYR_PROFILE_PPROF, out, NULL);
+        enum pyr_err written = profile_write(finished, &info, PYR_PROFILE_PPROF, out, nullptr);
         err = fclose(out) == 0 && data ? written : err;
     }
     profile_table_destroy(finished);
-    const struct bytes result = {err == PYR_OK ? (uint8_t *)data : NULL, bytes};
+    const struct bytes result = {err == PYR_OK ? (uint8_t *)data : nullptr, bytes};
     if (result.data && profile->directory[0]) {
         err = save_file(profile, result, info.start_ms, &error);
     }
     if (profile->options.on_export) {
         profile->options.on_export(profile->options.ctx, result.data, result.count,
-                                   err == PYR_OK ? NULL : &error);
+                                   err == PYR_OK ? nullptr : &error);
     }
     free(data);
 }
@@ -144,19 +144,19 @@ static void *profiler_main(void *ctx)
     struct pyr_profile *profile = ctx;
     uint64_t interval_ms = profile->options.interval_ms;
     for (bool is_stopping = false; !is_stopping;) {
-        int64_t until_ns = (int64_t)kernel_now_mono_ns(NULL) + SCAN_INTERVAL_NS;
+        int64_t until_ns = (int64_t)kernel_now_mono_ns(nullptr) + SCAN_INTERVAL_NS;
         const struct timespec until = {until_ns / NS_PER_S, until_ns % NS_PER_S};
         is_stopping = sem_clockwait(&profile->stop, CLOCK_MONOTONIC, &until) == 0;
         (void)sampler_scan_threads(&profile->sampler); /* The next scan retries what failed. */
         if (interval_ms > 0 && profile->options.overhead_max_ppm > 0) {
             sampler_limit_overhead(&profile->sampler, profile->options.overhead_max_ppm);
         }
-        uint64_t age_ms = (kernel_now_mono_ns(NULL) - profile->start_ns) / NS_PER_MS;
+        uint64_t age_ms = (kernel_now_mono_ns(nullptr) - profile->start_ns) / NS_PER_MS;
         if (interval_ms > 0 && (is_stopping || age_ms >= interval_ms)) {
             export_profile(profile);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum pyr_err set_options(struct pyr_profile *profile,
@@ -213,15 +213,15 @@ enum pyr_err pyr_profile_start(const struct pyr_profile_options *options,
     struct pyr_profile_options defaults;
     pyr_profile_options_init(&defaults);
     struct pyr_profile *profile = calloc(1, sizeof *profile);
-    struct profile_table *table = profile ? profile_table_create() : NULL;
+    struct profile_table *table = profile ? profile_table_create() : nullptr;
     if (!table) {
         free(profile);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the profiler");
     }
     profile->table = table;
     profile->process = getpid();
-    profile->start_ns = kernel_now_mono_ns(NULL);
-    (void)pthread_mutex_init(&profile->lock, NULL);
+    profile->start_ns = kernel_now_mono_ns(nullptr);
+    (void)pthread_mutex_init(&profile->lock, nullptr);
     (void)sem_init(&profile->stop, 0, 0);
     enum pyr_err err = start_sampling(profile, options ? options : &defaults, reterr);
     if (err != PYR_OK) {
@@ -260,7 +260,7 @@ void pyr_profile_stop(struct pyr_profile *profile)
 {
     if (profile && profile->process == getpid()) { /* A forked child has no timers or thread. */
         (void)sem_post(&profile->stop);
-        (void)pthread_join(profile->thread, NULL);
+        (void)pthread_join(profile->thread, nullptr);
         sampler_close(&profile->sampler);
         profile_free(profile);
     }

@@ -128,7 +128,7 @@ static void write_message(const struct profile_report *report, FILE *out)
 
 bool profile_write_pprof(const struct profile_report *report, FILE *out)
 {
-    char *data = NULL;
+    char *data = nullptr;
     size_t bytes = 0;
     FILE *plain = open_memstream(&data, &bytes);
     if (!plain) {

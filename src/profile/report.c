@@ -76,7 +76,7 @@ static struct profile_symbol *collect_symbols(const struct profile_report *repor
 {
     uintptr_t *addresses = calloc(report->sample_count + 1, sizeof report->samples->frames);
     if (!addresses) {
-        return NULL;
+        return nullptr;
     }
     size_t count = 0;
     for (size_t index = 0; index < report->sample_count; index++) {
@@ -179,9 +179,9 @@ enum pyr_err profile_write(const struct profile_table *table,
         add_sample(&report, &table->rows[index]);
     }
     size_t count = 0;
-    struct profile_symbol *symbols = report.samples ? collect_symbols(&report, &count) : NULL;
-    report.names = symbols ? calloc(count + 1, sizeof *report.names) : NULL;
-    bool has_memory = report.names != NULL;
+    struct profile_symbol *symbols = report.samples ? collect_symbols(&report, &count) : nullptr;
+    report.names = symbols ? calloc(count + 1, sizeof *report.names) : nullptr;
+    bool has_memory = report.names != nullptr;
     if (has_memory) {
         collect_names(&report, table, symbols, count);
         merge_samples(&report, symbols, count);

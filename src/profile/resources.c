@@ -57,7 +57,7 @@ enum pyr_err profile_sample_stacks(struct io *io, struct pyr_error *reterr)
 {
     struct stack_sampler *sampler = malloc(sizeof *sampler);
     if (sampler) {
-        struct usage_sampler *none = NULL;
+        struct usage_sampler *none = nullptr;
         *sampler = (struct stack_sampler){{find_stack, destroy_sampler},
                                           profile_table_create(),
                                           profile_table_create()};
@@ -93,7 +93,7 @@ static enum pyr_err write_stacks(const struct run *run, struct pyr_error *reterr
 static void name_growing_stack(const struct run *run, size_t subsystem, struct strbuf *text)
 {
     const struct profile_table *table = run->sampler->heap;
-    const struct profile_stack *stack = NULL;
+    const struct profile_stack *stack = nullptr;
     int64_t most = 0;
     for (uint32_t index = 0; index < table->row_count; index++) {
         const struct profile_row *row = &table->rows[index];
@@ -156,7 +156,7 @@ static void put_json_row(struct run *run, const struct row *row)
     const double *values = row->values;
     size_t label = 0;
 
-    json_begin_object(&run->json, NULL);
+    json_begin_object(&run->json, nullptr);
     for (const struct column *at = run->columns; at->key; at++) {
         if (at->unit == LABEL) {
             ASSERT(label < COUNT_OF(row->labels));
@@ -416,7 +416,7 @@ static enum pyr_err trace_caches(struct run *run, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_BUSY, "another cache trace is running; try again later");
     }
     enum pyr_err err = measure(run, reterr);
-    (void)usage_set_trace(request->io, NULL);
+    (void)usage_set_trace(request->io, nullptr);
     /* A full trace ends with part of a line. */
     (void)fwrite(data, 1, (size_t)(strrchr(data, '\n') + 1 - data), request->out);
     free(data);
@@ -476,7 +476,7 @@ enum pyr_err profile_resources(const struct profile_request *request, struct pyr
     run->request = request;
     run->sampler = has_stacks
                        ? container_of(usage_of(request->io)->sampler, struct stack_sampler, base)
-                       : NULL;
+                       : nullptr;
     enum pyr_err err = write_profile(run, reterr);
     free(run);
     if (err == PYR_OK && (fflush(request->out) != 0 || ferror(request->out))) {

@@ -89,14 +89,14 @@ static enum pyr_err take_slot(struct sampler *sampler, int64_t period_ns, struct
                        SAMPLERS_MAX);
     }
     if (samplers.open_count == 0) {
-        (void)sigaction(SIGPROF, NULL, &samplers.previous);
+        (void)sigaction(SIGPROF, nullptr, &samplers.previous);
         if (samplers.previous.sa_handler != SIG_DFL && samplers.previous.sa_handler != SIG_IGN) {
             return err_set(reterr, PYR_ERR_EXISTS,
                            "SIGPROF already has a handler; turn off the other profiler");
         }
         struct sigaction action = {.sa_sigaction = on_sigprof, .sa_flags = SA_SIGINFO | SA_RESTART};
         (void)sigfillset(&action.sa_mask); /* No other handler may jump out of this one. */
-        (void)sigaction(SIGPROF, &action, NULL);
+        (void)sigaction(SIGPROF, &action, nullptr);
     }
     while (samplers.slots[sampler->slot].period_ns != 0) {
         sampler->slot++;
@@ -133,11 +133,11 @@ static void set_timer(const struct sampler *sampler, const struct sampler_thread
 {
     /* With a random first expiry, a thread that runs for less than a period gets its fair share. */
     int64_t period_ns = samplers.slots[sampler->slot].period_ns * sampler_weight(sampler);
-    uint64_t noise = checksum_hash64(kernel_now_mono_ns(NULL), bytes_of_text(""));
+    uint64_t noise = checksum_hash64(kernel_now_mono_ns(nullptr), bytes_of_text(""));
     int64_t first_ns = 1 + (int64_t)(noise % (uint64_t)period_ns);
     const struct itimerspec times = {.it_interval = {period_ns / NS_PER_S, period_ns % NS_PER_S},
                                      .it_value = {first_ns / NS_PER_S, first_ns % NS_PER_S}};
-    (void)timer_settime(thread->timer, 0, &times, NULL); /* Fails only if the thread is gone. */
+    (void)timer_settime(thread->timer, 0, &times, nullptr); /* Fails only if the thread is gone. */
 }
 
 /* Mark thread @id as alive, and start a timer for it if it has none. */
@@ -189,7 +189,7 @@ int sampler_scan_threads(struct sampler *sampler)
     }
     int error = 0;
     for (struct dirent *entry = readdir(tasks); entry; entry = readdir(tasks)) {
-        int id = (int)strtol(entry->d_name, NULL, 10);
+        int id = (int)strtol(entry->d_name, nullptr, 10);
         int result = id > 0 ? watch_thread(sampler, id) : 0;
         error = error != 0 ? error : result;
     }
@@ -237,13 +237,13 @@ void sampler_limit_overhead(const struct sampler *sampler, uint32_t ppm_max)
 void sampler_close(struct sampler *sampler)
 {
     sweep_threads(sampler);
-    sampler_set_table(sampler, NULL);
+    sampler_set_table(sampler, nullptr);
     (void)pthread_mutex_lock(&samplers.lock);
     samplers.slots[sampler->slot].period_ns = 0;
     if (--samplers.open_count == 0) {
         /* Ignoring the signal discards pending ones, whose default action ends the process. */
-        (void)sigaction(SIGPROF, &(struct sigaction){.sa_handler = SIG_IGN}, NULL);
-        (void)sigaction(SIGPROF, &samplers.previous, NULL);
+        (void)sigaction(SIGPROF, &(struct sigaction){.sa_handler = SIG_IGN}, nullptr);
+        (void)sigaction(SIGPROF, &samplers.previous, nullptr);
     }
     (void)pthread_mutex_unlock(&samplers.lock);
 }

@@ -54,9 +54,9 @@ void profile_stack_walk(struct profile_stack *stack, uintptr_t frame)
 struct profile_table *profile_table_create(void)
 {
     struct profile_table *table =
-        mmap(NULL, sizeof *table, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, sizeof *table, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (table == MAP_FAILED) {
-        return NULL;
+        return nullptr;
     }
     (void)madvise(table, sizeof *table, MADV_NOHUGEPAGE); /* Only saves memory. */
     table->rows[0].stack = (struct profile_stack){.label = "[too many stacks]"};

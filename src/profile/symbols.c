@@ -40,7 +40,8 @@ static struct symbols symbols_within(struct symbols all, uintptr_t start, size_t
 /* Return a table of @bytes bytes at @position, or NULL if it does not lie within @file. */
 static const void *file_part(struct bytes file, uint64_t position, uint64_t bytes)
 {
-    return position <= file.count && bytes <= file.count - position ? file.data + position : NULL;
+    return position <= file.count && bytes <= file.count - position ? file.data + position
+                                                                    : nullptr;
 }
 
 static void name_function(struct symbols symbols, const char *name)
@@ -98,7 +99,7 @@ static void read_file(struct symbols symbols, const char *path, uintptr_t base)
         return;
     }
     size_t bytes = (size_t)lseek(fd, 0, SEEK_END);
-    void *data = mmap(NULL, bytes, PROT_READ, MAP_PRIVATE, fd, 0);
+    void *data = mmap(nullptr, bytes, PROT_READ, MAP_PRIVATE, fd, 0);
     (void)close(fd);
     if (data != MAP_FAILED) {
         read_symbol_tables(symbols, (struct bytes){data, bytes}, base);

@@ -22,7 +22,7 @@ static int32_t find_or_add_voter(struct quorum_set *set, const struct replica_id
 /* Return a configuration with the quorum sizes for @rules. The caller fills in the voters. */
 static struct quorum_half half_of(const struct quorum_rules *rules)
 {
-    ASSERT(quorum_rules_check(rules, NULL) == PYR_OK);
+    ASSERT(quorum_rules_check(rules, nullptr) == PYR_OK);
 
     return (struct quorum_half){
         .voter_count = rules->voter_count,
@@ -40,7 +40,7 @@ static struct quorum_half half_of(const struct quorum_rules *rules)
 static void add_half(struct quorum_set *set, const struct quorum_config *config)
 {
     ASSERT(set->half_count < QUORUM_CONFIGURATIONS_MAX);
-    ASSERT(quorum_config_check(config, NULL) == PYR_OK); /* QUO-6 */
+    ASSERT(quorum_config_check(config, nullptr) == PYR_OK); /* QUO-6 */
 
     const struct quorum_rules *rules = &config->rules;
     struct quorum_half half = half_of(rules);

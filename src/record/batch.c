@@ -251,7 +251,7 @@ enum pyr_err batch_read_verified(struct bytes data,
 struct batch_header batch_header_of(struct bytes data)
 {
     struct batch_header header = {0};
-    enum pyr_err err = batch_header_read(data, &header, NULL);
+    enum pyr_err err = batch_header_read(data, &header, nullptr);
     ASSERT(err == PYR_OK);
     return header;
 }
@@ -260,7 +260,7 @@ bool batch_iter_try_next(struct batch_iter *iter)
 {
     iter->position += iter->data.count;
     iter->data = (struct bytes){iter->rest.data, 0};
-    if (iter->rest.count == 0 || batch_header_read(iter->rest, &iter->header, NULL) != PYR_OK) {
+    if (iter->rest.count == 0 || batch_header_read(iter->rest, &iter->header, nullptr) != PYR_OK) {
         return false;
     }
     iter->data.count = iter->header.bytes;

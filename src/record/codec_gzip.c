@@ -35,7 +35,7 @@ static void *workspace_alloc(void *opaque, unsigned count, unsigned bytes_each)
     struct bytes_mut *left = opaque;
     uint64_t bytes = align_up((uint64_t)count * bytes_each, COMPRESS_WORKSPACE_ALIGNMENT);
     if (bytes > left->count) {
-        return NULL;
+        return nullptr;
     }
     void *memory = left->data;
     left->data += bytes;

@@ -140,7 +140,8 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
 
 size_t compress_encode_workspace_bytes(void)
 {
-    return align_up(LZ4F_compressFrameBound(BLOCK_BYTES_MIN, NULL), COMPRESS_WORKSPACE_ALIGNMENT);
+    return align_up(LZ4F_compressFrameBound(BLOCK_BYTES_MIN, nullptr),
+                    COMPRESS_WORKSPACE_ALIGNMENT);
 }
 
 /* Move the @bytes that liblz4 wrote to @workspace into *@out, and advance *@out. Returns false if
@@ -164,7 +165,7 @@ static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, str
         .autoFlush = 1,
     };
     struct bytes_mut left = out;
-    LZ4F_cctx *encoder = NULL;
+    LZ4F_cctx *encoder = nullptr;
     if (LZ4F_isError(LZ4F_createCompressionContext(&encoder, LZ4F_VERSION))) {
         return 0;
     }
@@ -172,11 +173,11 @@ static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, str
     bool fits = copy_output(bytes, workspace, &left);
     for (size_t at = 0; fits && at < records.count; at += BLOCK_BYTES_MIN) {
         bytes = LZ4F_compressUpdate(encoder, workspace.data, workspace.count, records.data + at,
-                                    MIN(records.count - at, BLOCK_BYTES_MIN), NULL);
+                                    MIN(records.count - at, BLOCK_BYTES_MIN), nullptr);
         fits = copy_output(bytes, workspace, &left);
     }
     if (fits) {
-        bytes = LZ4F_compressEnd(encoder, workspace.data, workspace.count, NULL);
+        bytes = LZ4F_compressEnd(encoder, workspace.data, workspace.count, nullptr);
         fits = copy_output(bytes, workspace, &left);
     }
     (void)LZ4F_freeCompressionContext(encoder);

@@ -83,7 +83,7 @@ static enum pyr_err snappy_bytes_max(struct bytes compressed,
     }
     /* Terminates because each iteration consumes at least one input byte. */
     while (blocks.rest.count > 0) {
-        struct bytes block = {.data = NULL};
+        struct bytes block = {.data = nullptr};
         size_t uncompressed_bytes = 0;
         TRY(blocks_next(&blocks, &block, &uncompressed_bytes, reterr));
         bytes += uncompressed_bytes;
@@ -106,7 +106,7 @@ static enum pyr_err snappy_decompress(struct bytes compressed,
     struct blocks blocks = blocks_of(compressed);
     size_t used = 0;
     while (blocks.rest.count > 0) {
-        struct bytes block = {.data = NULL};
+        struct bytes block = {.data = nullptr};
         size_t bytes = 0;
         TRY(blocks_next(&blocks, &block, &bytes, reterr));
         if (bytes > out.count - used) {

@@ -4,4 +4,4 @@
  */
 #include "record/codec_table.h"
 
-const struct codec_ops codec_ops_snappy = {.decompress = NULL};
+const struct codec_ops codec_ops_snappy = {.decompress = nullptr};

@@ -4,4 +4,4 @@
  */
 #include "record/codec_table.h"
 
-const struct codec_ops codec_ops_zstd = {.decompress = NULL};
+const struct codec_ops codec_ops_zstd = {.decompress = nullptr};

@@ -16,8 +16,8 @@ static const struct codec_ops *find_codec(enum batch_codec codec)
         [BATCH_CODEC_LZ4] = &codec_ops_lz4,
         [BATCH_CODEC_ZSTD] = &codec_ops_zstd,
     };
-    const struct codec_ops *ops = codec <= BATCH_CODEC_ZSTD ? codecs[codec] : NULL;
-    return ops && ops->decompress ? ops : NULL;
+    const struct codec_ops *ops = codec <= BATCH_CODEC_ZSTD ? codecs[codec] : nullptr;
+    return ops && ops->decompress ? ops : nullptr;
 }
 
 static enum pyr_err unsupported(enum batch_codec codec, struct pyr_error *reterr)
@@ -104,7 +104,7 @@ size_t compress_copy_batch(enum batch_codec codec,
     ASSERT(out.count >= batch.count);
 
     struct batch_header header;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK || batch_is_control(&header) ||
+    if (batch_header_read(batch, &header, nullptr) != PYR_OK || batch_is_control(&header) ||
         batch_codec(&header) != BATCH_CODEC_NONE || header.bytes == BATCH_HEADER_BYTES) {
         return 0;
     }

@@ -123,7 +123,7 @@ struct bytes_mut control_build(struct bytes_mut memory,
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory.data, bytes_max});
     enum pyr_err err = builder_add_control(&builder, (int16_t)control->type,
-                                           (struct bytes){value, bytes}, timestamp_ms, NULL);
+                                           (struct bytes){value, bytes}, timestamp_ms, nullptr);
     ASSERT(err == PYR_OK);
     struct batch_identity identity = BATCH_IDENTITY_NONE;
     if (control->type == CONTROL_REJECTION) {

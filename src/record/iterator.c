@@ -60,12 +60,12 @@ static inline struct bytes cursor_field(struct cursor *cursor)
 {
     int32_t count = cursor_varint32(cursor);
     if (count == -1) {
-        return (struct bytes){.data = NULL};
+        return (struct bytes){.data = nullptr};
     }
     /* REC-3: the unsigned comparison also rejects negative lengths. */
     if ((uint64_t)(int64_t)count > (uint64_t)(cursor->end - cursor->at)) {
         cursor_fail(cursor);
-        return (struct bytes){.data = NULL};
+        return (struct bytes){.data = nullptr};
     }
     struct bytes field = {.data = cursor->at, .count = (size_t)count};
     cursor->at += count;
@@ -292,7 +292,7 @@ __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header
                                                              bool require_keys,
                                                              struct pyr_error *reterr)
 {
-    return check_produced_with(header, records, require_keys, NULL, reterr);
+    return check_produced_with(header, records, require_keys, nullptr, reterr);
 }
 
 __attribute__((flatten)) enum pyr_err records_check_schemas(struct batch_header *header,

@@ -105,7 +105,7 @@ MUST_CHECK enum pyr_err records_check_produced(struct batch_header *header,
 /** Return whether the key or value @field is null, which is not the same as empty. */
 static inline bool record_is_null(struct bytes field)
 {
-    return field.data == NULL;
+    return field.data == nullptr;
 }
 
 /** Decode the first record header in @headers and advance past it. Returns false if none is left.

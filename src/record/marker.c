@@ -34,7 +34,7 @@ struct bytes_mut marker_build(struct bytes_mut memory,
                                   .header_count = marker->has_next ? 2 : 1};
     struct builder builder;
     builder_init(&builder, memory);
-    enum pyr_err err = builder_add(&builder, &record, NULL);
+    enum pyr_err err = builder_add(&builder, &record, nullptr);
     ASSERT(err == PYR_OK);
     const struct bytes_mut batch = {memory.data, builder_bytes(&builder)};
     batch_seal(batch, &(struct batch_header){.epoch = -1,

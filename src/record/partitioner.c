@@ -50,8 +50,9 @@ int32_t partitioner_partition(struct bytes key, int32_t partition_count)
 
 struct bytes partitioner_tag(struct bytes key)
 {
-    const uint8_t *open = key.count > 0 ? memchr(key.data, '{', key.count) : NULL;
-    const uint8_t *close = open ? memchr(open, '}', key.count - (size_t)(open - key.data)) : NULL;
+    const uint8_t *open = key.count > 0 ? memchr(key.data, '{', key.count) : nullptr;
+    const uint8_t *close =
+        open ? memchr(open, '}', key.count - (size_t)(open - key.data)) : nullptr;
     return close && close > open + 1 ? (struct bytes){open + 1, (size_t)(close - open - 1)} : key;
 }
 

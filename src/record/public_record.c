@@ -99,7 +99,7 @@ enum pyr_err public_record_add(struct builder *builder,
         headers[index].key = (struct bytes){(const uint8_t *)header->key, header->key_bytes};
         headers[index].value = (struct bytes){header->value, header->value_bytes};
     }
-    encoded.headers = record->header_count > 0 ? headers : NULL;
+    encoded.headers = record->header_count > 0 ? headers : nullptr;
     encoded.header_count = record->header_count;
     return builder_add(builder, &encoded, reterr);
 }
@@ -127,6 +127,6 @@ struct pyr_record public_record_from_view(const struct record_view *view,
             .value_bytes = header.value.count,
         };
     }
-    record.headers = record.header_count > 0 ? headers : NULL;
+    record.headers = record.header_count > 0 ? headers : nullptr;
     return record;
 }

@@ -24,7 +24,7 @@ bool schema_framing_parse(struct bytes field,
         return false;
     }
     *ret_framing = framing;
-    return field.data != NULL;
+    return field.data != nullptr;
 }
 
 static int compare_schema_ids(const void *left, const void *right)
@@ -59,10 +59,10 @@ bool schema_set_allows(const struct schema_set *set, struct bytes field, struct 
     }
     if (framing.id.number != 0) {
         return bsearch(&framing.id, set->ids, set->count, sizeof *set->ids, compare_schema_ids) !=
-               NULL;
+               nullptr;
     }
     return bsearch(&framing.id, set->by_guid, set->count, sizeof *set->ids, compare_schema_guids) !=
-           NULL;
+           nullptr;
 }
 
 bool schema_rule_allows(const struct schema_rule *rule,

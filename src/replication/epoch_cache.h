@@ -57,7 +57,7 @@ struct quorum_position epochs_end_of_slow(const struct epoch_table *table, int32
 static inline const struct epoch_row *epochs_last(const struct epoch_table *table)
 {
     ASSERT(table->count <= table->count_max);
-    return table->count > 0 ? &table->rows[table->count - 1] : NULL;
+    return table->count > 0 ? &table->rows[table->count - 1] : nullptr;
 }
 
 /** Return the epoch of the record at @offset_end - 1, or EPOCH_NONE if that offset is outside the

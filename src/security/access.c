@@ -32,8 +32,8 @@ const struct quota_info quota_infos[QUOTA_TYPE_COUNT] = {
     {"controller-mutation", "controller_mutation_rate", "controller_mutation_rate", 1000},
     {"connection-creation", "connection_creation_rate", "connection_creation_rate", 1},
 };
-const char *const credential_names[CREDENTIAL_TOKEN + 1] = {NULL, "SCRAM-SHA-256", "SCRAM-SHA-512",
-                                                            "TOKEN"};
+const char *const credential_names[CREDENTIAL_TOKEN + 1] = {nullptr, "SCRAM-SHA-256",
+                                                            "SCRAM-SHA-512", "TOKEN"};
 
 static bool is_any(struct bytes text)
 {
@@ -64,7 +64,7 @@ struct access_table access_of_user(struct access_table table, struct bytes user)
     while (end < table.count && bytes_equal(table.entries[end].user, user)) {
         end++;
     }
-    return (struct access_table){end > first ? &table.entries[first] : NULL, end - first};
+    return (struct access_table){end > first ? &table.entries[first] : nullptr, end - first};
 }
 
 /* Parse the IP address @text. An IPv4 address becomes its IPv6 form, so that the two are equal. */
@@ -101,7 +101,7 @@ const struct wire_access *access_find_quota(struct access_table table,
                                             const char *client_id,
                                             enum quota_type type)
 {
-    const struct wire_access *found = NULL;
+    const struct wire_access *found = nullptr;
 
     table = access_of_user(table, bytes_of_text(user));
     for (uint32_t index = 0; index < table.count; index++) {
@@ -123,7 +123,7 @@ const struct wire_access *access_find_quota(struct access_table table,
 const struct wire_access *access_find_connection_quota(struct access_table table,
                                                        const char *address)
 {
-    const struct wire_access *found = NULL;
+    const struct wire_access *found = nullptr;
 
     table = access_of_user(table, bytes_of_text(""));
     for (uint32_t index = 0; index < table.count; index++) {
@@ -177,7 +177,7 @@ static const struct wire_access *relevant_acl(const struct acl_query *query, uin
                                         : &query->common.entries[index - query->own.count];
     bool is_relevant = acl->kind == ACCESS_ACL && acl->type == query->action.resource &&
                        covers_operation(acl, query->action.operation);
-    return is_relevant ? acl : NULL;
+    return is_relevant ? acl : nullptr;
 }
 
 /* Return whether one ACL of @query denies all resources that @grant allows. */
@@ -270,7 +270,7 @@ static const char *check_acl(const struct wire_access *acl)
     if (acl->type == ACL_CLUSTER && !bytes_equal(acl->name, bytes_of_text(ACCESS_CLUSTER_NAME))) {
         return "the name of the cluster resource must be " ACCESS_CLUSTER_NAME;
     }
-    return is_name(acl->host) ? NULL : "the host of an ACL must be an IP address, or * for any";
+    return is_name(acl->host) ? nullptr : "the host of an ACL must be an IP address, or * for any";
 }
 
 static bool is_address(struct bytes host)
@@ -291,14 +291,14 @@ static const char *check_credential(const struct wire_access *entry)
         return "a token needs a name of 1 to 255 bytes of printable text, and a password has none";
     }
     return entry->is_deletion || credential_from_entry(entry, &credential)
-               ? NULL
+               ? nullptr
                : "a password needs 4096 to 16384 iterations, a salt of 1 to 64 bytes, and keys of "
                  "its hash function's size";
 }
 
 enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr)
 {
-    const char *problem = NULL;
+    const char *problem = nullptr;
     bool has_client = access_is_client_quota(entry);
     bool is_for_address = entry->kind == ACCESS_QUOTA && entry->type == QUOTA_CONNECTIONS;
     if (is_for_address && (entry->user.count > 0 || !is_address(entry->name))) {
@@ -324,7 +324,7 @@ enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *ret
 
 enum pyr_err access_check_native(const struct wire_access *entry, struct pyr_error *reterr)
 {
-    const char *problem = NULL;
+    const char *problem = nullptr;
     bool is_acl = entry->kind == ACCESS_ACL;
 
     TRY(access_check(entry, reterr));
@@ -394,7 +394,7 @@ size_t access_text_bytes(struct wire_access entry)
 struct wire_access access_copy(struct wire_access entry, uint8_t **memory)
 {
     struct bytes *texts[] = {&entry.user,       &entry.name,       &entry.host, &entry.salt,
-                             &entry.stored_key, &entry.server_key, NULL};
+                             &entry.stored_key, &entry.server_key, nullptr};
     for (size_t index = 0; texts[index]; index++) {
         if (texts[index]->count > 0) {
             memcpy(*memory, texts[index]->data, texts[index]->count);

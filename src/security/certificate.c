@@ -18,7 +18,7 @@ static enum pyr_err take_pem(BIO *bio,
                              struct strbuf *pem,
                              struct pyr_error *reterr)
 {
-    char *data = NULL;
+    char *data = nullptr;
     long bytes = is_written ? BIO_get_mem_data(bio, &data) : 0;
     if (bytes > 0) {
         strbuf_put_bytes(pem, (struct bytes){(const uint8_t *)data, (size_t)bytes});
@@ -29,9 +29,10 @@ static enum pyr_err take_pem(BIO *bio,
 
 enum pyr_err certificate_create_key(struct strbuf *pem, struct pyr_error *reterr)
 {
-    EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
+    EVP_PKEY *key = EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256");
     BIO *bio = BIO_new(BIO_s_mem());
-    bool is_written = key && bio && PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL);
+    bool is_written =
+        key && bio && PEM_write_bio_PrivateKey(bio, key, nullptr, nullptr, 0, nullptr, nullptr);
     EVP_PKEY_free(key);
     return take_pem(bio, is_written, pem, reterr);
 }
@@ -40,7 +41,7 @@ static EVP_PKEY *parse_key(const char *pem)
 {
     char no_password[] = ""; /* Without one, OpenSSL would prompt for it. */
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    EVP_PKEY *key = bio ? PEM_read_bio_PrivateKey(bio, NULL, NULL, no_password) : NULL;
+    EVP_PKEY *key = bio ? PEM_read_bio_PrivateKey(bio, nullptr, nullptr, no_password) : nullptr;
     BIO_free(bio);
     return key;
 }
@@ -48,7 +49,7 @@ static EVP_PKEY *parse_key(const char *pem)
 static X509 *parse_cert(const char *pem)
 {
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    X509 *cert = bio ? PEM_read_bio_X509(bio, NULL, NULL, NULL) : NULL;
+    X509 *cert = bio ? PEM_read_bio_X509(bio, nullptr, nullptr, nullptr) : nullptr;
     BIO_free(bio);
     return cert;
 }
@@ -59,7 +60,7 @@ bool certificate_expires_within(const char *pem, int days)
     int days_left = 0;
     int seconds = 0;
 
-    bool is_known = cert && ASN1_TIME_diff(&days_left, &seconds, NULL, X509_get0_notAfter(cert));
+    bool is_known = cert && ASN1_TIME_diff(&days_left, &seconds, nullptr, X509_get0_notAfter(cert));
     X509_free(cert);
     return is_known && days_left < days;
 }
@@ -67,8 +68,8 @@ bool certificate_expires_within(const char *pem, int days)
 static bool add_extension(X509 *cert, X509 *issuer, int nid, const char *value)
 {
     X509V3_CTX context = {0};
-    X509V3_set_ctx(&context, issuer, cert, NULL, NULL, 0);
-    X509_EXTENSION *extension = X509V3_EXT_nconf_nid(NULL, &context, nid, value);
+    X509V3_set_ctx(&context, issuer, cert, nullptr, nullptr, 0);
+    X509_EXTENSION *extension = X509V3_EXT_nconf_nid(nullptr, &context, nid, value);
     bool is_added = extension && X509_add_ext(cert, extension, -1);
     X509_EXTENSION_free(extension);
     return is_added;
@@ -81,8 +82,8 @@ static bool fill(X509 *cert, X509 *issuer, EVP_PKEY *key, const struct certifica
         serial && BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
         BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(cert)) &&
         X509_set_version(cert, X509_VERSION_3) && X509_set_pubkey(cert, key) &&
-        X509_time_adj_ex(X509_getm_notBefore(cert), 0, -BACKDATE_S, NULL) &&
-        X509_time_adj_ex(X509_getm_notAfter(cert), request->days, 0, NULL) &&
+        X509_time_adj_ex(X509_getm_notBefore(cert), 0, -BACKDATE_S, nullptr) &&
+        X509_time_adj_ex(X509_getm_notAfter(cert), request->days, 0, nullptr) &&
         X509_NAME_add_entry_by_NID(X509_get_subject_name(cert), NID_commonName, MBSTRING_UTF8,
                                    (const unsigned char *)request->subject, -1, -1, 0) &&
         X509_set_issuer_name(cert, X509_get_subject_name(issuer)) &&
@@ -103,7 +104,7 @@ static bool fill(X509 *cert, X509 *issuer, EVP_PKEY *key, const struct certifica
 /* Return whether the clock is unset, or older than the @authority, which may be NULL. */
 static bool clock_is_in_the_past(const X509 *authority)
 {
-    ASN1_TIME *earliest = ASN1_TIME_set(NULL, CLOCK_SET_S_MIN);
+    ASN1_TIME *earliest = ASN1_TIME_set(nullptr, CLOCK_SET_S_MIN);
     bool is_unset = earliest && X509_cmp_current_time(earliest) > 0;
 
     ASN1_TIME_free(earliest);
@@ -138,7 +139,7 @@ enum pyr_err certificate_issue(const struct certificate_request *request,
     bool is_ca = !request->names;
     EVP_PKEY *key = parse_key(request->key);
     EVP_PKEY *signer = parse_key(is_ca ? request->key : request->ca_key);
-    X509 *authority = is_ca ? NULL : parse_cert(request->ca_cert);
+    X509 *authority = is_ca ? nullptr : parse_cert(request->ca_cert);
     X509 *cert = X509_new();
     X509 *issuer = is_ca ? cert : authority;
     BIO *bio = BIO_new(BIO_s_mem());

@@ -22,7 +22,7 @@ size_t credential_key_bytes(enum credential_type type)
 
 bool credential_hash(enum credential_type type, struct bytes data, uint8_t *ret_hash)
 {
-    return EVP_Digest(data.data, data.count, ret_hash, NULL, hash_of(type), NULL) == 1;
+    return EVP_Digest(data.data, data.count, ret_hash, nullptr, hash_of(type), nullptr) == 1;
 }
 
 static bool hmac_with(enum credential_type type,
@@ -30,8 +30,8 @@ static bool hmac_with(enum credential_type type,
                       struct bytes data,
                       uint8_t *ret_hash)
 {
-    return HMAC(hash_of(type), key.data, (int)key.count, data.data, data.count, ret_hash, NULL) !=
-           NULL;
+    return HMAC(hash_of(type), key.data, (int)key.count, data.data, data.count, ret_hash,
+                nullptr) != nullptr;
 }
 
 bool credential_hmac(enum credential_type type,
@@ -202,7 +202,7 @@ FILE *secret_open(const char *path, const char *what, struct pyr_error *reterr)
     if (file) {
         (void)fclose(file);
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err secret_read_file(const char *path,
@@ -213,7 +213,7 @@ enum pyr_err secret_read_file(const char *path,
     if (!file) {
         return PYR_ERR_INVALID;
     }
-    (void)setvbuf(file, NULL, _IONBF, 0); /* Leave no copy in a buffer. */
+    (void)setvbuf(file, nullptr, _IONBF, 0); /* Leave no copy in a buffer. */
     size_t count = fread(ret_secret, 1, SECRET_BYTES_MAX, file);
     bool is_whole = count < SECRET_BYTES_MAX;
     (void)fclose(file);

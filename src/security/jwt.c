@@ -97,15 +97,15 @@ static BIGNUM *number_of(const cJSON *item, const char *name)
     size_t bytes = decode_base64url((struct bytes){(const uint8_t *)text, strcspn(text, "=")},
                                     (struct bytes_mut){data, sizeof data});
 
-    return bytes > 0 ? BN_bin2bn(data, (int)bytes, NULL) : NULL;
+    return bytes > 0 ? BN_bin2bn(data, (int)bytes, nullptr) : nullptr;
 }
 
 /* Return the public key of @type that has the parameters in @builder, or NULL. */
 static EVP_PKEY *create_key(const char *type, OSSL_PARAM_BLD *builder)
 {
     OSSL_PARAM *parameters = OSSL_PARAM_BLD_to_param(builder);
-    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
-    EVP_PKEY *key = NULL;
+    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(nullptr, type, nullptr);
+    EVP_PKEY *key = nullptr;
 
     if (parameters && context && EVP_PKEY_fromdata_init(context) == 1) {
         (void)EVP_PKEY_fromdata(context, &key, EVP_PKEY_PUBLIC_KEY, parameters);
@@ -122,7 +122,7 @@ static EVP_PKEY *import_rsa_key(const cJSON *item, OSSL_PARAM_BLD *builder)
     bool is_valid = modulus && exponent && BN_num_bits(modulus) >= RSA_BITS_MIN &&
                     OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) &&
                     OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent);
-    EVP_PKEY *key = is_valid ? create_key("RSA", builder) : NULL;
+    EVP_PKEY *key = is_valid ? create_key("RSA", builder) : nullptr;
 
     BN_free(modulus);
     BN_free(exponent);
@@ -149,7 +149,7 @@ static EVP_PKEY *import_ec_key(const cJSON *item, OSSL_PARAM_BLD *builder)
 
     BN_free(x);
     BN_free(y);
-    return is_valid ? create_key("EC", builder) : NULL;
+    return is_valid ? create_key("EC", builder) : nullptr;
 }
 
 static void add_key(struct jwt_keys *keys, const cJSON *item)
@@ -159,7 +159,7 @@ static void add_key(struct jwt_keys *keys, const cJSON *item)
                       .is_rsa = strcmp(text_of(item, "kty"), "RSA") == 0};
     bool is_usable = (key.is_rsa || strcmp(text_of(item, "kty"), "EC") == 0) &&
                      strcmp(text_of(item, "use"), "enc") != 0;
-    OSSL_PARAM_BLD *builder = is_usable ? OSSL_PARAM_BLD_new() : NULL;
+    OSSL_PARAM_BLD *builder = is_usable ? OSSL_PARAM_BLD_new() : nullptr;
 
     if (builder) {
         key.public_key = key.is_rsa ? import_rsa_key(item, builder) : import_ec_key(item, builder);
@@ -180,7 +180,7 @@ enum pyr_err jwt_keys_parse(struct bytes text, struct jwt_keys **ret_keys, struc
     }
     keys->document = cJSON_ParseWithLength((const char *)text.data, text.count);
     const cJSON *list = cJSON_GetObjectItemCaseSensitive(keys->document, "keys");
-    for (const cJSON *item = list ? list->child : NULL; item && keys->count < KEYS_MAX;
+    for (const cJSON *item = list ? list->child : nullptr; item && keys->count < KEYS_MAX;
          item = item->next) {
         add_key(keys, item);
     }
@@ -205,7 +205,7 @@ void jwt_keys_free(struct jwt_keys *keys)
     for (size_t index = 0; index < jwt_keys_count(keys); index++) {
         EVP_PKEY_free(keys->keys[index].public_key);
     }
-    cJSON_Delete(keys ? keys->document : NULL);
+    cJSON_Delete(keys ? keys->document : nullptr);
     OPENSSL_free(keys);
 }
 
@@ -222,7 +222,7 @@ static const struct key *find_key(const struct jwt_keys *keys,
             return key;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Tokens -- */
@@ -243,7 +243,7 @@ static cJSON *parse_part(struct bytes part)
     size_t bytes = text ? decode_base64url(part, (struct bytes_mut){text, part.count}) : 0;
     bool is_valid =
         bytes > 0 && !memchr(text, 0, bytes) && !memmem(text, bytes, "\\u0000", strlen("\\u0000"));
-    cJSON *json = is_valid ? cJSON_ParseWithLength((const char *)text, bytes) : NULL;
+    cJSON *json = is_valid ? cJSON_ParseWithLength((const char *)text, bytes) : nullptr;
 
     OPENSSL_free(text);
     return json;
@@ -252,8 +252,8 @@ static cJSON *parse_part(struct bytes part)
 /* Decode the three parts of @text into the zeroed @token. Return false if they are malformed. */
 static bool parse_token(struct bytes text, struct token *token)
 {
-    const uint8_t *first = text.count > 0 ? memchr(text.data, '.', text.count) : NULL;
-    const uint8_t *last = first ? memrchr(text.data, '.', text.count) : NULL;
+    const uint8_t *first = text.count > 0 ? memchr(text.data, '.', text.count) : nullptr;
+    const uint8_t *last = first ? memrchr(text.data, '.', text.count) : nullptr;
 
     if (first == last || text.count > JWT_BYTES_MAX) {
         return false;
@@ -274,13 +274,13 @@ static const struct algorithm *algorithm_of(const cJSON *header)
             return &algorithms[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_audience(const cJSON *claims, const char *audience)
 {
     const cJSON *list = cJSON_GetObjectItemCaseSensitive(claims, "aud");
-    for (const cJSON *item = cJSON_IsArray(list) ? list->child : NULL; item; item = item->next) {
+    for (const cJSON *item = cJSON_IsArray(list) ? list->child : nullptr; item; item = item->next) {
         if (cJSON_IsString(item) && strcmp(item->valuestring, audience) == 0) {
             return true;
         }
@@ -321,8 +321,8 @@ static bool convert_signature(struct token *token)
 {
     int half = (int)(token->signature_bytes / 2);
     ECDSA_SIG *signature = ECDSA_SIG_new();
-    BIGNUM *r = BN_bin2bn(token->signature, half, NULL);
-    BIGNUM *s = BN_bin2bn(token->signature + half, half, NULL);
+    BIGNUM *r = BN_bin2bn(token->signature, half, nullptr);
+    BIGNUM *s = BN_bin2bn(token->signature + half, half, nullptr);
     uint8_t *out = token->signature;
     int bytes = 0;
     ASSERT(half <= CURVE_BYTES_MAX);
@@ -347,9 +347,10 @@ static bool is_signed_by(struct token *token,
         return false;
     }
     EVP_MD_CTX *context = EVP_MD_CTX_new();
-    EVP_PKEY_CTX *options = NULL;
-    bool is_ready = context && EVP_DigestVerifyInit_ex(context, &options, algorithm->digest, NULL,
-                                                       NULL, key->public_key, NULL) == 1;
+    EVP_PKEY_CTX *options = nullptr;
+    bool is_ready =
+        context && EVP_DigestVerifyInit_ex(context, &options, algorithm->digest, nullptr, nullptr,
+                                           key->public_key, nullptr) == 1;
 
     if (is_ready && algorithm->has_pss_padding) {
         is_ready = EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) == 1 &&
@@ -369,7 +370,7 @@ static void check_signature(const struct jwt_keys *keys,
     const struct algorithm *algorithm = algorithm_of(token->header);
     const char *key_id =
         cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(token->header, "kid"));
-    const struct key *key = algorithm ? find_key(keys, key_id, algorithm) : NULL;
+    const struct key *key = algorithm ? find_key(keys, key_id, algorithm) : nullptr;
 
     if (!algorithm || cJSON_GetObjectItemCaseSensitive(token->header, "crit")) {
         verdict->problem =

@@ -37,7 +37,7 @@ static size_t decode_base64(struct bytes text, uint8_t *ret_data)
 /* Remove and return the text of @rest up to its first comma, which is dropped. */
 static struct bytes take_field(struct bytes *rest)
 {
-    const uint8_t *comma = rest->count > 0 ? memchr(rest->data, ',', rest->count) : NULL;
+    const uint8_t *comma = rest->count > 0 ? memchr(rest->data, ',', rest->count) : nullptr;
     struct bytes field = {rest->data, comma ? (size_t)(comma - rest->data) : rest->count};
     *rest = comma ? (struct bytes){comma + 1, rest->count - field.count - 1}
                   : (struct bytes){rest->data, 0};
@@ -89,7 +89,7 @@ static bool put_server_signature(struct scram *scram)
 {
     uint8_t signature[WIRE_HASH_BYTES_MAX] = {0};
     struct strbuf reply = TEXT_IN(scram->reply);
-    bool is_signed = sign(scram, scram->credential.server_key, NULL, signature);
+    bool is_signed = sign(scram, scram->credential.server_key, nullptr, signature);
     strbuf_put(&reply, "v=");
     scram_put_base64(&reply, signature, credential_key_bytes(scram->credential.type));
     return is_signed;
@@ -145,7 +145,8 @@ bool scram_server_challenge(struct scram *scram)
 bool scram_server_finish(struct scram *scram, struct bytes message)
 {
     const struct credential *credential = &scram->credential;
-    const uint8_t *comma = is_message(message) ? memrchr(message.data, ',', message.count) : NULL;
+    const uint8_t *comma =
+        is_message(message) ? memrchr(message.data, ',', message.count) : nullptr;
     if (!comma) {
         return false;
     }
@@ -194,7 +195,7 @@ bool scram_client_prove(struct scram *scram, const char *password, struct bytes 
     char digits[8] = "";
     credential->salt_bytes = decode_base64(take_value(&rest, 's'), credential->salt);
     (void)append(digits, sizeof digits, take_value(&rest, 'i'));
-    credential->iterations = (uint32_t)strtoul(digits, NULL, 10);
+    credential->iterations = (uint32_t)strtoul(digits, nullptr, 10);
     /* With few iterations, a false server could get a proof that is cheap to crack. */
     if (!is_message(message) || nonce.count <= strlen(scram->nonce) ||
         memcmp(nonce.data, scram->nonce, strlen(scram->nonce)) != 0 ||

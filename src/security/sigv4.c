@@ -23,7 +23,7 @@ static bool hash_request(const struct sigv4_request *request, const char *names,
         is_ok = (index == 0 || EVP_DigestUpdate(digest, "\n", 1)) &&
                 EVP_DigestUpdate(digest, lines[index], strlen(lines[index]));
     }
-    is_ok = is_ok && EVP_DigestFinal(digest, ret_hash, NULL);
+    is_ok = is_ok && EVP_DigestFinal(digest, ret_hash, nullptr);
     EVP_MD_CTX_free(digest);
     return is_ok;
 }
@@ -49,7 +49,7 @@ bool sigv4_sign(const struct sigv4_request *request, struct strbuf *text)
     (void)snprintf(key, sizeof key, "AWS4%s", request->secret);
     for (size_t index = 0; is_ok && index < COUNT_OF(steps); index++) {
         is_ok = HMAC(EVP_sha256(), key, index == 0 ? (int)strlen(key) : HASH_BYTES,
-                     (const uint8_t *)steps[index], strlen(steps[index]), hash, NULL) != NULL;
+                     (const uint8_t *)steps[index], strlen(steps[index]), hash, nullptr) != nullptr;
         memcpy(key, hash, sizeof hash);
     }
     OPENSSL_cleanse(key, sizeof key);
@@ -64,7 +64,7 @@ bool sigv4_put_md5(struct strbuf *text, struct bytes body)
 {
     uint8_t hash[MD5_BYTES] = {0};
     uint8_t encoded[2 * MD5_BYTES];
-    bool is_ok = EVP_Digest(body.data, body.count, hash, NULL, EVP_md5(), NULL) == 1;
+    bool is_ok = EVP_Digest(body.data, body.count, hash, nullptr, EVP_md5(), nullptr) == 1;
     (void)EVP_EncodeBlock(encoded, hash, MD5_BYTES);
     strbuf_put(text, (const char *)encoded);
     return is_ok;

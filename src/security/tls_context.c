@@ -53,7 +53,8 @@ const char *tls_take_error(void)
 static bool has_uri(const X509 *cert, const char *uri, bool is_prefix)
 {
     bool is_named = false;
-    GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL) : NULL;
+    GENERAL_NAMES *names =
+        cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, nullptr, nullptr) : nullptr;
     for (int index = 0; index < sk_GENERAL_NAME_num(names) && !is_named; index++) {
         int type = 0;
         const ASN1_STRING *name =
@@ -97,7 +98,7 @@ static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *r
         return PYR_ERR_INVALID;
     }
     enum pyr_err err = PYR_OK;
-    EVP_PKEY *key = PEM_read_PrivateKey(file, NULL, NULL, no_password);
+    EVP_PKEY *key = PEM_read_PrivateKey(file, nullptr, nullptr, no_password);
     if (!key) {
         err = err_set(reterr, PYR_ERR_INVALID, "'%s' is not an unencrypted PEM private key", path);
     } else if (SSL_CTX_use_PrivateKey(ssl, key) != 1 || SSL_CTX_check_private_key(ssl) != 1) {
@@ -156,7 +157,7 @@ static enum pyr_err verify_own(SSL_CTX *ssl,
                                struct tls_status *status,
                                struct pyr_error *reterr)
 {
-    STACK_OF(X509) *chain = NULL;
+    STACK_OF(X509) *chain = nullptr;
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     bool is_ready = check && SSL_CTX_get0_chain_certs(ssl, &chain) == 1 &&
                     X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(ssl),
@@ -226,7 +227,7 @@ static int is_allowed(const SSL *ssl,
 {
     const struct tls_context *context = ctx;
     return (nid < NID_ffdhe2048 || nid > NID_ffdhe8192) &&
-           context->is_secure(ssl, ssl_context, operation, bits, nid, other, NULL);
+           context->is_secure(ssl, ssl_context, operation, bits, nid, other, nullptr);
 }
 
 /* Restrict the versions, ciphers and features of @ssl. */
@@ -291,7 +292,7 @@ enum pyr_err tls_context_open(const struct tls_options *options,
                        "TLS needs a file with the CA certificates to trust; none was given");
     }
     if (!files->ca) {
-        *ret_context = NULL;
+        *ret_context = nullptr;
         return PYR_OK;
     }
     struct tls_context *context = OPENSSL_malloc(sizeof *context);
@@ -326,14 +327,14 @@ SSL *tls_context_new_ssl(struct tls_context *context)
 bool tls_context_configure_client(struct tls_context *context, struct bytes host, void *ssl_context)
 {
     SSL_CTX *ssl = ssl_context;
-    STACK_OF(X509) *chain = NULL;
+    STACK_OF(X509) *chain = nullptr;
     X509_VERIFY_PARAM *parameters = SSL_CTX_get0_param(ssl);
     char *name = OPENSSL_strndup((const char *)host.data, host.count);
     X509_VERIFY_PARAM_set_hostflags(parameters, TLS_HOST_FLAGS);
     bool is_set = name && (X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1 ||
                            X509_VERIFY_PARAM_set1_host(parameters, name, 0) == 1);
     OPENSSL_free(name);
-    SSL_CTX_set_keylog_callback(ssl, NULL);
+    SSL_CTX_set_keylog_callback(ssl, nullptr);
 
     (void)pthread_mutex_lock(&context->lock);
     SSL_CTX *own = context->current;

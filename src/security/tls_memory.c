@@ -45,7 +45,7 @@ static void *counted_realloc(void *block, size_t bytes, const char *file, int li
 {
     if (block && bytes == 0) {
         counted_free(block, file, line);
-        return NULL;
+        return nullptr;
     }
     int64_t before = block_bytes(block);
     void *resized = realloc(block, bytes);
@@ -57,7 +57,7 @@ static void *counted_realloc(void *block, size_t bytes, const char *file, int li
 
 static void *counted_malloc(size_t bytes, const char *file, int line)
 {
-    return counted_realloc(NULL, bytes, file, line);
+    return counted_realloc(nullptr, bytes, file, line);
 }
 
 bool tls_memory_watch(tls_memory_fn *on_change, void *ctx)
@@ -69,7 +69,7 @@ bool tls_memory_watch(tls_memory_fn *on_change, void *ctx)
 
 void tls_memory_unwatch(void)
 {
-    watcher.on_change = (tls_memory_fn *)NULL;
+    watcher.on_change = (tls_memory_fn *)nullptr;
 }
 
 void tls_memory_begin(void)

@@ -111,7 +111,7 @@ static bool reserve_output(struct tls_session *session)
         session->output_capacity = chunk_bytes(session) + (CHUNK_BYTES / 8);
         session->output = OPENSSL_malloc(session->output_capacity + RECORD_BYTES);
     }
-    return session->output != NULL;
+    return session->output != nullptr;
 }
 
 static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *ret_bytes)
@@ -145,7 +145,7 @@ BIO_METHOD *tls_bio_method_create(void)
 
 struct bytes tls_unsent(const struct tls_session *session)
 {
-    return (struct bytes){session->output ? session->output + session->output_start : NULL,
+    return (struct bytes){session->output ? session->output + session->output_start : nullptr,
                           session->output_end - session->output_start};
 }
 
@@ -155,7 +155,7 @@ static void consume_output(struct tls_session *session, size_t bytes)
     session->output_start += bytes;
     if (session->output_start == session->output_end) {
         OPENSSL_free(session->output);
-        session->output = NULL;
+        session->output = nullptr;
         session->output_start = 0;
         session->output_end = 0;
     }
@@ -248,7 +248,7 @@ static struct tls_session *create_session(struct tls_context *context,
 {
     struct tls_session *session = OPENSSL_malloc(sizeof *session);
     if (!session) {
-        return NULL;
+        return nullptr;
     }
     *session = (struct tls_session){.context = context,
                                     .options = *options,
@@ -260,11 +260,11 @@ static struct tls_session *create_session(struct tls_context *context,
     }
     bool is_client = options->host.count > 0;
     bool is_ready = session->ssl && (!is_client || expect_host(session, options->host));
-    BIO *bio = is_ready ? BIO_new(tls_context_bio_method(context)) : NULL;
+    BIO *bio = is_ready ? BIO_new(tls_context_bio_method(context)) : nullptr;
     if (!bio) {
         tls_close(session);
         ERR_clear_error();
-        return NULL;
+        return nullptr;
     }
     BIO_set_data(bio, session);
     BIO_set_init(bio, 1);
@@ -312,18 +312,18 @@ void tls_close(struct tls_session *session)
 /* Copy the subject of the client's certificate, if any. Return false if out of memory. */
 static bool store_principal(struct tls_session *session)
 {
-    const X509 *cert = session->host ? NULL : SSL_get0_peer_certificate(session->ssl);
+    const X509 *cert = session->host ? nullptr : SSL_get0_peer_certificate(session->ssl);
     if (!cert || X509_NAME_entry_count(X509_get_subject_name(cert)) == 0) {
         return true;
     }
     BIO *text = BIO_new(BIO_s_mem());
     if (text && X509_NAME_print_ex(text, X509_get_subject_name(cert), 0, XN_FLAG_RFC2253) > 0) {
-        char *data = NULL;
+        char *data = nullptr;
         long bytes = BIO_get_mem_data(text, &data);
         session->principal = OPENSSL_strndup(data, (size_t)bytes);
     }
     (void)BIO_free(text);
-    return session->principal != NULL;
+    return session->principal != nullptr;
 }
 
 /* Handle the unsuccessful @result of a handshake step or a read. */

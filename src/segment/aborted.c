@@ -20,7 +20,7 @@ int64_t aborted_offset_first(struct bytes batch)
     /* This runs for every appended batch, so look at the flag before decoding anything. */
     bool is_marker = batch.count >= BATCH_HEADER_BYTES &&
                      (batch.data[BATCH_ATTRIBUTES_POSITION + 1] & BATCH_ATTRIBUTE_CONTROL) != 0 &&
-                     batch_header_read(batch, &header, NULL) == PYR_OK &&
+                     batch_header_read(batch, &header, nullptr) == PYR_OK &&
                      marker_read(batch, &header, &marker);
     return is_marker && !marker.is_commit ? marker.first.raw : -1;
 }
@@ -203,7 +203,7 @@ bool abort_search_contains(const struct abort_search *search, int64_t producer_i
                                     .raw_first = offset,
                                     .raw_marker = offset};
     return search->count > 0 &&
-           bsearch(&key, search->rows, search->count, sizeof key, compare_rows) != NULL;
+           bsearch(&key, search->rows, search->count, sizeof key, compare_rows) != nullptr;
 }
 
 void abort_search_deinit(struct abort_search *search, struct segment_log *log)

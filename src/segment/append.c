@@ -125,7 +125,7 @@ static enum pyr_err create_segment_files(struct segment_append *job)
 
     char prepared[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     segment_log_path(path, job->dir, job->info.identity.offset_base);
     segment_path_join(prepared, job->dir, SEGMENT_PREPARED_FILE_NAME);
     if (job->has_prepared && job->part_count == 0 && io_remove(job->io, prepared) == 0) {
@@ -241,13 +241,13 @@ static enum pyr_err add_part(struct segment_append *job,
 static struct io_file *open_direct(struct segment_append *job)
 {
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     if (!job->buffer.data) {
-        return NULL;
+        return nullptr;
     }
     segment_log_path(path, job->dir, job->info.identity.offset_base);
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_DIRECT, &file);
-    return errnum == 0 ? file : NULL;
+    return errnum == 0 ? file : nullptr;
 }
 
 static enum pyr_err add_parts(struct segment_append *job, struct segment_writer *writer)
@@ -399,12 +399,12 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
         }
         if (last && last->handle) {
             io_close(log->io, last->handle->direct);
-            last->handle->direct = NULL;
+            last->handle->direct = nullptr;
         }
         segment_bypass_clear(log);
         segment_log_push(log, job->new_segment);
         log->dir_dirty = true;
-        job->new_segment = NULL;
+        job->new_segment = nullptr;
     }
     struct segment *open = segment_log_last(log);
     ASSERT(open && open->state == SEGMENT_STATE_OPEN);
@@ -447,19 +447,19 @@ enum pyr_err segment_append_apply(struct segment_log *log,
         job->bytes_taken = 0;
         job->offset_end = segment_log_end_entry(log).offset;
         segment_destroy(log->io, job->new_segment);
-        job->new_segment = NULL;
+        job->new_segment = nullptr;
         io_free(log->io, job->tails_next);
         segment_copy_error(reterr, &job->error);
     }
-    job->tails_next = NULL;
+    job->tails_next = nullptr;
     io_close(log->io, job->direct);
-    job->direct = NULL;
+    job->direct = nullptr;
     file_cache_release_buffer(log->files, job->buffer);
-    job->buffer = (struct bytes_mut){.data = NULL};
+    job->buffer = (struct bytes_mut){.data = nullptr};
     io_free(log->io, job->skips);
-    job->skips = NULL;
+    job->skips = nullptr;
     segment_handle_release(job->handle);
-    job->handle = NULL;
+    job->handle = nullptr;
     return job->err;
 }
 
@@ -492,7 +492,7 @@ void segment_prepare_run(struct segment_prepare *job)
     ASSERT(job->bytes <= SEGMENT_ALLOCATE_BYTES_MAX);
 
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     segment_path_join(path, job->dir, SEGMENT_PREPARED_FILE_NAME);
     job->error = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (job->error != 0) {

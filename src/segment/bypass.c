@@ -44,7 +44,7 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
     struct segment_bypass *bypass = &log->bypass;
     bool has_lost_file = log->recreation.is_due || bypass->is_lost;
     if (log->has_failed || has_lost_file || log->mirror.is_on || !fits(log, run)) {
-        return NULL;
+        return nullptr;
     }
     const struct segment_info *info = &segment_log_last(log)->info;
     /* A failed write of the blocks fails the WAL, so their disk space must be allocated. */
@@ -55,7 +55,7 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
     /* Opening the file could block. If it is not open, the next append job opens it. */
     const struct segment_handle *handle = segment_log_last(log)->handle;
     is_ready = is_ready && handle && handle->direct && segment_bypass_reserve(log) == PYR_OK;
-    return is_ready ? io_share(handle->direct) : NULL;
+    return is_ready ? io_share(handle->direct) : nullptr;
 }
 
 enum pyr_err segment_bypass_reserve(struct segment_log *log)

@@ -44,7 +44,7 @@ const char *segment_batch_peek(const uint8_t *header,
         .record_count = (uint32_t)records,
         .timestamp_max = (int64_t)get_be64(header + BATCH_MAX_TIMESTAMP_POSITION),
     };
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr)
@@ -67,7 +67,7 @@ int64_t segment_clock_after(struct bytes data, int64_t clock_ms)
     ASSERT(data.count >= BATCH_HEADER_BYTES);
 
     bool is_clock_record = batch_internal_count(data.data) > 0 &&
-                           batch_header_read(data, &header, NULL) == PYR_OK &&
+                           batch_header_read(data, &header, nullptr) == PYR_OK &&
                            control_read(data, &header, &control) && control.type == CONTROL_CLOCK;
     return is_clock_record ? MAX(control.as.clock_ms, clock_ms) : clock_ms;
 }
@@ -94,7 +94,7 @@ static const char *check_continuity(const struct segment_info *info,
     if ((int64_t)point->position + batch->bytes > SEGMENT_BYTES_MAX) {
         return "the batch ends past the maximum segment size";
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err segment_chain_step(const struct segment_info *info,

@@ -123,7 +123,7 @@ static enum segment_step on_transfer_error(struct data_writer *writer,
     if (transfer->error == EINVAL && transfer->file == writer->direct && !writer->is_padded) {
         /* The file system accepts O_DIRECT but rejects the write. */
         transfer->file = writer->file;
-        writer->direct = NULL;
+        writer->direct = nullptr;
         writer->write_back_bytes = (int64_t)transfer->count;
         return SEGMENT_STEP_IO;
     }

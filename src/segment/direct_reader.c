@@ -35,7 +35,7 @@ enum pyr_err direct_reader_open(struct direct_reader *reader,
 void direct_reader_close(struct direct_reader *reader, struct io *io)
 {
     io_close(io, reader->file);
-    reader->file = NULL;
+    reader->file = nullptr;
 }
 
 /* Fill the buffer, starting at the block that contains @position. */
@@ -103,10 +103,10 @@ enum pyr_err segment_view_read_uncached(struct segment_view *view,
     ASSERT(!view->direct_reader);
     ASSERT(buffer.count > 0);
 
-    bool is_read = !view->use_mmap && direct_reader_open(&reader, view, NULL) == PYR_OK &&
-                   segment_view_read(view, want, ret_run, NULL) == PYR_OK;
+    bool is_read = !view->use_mmap && direct_reader_open(&reader, view, nullptr) == PYR_OK &&
+                   segment_view_read(view, want, ret_run, nullptr) == PYR_OK;
     direct_reader_close(&reader, view->io);
-    view->direct_reader = NULL;
+    view->direct_reader = nullptr;
     /* If the direct read failed, retry with the files already open in @view: direct I/O reopens the
      * segment by name, and it may have been deleted or replaced. */
     return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);

@@ -46,7 +46,7 @@ static size_t chunk_count(const struct segment_view *view)
 
 void drop_behind_probe(const struct segment_view *view, uint32_t position, size_t bytes)
 {
-    struct chunk_notes *notes = applies_to(view) ? ensure_notes(view->handle) : NULL;
+    struct chunk_notes *notes = applies_to(view) ? ensure_notes(view->handle) : nullptr;
     if (!notes) {
         return;
     }

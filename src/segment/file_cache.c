@@ -149,7 +149,7 @@ static uint8_t *acquire_full_buffer(struct file_cache *files)
 struct bytes_mut file_cache_acquire_buffer(struct file_cache *files, size_t append_bytes)
 {
     size_t bytes = files->direct_buffer_bytes;
-    uint8_t *data = NULL;
+    uint8_t *data = nullptr;
 
     if (files->buffer_count > 0 || files->lent_count < files->lent_max) {
         data = acquire_full_buffer(files);
@@ -190,11 +190,11 @@ struct segment_handle *file_cache_get(struct file_cache *files,
 
     struct segment_handle *handle = segment->handle;
     if (!handle || handle->log_map_bytes < map_bytes || (is_writable && !handle->is_writable)) {
-        return NULL;
+        return nullptr;
     }
     if (handle->log_map && handle->log_map_bytes < segment->info.end.position) {
         /* The segment has grown past its cached mapping, so treat this as a cache miss. */
-        return NULL;
+        return nullptr;
     }
     list_remove(&segment->lru_link);
     list_push_back(&files->lru, &segment->lru_link);
@@ -254,6 +254,6 @@ void file_cache_evict(struct file_cache *files, struct segment *segment)
     }
     list_remove(&segment->lru_link);
     files->handle_count--;
-    segment->handle = NULL;
+    segment->handle = nullptr;
     segment_handle_release(handle);
 }

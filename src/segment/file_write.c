@@ -72,6 +72,6 @@ void file_write_free(struct file_write **slot)
     if (*slot) {
         io_task_wait(&(*slot)->task);
         io_free((*slot)->io, *slot);
-        *slot = NULL;
+        *slot = nullptr;
     }
 }

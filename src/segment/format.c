@@ -385,7 +385,7 @@ static bool topic_id_get(struct bytes text, uint8_t *ret_topic_id)
         return false;
     }
     for (size_t digit = 0; digit < BASE64_TEXT_BYTES; digit++) {
-        const char *at = text.data[digit] ? strchr(base64_digits, text.data[digit]) : NULL;
+        const char *at = text.data[digit] ? strchr(base64_digits, text.data[digit]) : nullptr;
         if (!at) {
             return false;
         }
@@ -438,7 +438,7 @@ static bool skip_prefix(struct bytes *text, const char *prefix)
 /* Pop one line, without its newline, from *@text. Return false if there is no newline. */
 static bool next_line(struct bytes *text, struct bytes *ret_line)
 {
-    const uint8_t *end = text->count ? memchr(text->data, '\n', text->count) : NULL;
+    const uint8_t *end = text->count ? memchr(text->data, '\n', text->count) : nullptr;
     if (!end) {
         return false;
     }

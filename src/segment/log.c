@@ -16,7 +16,7 @@
 
 struct segment *segment_log_last(const struct segment_log *log)
 {
-    return log->count ? log->rows[log->count - 1] : NULL;
+    return log->count ? log->rows[log->count - 1] : nullptr;
 }
 
 struct digest_entry segment_log_end_entry(const struct segment_log *log)
@@ -125,7 +125,7 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
         struct segment *segment = log->rows[index];
         ASSERT(!segment->is_claimed);
         file_cache_evict(log->files, segment);
-        segment_log_set_tails(log, segment, NULL);
+        segment_log_set_tails(log, segment, nullptr);
         segment_state_set(segment, SEGMENT_STATE_DELETED);
         free_if_unused(log, segment);
     }
@@ -281,7 +281,7 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
         return PYR_OK;
     }
     char path[PATH_BYTES_MAX] = "";
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     segment_log_path(path, log->dir, last->info.identity.offset_base);
     int errnum = io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (errnum == 0) {
@@ -301,7 +301,7 @@ static void write_last_block(const struct segment_log *log,
     const struct bytes tail = segment_tail_of(segment->tails, &segment->info, kind);
     int64_t position = segment_file_bytes(&segment->info, kind) - (int64_t)tail.count;
     char path[PATH_BYTES_MAX] = "";
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     segment_path(path, log->dir, segment->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
     if (tail.count > 0 && io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file) == 0) {
         (void)!io_write_whole(log->io, file, tail, position, false); /* Recovery also does it. */
@@ -317,7 +317,7 @@ void segment_log_close(struct segment_log *log)
     ASSERT(log->running_jobs == 0);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
-        (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
+        (void)!segment_log_trim(log, nullptr); /* Recovery also does it. */
     }
     const struct segment *last = segment_log_last(log);
     if (!log->has_failed && log->indexes_dirty && last && last->tails) {
@@ -590,7 +590,7 @@ void segment_log_take_view(struct segment_log *log,
         segment_handle_acquire(segment->pinned);
         ret_view->handle = segment->pinned;
     }
-    ret_view->was_open = ret_view->handle != NULL;
+    ret_view->was_open = ret_view->handle != nullptr;
     segment->views++;
     if (!ret_view->was_open) {
         segment->views_unopened++; /* SEG-3 */

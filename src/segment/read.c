@@ -186,7 +186,7 @@ static enum pyr_err step_over(struct reader *reader,
     ASSERT(reader->point.position < reader->view->info.end.position);
 
     const struct segment_info *info = &reader->view->info;
-    const char *why = NULL;
+    const char *why = nullptr;
     uint32_t position = reader->point.position;
     int64_t left = (int64_t)info->end.position - position;
     enum pyr_err err = segment_chain_step(info, header, left, &reader->point, ret_batch, &why);
@@ -280,7 +280,7 @@ static enum pyr_err seek_offset(struct reader *reader, struct segment_batch *ret
         if (reader->point.position >= info->end.position) {
             return PYR_OK;
         }
-        const uint8_t *header = NULL;
+        const uint8_t *header = nullptr;
         TRY(current_header(reader, &header));
         struct digest_entry before = reader->point;
         TRY(step_over(reader, header, ret_batch));
@@ -426,7 +426,7 @@ static enum pyr_err verify_chain(struct reader *reader)
     }
     const struct digest_entry *next_entry = &reader->next_entry;
     while (reader->point.position < next_entry->position) {
-        const uint8_t *header = NULL;
+        const uint8_t *header = nullptr;
         struct segment_batch batch;
         TRY(current_header(reader, &header));
         TRY(step_over(reader, header, &batch));
@@ -490,7 +490,7 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
     TRY(segment_handle_open(view->io, &options, &view->handle, reterr));
     if (is_zero_copy(view) && view->handle->log_map_bytes < view->info.end.position) {
         segment_handle_release(view->handle);
-        view->handle = NULL;
+        view->handle = nullptr;
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
                        ".log' is truncated: the file ends before its last batch does",

@@ -181,7 +181,7 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
                                      const struct segment_info *info)
 {
     struct io *io = recovery->log->io;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int64_t bytes = 0;
     ASSERT(info->end.offset > identity->offset_base);
 
@@ -268,7 +268,7 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
 
     struct segment_log *log = recovery->log;
     struct segment_report *report = recovery->report;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     TRY(segment_file_open(
         log->io,
         &(struct segment_file_name){log->dir, rebuild->info.identity.offset_base, SEGMENT_KIND_LOG},
@@ -364,7 +364,7 @@ static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment
             note_damage(recovery, rebuild->offset_damaged);
         }
     }
-    rebuild->known_end = NULL;
+    rebuild->known_end = nullptr;
     return err;
 }
 
@@ -385,7 +385,7 @@ static bool keeps_damaged_tail(const struct recovery_point *point,
 static enum pyr_err add_active_segment(struct recovery *recovery, struct segment_info *info)
 {
     struct segment_log *log = recovery->log;
-    uint8_t *tails = NULL;
+    uint8_t *tails = nullptr;
 
     TRY(add_segment(recovery, info, SEGMENT_STATE_OPEN));
     TRY(segment_tails_load(log->io, log->dir, info, &tails, recovery->reterr));
@@ -738,12 +738,12 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     size_t count = strlen(options->dir) + 1;
     struct segment_log *log = io_alloc(io, sizeof *log, alignof(struct segment_log));
     if (!log) {
-        return NULL;
+        return nullptr;
     }
     log->dir = io_alloc(io, count, 1);
     if (!log->dir) {
         io_free(io, log);
-        return NULL;
+        return nullptr;
     }
     memcpy(log->dir, options->dir, count);
     int64_t bytes_max = options->segment_bytes_max;

@@ -147,7 +147,7 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
                                       struct epoch_visit *epochs,
                                       struct pyr_error *reterr)
 {
-    struct io_file *digest = NULL;
+    struct io_file *digest = nullptr;
     if (info->start.epoch == info->end.epoch) {
         return PYR_OK;
     }

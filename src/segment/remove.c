@@ -376,7 +376,7 @@ static enum pyr_err recreate_missing_logs(struct io *io,
         int64_t base =
             segment_name_base(entries->rows[index].name, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
         char path[PATH_BYTES_MAX];
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         if (!is_needed(point, base) || has_log_file(entries, index, base)) {
             continue;
         }

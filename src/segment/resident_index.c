@@ -91,7 +91,7 @@ static struct resident_index *load_index(const struct segment_view *view)
     io_free(view->io, buffer);
     if (!is_loaded) {
         io_free(view->io, index);
-        return NULL;
+        return nullptr;
     }
     index->rows[index->count++] = row_of_entry(info, &info->end);
     return index;
@@ -107,7 +107,7 @@ static void load_if_due(const struct segment_view *view)
         return;
     }
     /* Sealing adds an entry, so two threads may get here. */
-    struct resident_index *none = NULL;
+    struct resident_index *none = nullptr;
     struct resident_index *loaded = load_index(view);
     if (!atomic_compare_exchange_strong(&handle->resident, &none, loaded)) {
         io_free(view->io, loaded);

@@ -231,7 +231,7 @@ bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
     }
     if (job->has_deleted_state) {
         /* A leftover file is ignored. */
-        (void)!state_file_remove(job->io, job->dir, SEGMENT_DELETED_FILE_NAME, NULL);
+        (void)!state_file_remove(job->io, job->dir, SEGMENT_DELETED_FILE_NAME, nullptr);
     }
     return false;
 }

@@ -30,7 +30,7 @@ struct segment *segment_create(struct io *io,
 
     struct segment *segment = io_alloc(io, sizeof *segment, alignof(struct segment));
     if (!segment) {
-        return NULL;
+        return nullptr;
     }
     *segment = (struct segment){.info = *info, .state = state};
     return segment;

@@ -74,7 +74,7 @@ enum state_file_status state_file_repair(struct io *io, const char *dir, const c
                        state_file_suffixes[index]);
         was_interrupted |= io_stat(io, path, &stat) == 0;
     }
-    if (io_mirror_read(&mirror, &contents, NULL) != PYR_OK) {
+    if (io_mirror_read(&mirror, &contents, nullptr) != PYR_OK) {
         return STATE_FILE_UNREADABLE;
     }
     io_free(io, contents.data.data);

@@ -210,7 +210,7 @@ static void mark_sealed(struct segment_log *log, struct segment_sync *job)
         if (index < job->full_count) {
             ASSERT(segment->state == SEGMENT_STATE_FULL);
             segment->info = job->infos[index];
-            segment_log_set_tails(log, segment, NULL);
+            segment_log_set_tails(log, segment, nullptr);
             segment_state_set(segment, SEGMENT_STATE_SEALED);
         }
         ASSERT(job->handles[index]);
@@ -242,9 +242,9 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
     }
     for (uint32_t index = 0; index < job->count; index++) {
         segment_handle_release(job->handles[index]);
-        job->handles[index] = NULL;
+        job->handles[index] = nullptr;
     }
     io_free(log->io, job->epochs);
-    job->epochs = NULL;
+    job->epochs = nullptr;
     return job->err;
 }

@@ -44,7 +44,7 @@ struct bytes segment_tail_of(const uint8_t *packed,
     size_t count = tail_count(info, kind);
     ASSERT(packed || count == 0);
 
-    return (struct bytes){count > 0 ? packed + tails_count_before(info, kind) : NULL, count};
+    return (struct bytes){count > 0 ? packed + tails_count_before(info, kind) : nullptr, count};
 }
 
 struct segment_tails *segment_tails_unpack(struct io *io,
@@ -258,8 +258,8 @@ enum pyr_err segment_tail_restore(struct io *io,
                                   struct pyr_error *reterr)
 {
     struct slot slot = {.count = 0};
-    struct io_file *digest = NULL;
-    struct io_file *log = NULL;
+    struct io_file *digest = nullptr;
+    struct io_file *log = nullptr;
     bool has_changed = false;
     enum pyr_err err = segment_file_open(
         io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
@@ -294,7 +294,7 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
                                         struct pyr_error *reterr)
 {
     struct slot slot = {.count = 0};
-    struct io_file *digest = NULL;
+    struct io_file *digest = nullptr;
     uint32_t newest = 0;
     int errnum = 0;
     enum pyr_err err = segment_file_open(

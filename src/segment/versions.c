@@ -195,7 +195,7 @@ static enum pyr_err check_log_alone(const struct segment_log *log,
                                    .info = segment_info_after(&log->log, &start, 0)};
 
     scan.info.is_cleaned = true; /* This allows holes in the offsets. */
-    enum pyr_err err = segment_scan(&scan, NULL, reterr);
+    enum pyr_err err = segment_scan(&scan, nullptr, reterr);
     TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
 
     const struct version found = version_of(&scan.info);

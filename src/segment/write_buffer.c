@@ -64,5 +64,5 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
 void write_buffer_deinit(struct write_buffer *stream)
 {
     io_free(stream->io, stream->buffer);
-    *stream = (struct write_buffer){.io = NULL};
+    *stream = (struct write_buffer){.io = nullptr};
 }

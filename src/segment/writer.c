@@ -388,7 +388,7 @@ static enum pyr_err add_header_only(struct segment_writer *writer,
     struct batch_identity identity = BATCH_IDENTITY_NONE;
     struct builder builder;
     struct segment_batch batch;
-    const char *why = NULL;
+    const char *why = nullptr;
 
     identity.base_offset = offset;
     identity.epoch = header->epoch;
@@ -499,10 +499,10 @@ void segment_writer_close(struct segment_writer *writer)
         if (writer->files[kind] && !writer->is_borrowed[kind]) {
             io_close(writer->io, writer->files[kind]);
         }
-        writer->files[kind] = NULL;
+        writer->files[kind] = nullptr;
     }
     io_free(writer->io, writer->memory);
-    writer->memory = NULL;
+    writer->memory = nullptr;
 }
 
 /* -- Writing small files in one piece -- */

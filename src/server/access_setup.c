@@ -78,7 +78,7 @@ enum pyr_err server_access_open(struct server_access *access,
     pacer_init(&control->pacer, (uint32_t)config->host_handshake_rate, PACER_CLIENT_BURST_NS);
     control->requires_cert = config->tls_require_client_cert;
     control->super_users = config->super_users;
-    control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
+    control->audit = config->auth_enabled || access->audit_file ? audit : nullptr;
     control->audit_backlog = audit_backlog;
     control->ctx = access->audit_file ? access->audit_file : logger;
     control->reauthenticate_ms = (uint32_t)config->reauthenticate_ms;

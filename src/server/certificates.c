@@ -18,7 +18,7 @@ enum pyr_err certificates_load(const struct server_options *server,
 {
     const struct config_node *config = &server->config->node;
     if (!config->tls_cert_file[0]) {
-        *ret_tls = NULL;
+        *ret_tls = nullptr;
         return PYR_OK;
     }
     const struct tls_options options = {
@@ -107,7 +107,7 @@ static void report_due(struct certificates *certificates,
                    due->is_issuer_first ? "issuer of the certificate" : "certificate",
                    due->files->cert, has_expired ? "expired" : "expires", date);
     health_warn(broker, "certificate_expiring", text, now_ns);
-    health_on_job(broker, NULL, TLS_ACTIVITY, has_expired ? text : NULL);
+    health_on_job(broker, nullptr, TLS_ACTIVITY, has_expired ? text : nullptr);
     if (now_ns >= certificates->log_ns) {
         certificates->log_ns = now_ns + EXPIRY_LOG_INTERVAL_NS;
         broker_log_warning(broker, "certificate_expiring",

@@ -227,7 +227,7 @@ void channel_send(void *connection, struct response *response)
     }
     apply_quota(channel);
     refund_if_trusted(channel);
-    response->next = NULL;
+    response->next = nullptr;
     if (channel->first) {
         channel->last->next = response; /* FRO-2 */
     } else {
@@ -251,7 +251,7 @@ void channel_reject(struct channel *channel, const struct pyr_error *error)
     const struct protocol *protocol = channel->protocol;
     struct error_response *own = protocol->encode_error ? io_alloc(io_of(channel), sizeof *own,
                                                                    alignof(struct error_response))
-                                                        : NULL;
+                                                        : nullptr;
     if (own) {
         size_t bytes = protocol->encode_error(channel->processor->server->options.node, error,
                                               (struct bytes_mut){own->data, sizeof own->data});
@@ -271,7 +271,7 @@ static void free_leftover(struct channel *channel)
     io_free(io_of(channel), channel->leftover);
     channel->processor->leftover_bytes -= channel->leftover_count;
     connection_memory_add(&channel->memory, -(int64_t)channel->leftover_count);
-    channel->leftover = NULL;
+    channel->leftover = nullptr;
     channel->leftover_count = 0;
     channel->leftover_used = 0;
 }
@@ -280,7 +280,7 @@ static void drop_input(struct channel *channel)
 {
     free_leftover(channel);
     release_frame(channel, channel->frame);
-    channel->frame = NULL;
+    channel->frame = nullptr;
 }
 
 /* Remove @bytes from the front of the queue, and release the responses that are complete. */
@@ -311,7 +311,7 @@ static void close_now(struct channel *channel)
     ASSERT(channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING);
     cancel_read(channel);
     /* Closing is not enough if a forked process has a copy of the descriptor. */
-    (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, NULL);
+    (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, nullptr);
     epoll_batch_forget(&processor->batch, channel);
     channel_stream_end_tls(&channel->stream);
     socket_memory_close(&channel->socket);
@@ -352,7 +352,7 @@ static void gather_add(struct gather *gather, struct bytes piece)
         data = memcpy(gather->buffer + gather->buffer_used, piece.data, piece.count);
         gather->buffer_used += piece.count;
     }
-    struct iovec *last = gather->count > 0 ? &gather->parts[gather->count - 1] : NULL;
+    struct iovec *last = gather->count > 0 ? &gather->parts[gather->count - 1] : nullptr;
     if (last && (uint8_t *)last->iov_base + last->iov_len == data) {
         last->iov_len += piece.count;
     } else {
@@ -494,7 +494,7 @@ static bool check_login(struct channel *channel, size_t bytes)
     if (channel_is_logged_in(channel)) {
         return true;
     }
-    bool has_oauth = channel->processor->server->options.node->access->verify_token != NULL;
+    bool has_oauth = channel->processor->server->options.node->access->verify_token != nullptr;
     size_t bytes_max = CHANNEL_LOGIN_FRAME_BYTES + (has_oauth ? JWT_BYTES_MAX : 0);
     if (bytes <= bytes_max && ++channel->login_frames <= CHANNEL_LOGIN_FRAMES) {
         return true;
@@ -557,13 +557,13 @@ static struct request_buffer *acquire_frame(struct channel *channel, size_t more
 
     if (!channel->frame && channel->pending_count > 0 &&
         options->is_overloaded(processor->broker)) {
-        return NULL;
+        return nullptr;
     }
     channel_follow_account(channel);
     /* Smaller frames must not keep an older one waiting forever. */
     if (!connection_memory_admits(&channel->memory, bytes, is_idle,
                                   channel_waiting_bytes(channel))) {
-        return NULL;
+        return nullptr;
     }
     return request_acquire(&processor->pool, bytes);
 }
@@ -623,7 +623,7 @@ static void deliver(struct channel *channel)
 {
     struct request_buffer *buffer = channel->frame;
     const struct broker_frame frame = {.bytes = {buffer->data, buffer->count}, .handle = buffer};
-    channel->frame = NULL;
+    channel->frame = nullptr;
     channel->prefix_count = 0;
     channel->pending_count++;
     channel->pending_bytes += buffer->bytes;
@@ -763,14 +763,14 @@ static void handshake_run(struct io_job *job)
     struct processor *processor = job->ctx;
     size_t bytes = 0;
     processor->handshake_error =
-        tls_read(processor->handshake->stream.tls, &(struct iovec){NULL, 0}, 1, &bytes);
+        tls_read(processor->handshake->stream.tls, &(struct iovec){nullptr, 0}, 1, &bytes);
 }
 
 static void handshake_done(struct io_job *job)
 {
     struct processor *processor = job->ctx;
     struct channel *channel = processor->handshake;
-    processor->handshake = NULL;
+    processor->handshake = nullptr;
     reclaim_count(channel);
     channel->has_handshake_ended =
         processor->handshake_error != 0 || tls_is_established(channel->stream.tls);
@@ -796,9 +796,9 @@ static size_t read_once(struct channel *channel)
 {
     uint8_t *ahead = channel->processor->read_buffer;
     struct request_buffer *frame =
-        channel->state == CHANNEL_OPEN && channel->skip_bytes == 0 ? channel->frame : NULL;
+        channel->state == CHANNEL_OPEN && channel->skip_bytes == 0 ? channel->frame : nullptr;
     size_t missing = frame ? frame->count - channel->frame_filled : 0;
-    struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : NULL, missing},
+    struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : nullptr, missing},
                             {ahead, read_ahead_bytes(channel)}};
     size_t bytes = 0;
     reclaim_limit_buffers(channel);
@@ -882,7 +882,7 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
         channel->service = channel->protocol->service_session(channel->session);
         channel->service->listener = channel->rules;
         if (!channel->stream.tls) {
-            session_set_certificate(channel->service, NULL);
+            session_set_certificate(channel->service, nullptr);
         }
         apply_quota(channel);
     }

@@ -230,7 +230,7 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     (void)mkdir(store + strlen(STORE_SETTING), S_IRWXU); /* Its first use reports a failure. */
     /* Use small limits, because the nodes share one machine. */
     const char *const small[] = {"storage.shards=1", "storage.wal.files_max=8",
-                                 "storage.remote.upload_interval_ms=5s", store, NULL};
+                                 "storage.remote.upload_interval_ms=5s", store, nullptr};
     struct dev_cluster_node *node = &dev_cluster->nodes[index];
     struct node_settings *node_settings = calloc(1, sizeof *node_settings);
     if (!node_settings) {
@@ -276,14 +276,14 @@ static void *node_start(void *ctx)
                                            .ctx = node->dev_cluster->options.ctx,
                                            .failed = node->dev_cluster->options.failed};
     node->err = server_start(&options, &node->server, &node->error);
-    return NULL;
+    return nullptr;
 }
 
 static void *node_stop(void *ctx)
 {
     struct dev_cluster_node *node = ctx;
     node->is_stopped = !node->server || server_stop(node->server);
-    return NULL;
+    return nullptr;
 }
 
 /* Run @work for all nodes in parallel, because they wait for each other. */
@@ -299,7 +299,7 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
         count += error == 0;
     }
     for (int64_t index = 0; index < count; index++) {
-        int result = pthread_join(dev_cluster->nodes[index].thread, NULL);
+        int result = pthread_join(dev_cluster->nodes[index].thread, nullptr);
         ASSERT(result == 0);
     }
     return err_check_errno(reterr, error, "cannot start the thread of a node");
@@ -309,7 +309,7 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
 
 bool dev_cluster_stop(struct dev_cluster *dev_cluster)
 {
-    if (run_on_all_nodes(dev_cluster, node_stop, NULL) != PYR_OK) {
+    if (run_on_all_nodes(dev_cluster, node_stop, nullptr) != PYR_OK) {
         return false;
     }
     bool is_stopped = true;

@@ -141,7 +141,7 @@ static void send_rejection(const struct network *network,
         transport_buffer_acquire(network->transport, wire_head_bytes(&response));
     size_t bytes = 0;
     if (frame && wire_encode(&response, (struct bytes_mut){frame->data, frame->count}, &bytes,
-                             NULL) == PYR_OK) {
+                             nullptr) == PYR_OK) {
         ignore_send_error(transport_send_on(network->transport, connection, TRANSPORT_ACK, frame));
     }
     transport_buffer_release(frame);
@@ -268,7 +268,7 @@ static void on_rejection(struct network *network,
     struct wire_arena space = {.data = memory, .bytes = sizeof memory};
     char words[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(words, sizeof words);
-    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) == PYR_OK &&
+    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, nullptr) == PYR_OK &&
         hello.as.hello.error != PYR_OK) {
         strbuf_put_bytes(&text, hello.as.hello.message);
         LOG(network->logger, LOGGER_WARNING, "refused_by_peer",

@@ -88,7 +88,7 @@ static bool connections_remove(struct http *http, const struct MHD_Connection *c
 /* Return the least recently active connection of the host that has the most. */
 static struct MHD_Connection *connections_choose_victim(const struct http *http)
 {
-    struct MHD_Connection *victim = NULL;
+    struct MHD_Connection *victim = nullptr;
     size_t count_max = 0;
     for (size_t first = 0; first + count_max < http->connection_count; first++) {
         size_t count = 0;
@@ -259,11 +259,11 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
     struct socket_memory *socket =
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
     if (!socket) {
-        return NULL;
+        return nullptr;
     }
     struct exchange *exchange = calloc(1, sizeof *exchange);
     if (!exchange) {
-        return NULL;
+        return nullptr;
     }
     struct http_request *request = &exchange->request;
     exchange->http = ctx;
@@ -277,7 +277,7 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
         fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = http_body_write});
     if (!request->out) {
         free(exchange);
-        return NULL;
+        return nullptr;
     }
     request->socket =
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
@@ -315,7 +315,7 @@ static void on_completed(void *,
     list_remove(&exchange->link);
     (void)pthread_mutex_unlock(&exchange->http->lock);
     free(exchange);
-    *request_ctx = NULL;
+    *request_ctx = nullptr;
 }
 
 static const char *header_of(struct MHD_Connection *connection, const char *name)
@@ -379,7 +379,7 @@ static enum pyr_err exchange_start(struct exchange *exchange,
                        request->path);
     }
     if (!exchange->route) {
-        exchange->table = NULL;
+        exchange->table = nullptr;
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "no such page; try /, /status, /metrics or /api/v1/openapi.json");
     }
@@ -486,7 +486,7 @@ static ssize_t on_read(void *ctx, uint64_t, char *buffer, size_t bytes_max)
         http_body_clear(&exchange->page);
         exchange->sent_bytes = 0;
         exchange->is_running = true;
-        request->next = request->next(request) ? request->next : NULL;
+        request->next = request->next(request) ? request->next : nullptr;
         (void)fflush(request->out);
         exchange->events_ns = io_now_mono_ns(exchange->http->options.io);
         exchange->is_running = false;
@@ -510,7 +510,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
     if (exchange->error.code != PYR_OK) {
         http_body_clear(&exchange->page);
         clearerr(request->out);
-        request->next = NULL;
+        request->next = nullptr;
         request->content_type = HTTP_JSON;
         if (request->status < MHD_HTTP_BAD_REQUEST) {
             request->status = route_status_of(exchange->error.code);
@@ -539,7 +539,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         {"X-Content-Type-Options", "nosniff"}};
     struct MHD_Response *response =
         MHD_create_response_from_callback(request->next ? MHD_SIZE_UNKNOWN : exchange->page.count,
-                                          HTTP_PAGE_BYTES_MIN, on_read, exchange, NULL);
+                                          HTTP_PAGE_BYTES_MIN, on_read, exchange, nullptr);
     enum MHD_Result result = response ? MHD_YES : MHD_NO;
     for (size_t index = 0; index < COUNT_OF(headers) && result == MHD_YES; index++) {
         if (headers[index][1][0]) {
@@ -654,21 +654,21 @@ enum pyr_err http_open(const struct http_options *options,
     socket_memory_prepare_listener(options->io, file);
     const struct socket_address bound = socket_local_address(file);
     socket_address_text(&bound, http->address, sizeof http->address);
-    (void)pthread_mutex_init(&http->lock, NULL);
-    (void)pthread_mutex_init(&http->uploads.lock, NULL);
+    (void)pthread_mutex_init(&http->lock, nullptr);
+    (void)pthread_mutex_init(&http->uploads.lock, nullptr);
     for (size_t kind = 0; kind < COUNT_OF(http->handlers); kind++) {
-        (void)pthread_mutex_init(&http->handlers[kind].lock, NULL);
+        (void)pthread_mutex_init(&http->handlers[kind].lock, nullptr);
     }
     errno = 0;
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(
         MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC |
             (options->tls ? MHD_USE_NO_LISTEN_SOCKET : 0),
-        0, on_accept_policy, http, on_request, NULL, MHD_OPTION_CONNECTION_LIMIT,
+        0, on_accept_policy, http, on_request, nullptr, MHD_OPTION_CONNECTION_LIMIT,
         2U * HTTP_CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_BYTES_MAX,
         MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_URI_LOG_CALLBACK, on_target,
-        http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL,
+        http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, nullptr,
         options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
     int error = http->daemon ? 0 : errno;
     const struct tls_relay_options relay = {.io = options->io,
@@ -676,7 +676,7 @@ enum pyr_err http_open(const struct http_options *options,
                                             .logger = options->logger,
                                             .tls = options->tls,
                                             .requires_cert = options->requires_cert,
-                                            .accepts_cert = options->logins != NULL,
+                                            .accepts_cert = options->logins != nullptr,
                                             .handshake_rate = options->handshake_rate,
                                             .files_reserved = options->files_reserved,
                                             .listener = file,
@@ -689,7 +689,7 @@ enum pyr_err http_open(const struct http_options *options,
     (void)pthread_mutex_unlock(&http->lock);
     if (http->daemon && error != 0) {
         MHD_stop_daemon(http->daemon);
-        http->daemon = NULL;
+        http->daemon = nullptr;
     }
     if (!http->daemon) {
         (void)close(file);
@@ -713,7 +713,7 @@ void http_close(struct http *http)
     }
     (void)pthread_mutex_lock(&http->lock);
     struct tls_relay *relay = http->relay;
-    http->relay = NULL; /* Handlers may still be running. */
+    http->relay = nullptr; /* Handlers may still be running. */
     (void)pthread_mutex_unlock(&http->lock);
     tls_relay_close(relay);
     MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */

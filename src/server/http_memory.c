@@ -43,12 +43,12 @@ void http_count_progress(struct exchange *exchange, size_t bytes)
 const char *http_step(struct http *http)
 {
     if (!http) {
-        return NULL;
+        return nullptr;
     }
     struct io *io = http->options.io;
     uint64_t now_ns = io_now_mono_ns(io);
     if (now_ns < http->reclaim_ns) {
-        return NULL;
+        return nullptr;
     }
     http->reclaim_ns = now_ns + (RECLAIM_INTERVAL_MS * NS_PER_MS);
     (void)pthread_mutex_lock(&http->lock);
@@ -62,7 +62,7 @@ const char *http_step(struct http *http)
         }
     }
     (void)pthread_mutex_unlock(&http->lock);
-    return atomic_exchange(&http->refusal, NULL);
+    return atomic_exchange(&http->refusal, nullptr);
 }
 
 /* Try to free memory for @exchange, by disconnecting the slow client that holds the most in the
@@ -72,7 +72,7 @@ static bool memory_reclaim(const struct exchange *exchange)
 {
     struct io *io = exchange->http->options.io;
     uint64_t now_ns = io_now_mono_ns(io);
-    const struct exchange *victim = NULL;
+    const struct exchange *victim = nullptr;
     size_t running_bytes = 0;
     size_t waiting_bytes = 0;
     bool is_largest = true;
@@ -253,7 +253,7 @@ static bool try_admit_upload(struct http_queue *queue, struct http_ticket *ticke
 void http_upload_admit(struct exchange *exchange, const char *length)
 {
     struct http_ticket *ticket = &exchange->upload_ticket;
-    size_t bytes = length ? strtoul(length, NULL, 10) : 0;
+    size_t bytes = length ? strtoul(length, nullptr, 10) : 0;
     if (bytes <= HTTP_PAGE_BYTES_MIN || bytes > BODY_BYTES_MAX ||
         strcmp(exchange->request.method, "GET") == 0) {
         return;

@@ -217,10 +217,10 @@ enum pyr_err server_start_http(struct server *server, struct pyr_error *reterr)
                    {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {registry_routes, &server->registry, registry_prepare, true,
                     .put_error = registry_put_error},
-                   {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
+                   {http_session_routes, server->logins, nullptr, .is_for_any_user = true}}};
     log_sandbox(server);
     TRY(pages_start_history(&server->pages, reterr));
-    struct http *http = NULL;
+    struct http *http = nullptr;
     enum pyr_err err = http_open(&options, &http, reterr);
     server->http = http;
     port_release(&server->http_port);

@@ -102,10 +102,10 @@ static void refuse(struct translation *translation, const char *name, const char
 /* Remove the text up to the first @separator from *@rest, and return it without spaces. */
 static struct bytes take_item(struct bytes *rest, char separator)
 {
-    const uint8_t *end = rest->count > 0 ? memchr(rest->data, separator, rest->count) : NULL;
+    const uint8_t *end = rest->count > 0 ? memchr(rest->data, separator, rest->count) : nullptr;
     struct bytes item = {rest->data, end ? (size_t)(end - rest->data) : rest->count};
 
-    *rest = bytes_after(*rest, item.count + (end != NULL));
+    *rest = bytes_after(*rest, item.count + (end != nullptr));
     while (item.count > 0 && isspace(item.data[0])) {
         item = bytes_after(item, 1);
     }
@@ -137,7 +137,7 @@ struct endpoint {
 static struct endpoint endpoint_of(struct bytes url, const char *host, bool replaces_host)
 {
     struct bytes address = bytes_after(url, MIN(url.count, strlen("//")));
-    const uint8_t *colon = address.count > 0 ? memrchr(address.data, ':', address.count) : NULL;
+    const uint8_t *colon = address.count > 0 ? memrchr(address.data, ':', address.count) : nullptr;
     struct endpoint endpoint = {""};
     struct strbuf text = strbuf_of(endpoint.text, sizeof endpoint.text);
 
@@ -171,7 +171,7 @@ static void apply_listeners(struct translation *translation)
     struct json named = {.text = &text};
     size_t count = 0;
 
-    json_begin_array(&named, NULL);
+    json_begin_array(&named, nullptr);
     for (struct bytes rest = network[source]; rest.count > 0;) {
         struct bytes url = take_item(&rest, ',');
         const struct bytes name = take_item(&url, ':');
@@ -193,7 +193,7 @@ static void apply_listeners(struct translation *translation)
             set_key(translation, variable, "network.kafka_advertised_address", advertised.text);
             continue;
         }
-        json_begin_object(&named, NULL);
+        json_begin_object(&named, nullptr);
         json_put_string(&named, "name", name);
         json_put_text(&named, "address", address.text);
         json_put_text(&named, "advertised_address", advertised.text);
@@ -290,7 +290,7 @@ static void apply_mounted_volume(struct translation *translation)
 static bool ignores_id(const struct translation *translation, const char *value)
 {
     const struct parse_range too_high = {EPOCH_NODES, INT32_MAX};
-    bool is_too_high = parse_number(value, too_high, &(int64_t){0}, NULL) == PYR_OK;
+    bool is_too_high = parse_number(value, too_high, &(int64_t){0}, nullptr) == PYR_OK;
 
     return strcmp(value, "0") == 0 || (is_too_high && !translation->may_have_peers);
 }
@@ -307,7 +307,7 @@ static void apply_plain(struct translation *translation,
         return;
     }
     if (row->unit_ms > 0) {
-        if (parse_number(value, range, &amount, NULL) != PYR_OK) {
+        if (parse_number(value, range, &amount, nullptr) != PYR_OK) {
             refuse(translation, row->name, "expected a whole number, or -1 for no limit");
             return;
         }

@@ -104,7 +104,7 @@ static bool is_plain(const char *words)
 static void put_field(const struct logger_field *field, bool is_json, struct json *json)
 {
     const struct strbuf before = *json->text;
-    const char *name = is_json ? field->name : NULL;
+    const char *name = is_json ? field->name : nullptr;
     const char *words = field->string ? field->string : "";
     if (!is_json) {
         strbuf_format(json->text, " %s=", field->name);
@@ -137,7 +137,7 @@ static void line_format(const struct logger *logger,
     ASSERT(level <= LOGGER_ERROR);
 
     if (is_json) {
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_text(&json, "time", now.text);
         json_put_text(&json, "level", names[level]);
         if (logger->node > 0) {
@@ -176,7 +176,7 @@ static struct logger_event *event_of(struct logger *logger, const char *event)
     }
     for (uint32_t step = 0; step < PROBES_MAX; step++) {
         struct logger_event *row = &logger->events[(hash + step) % (LOGGER_EVENTS_MAX - 1)];
-        const char *name = NULL;
+        const char *name = nullptr;
         if (atomic_compare_exchange_strong(&row->name, &name, event) || strcmp(name, event) == 0) {
             return row;
         }
@@ -212,7 +212,7 @@ static struct logger_line *line_acquire(struct logger *logger, struct logger_eve
             return line;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void line_release(struct logger *logger, struct logger_line *line)
@@ -291,7 +291,7 @@ void logger_write_unlimited(struct logger *logger,
         return;
     }
     struct logger_line *line = io_alloc(logger->io, sizeof *line, alignof(struct logger_line));
-    logger->heap_count += line != NULL;
+    logger->heap_count += line != nullptr;
     line_queue(logger, level, event, fields,
                line ? line : line_acquire(logger, event_of(logger, event)));
 }
@@ -453,8 +453,8 @@ static void sleep_until_woken(struct logger *logger)
 /* Empty the queue, and return its lines, oldest first. */
 static struct logger_line *queue_take(struct logger *logger)
 {
-    struct logger_line *oldest = NULL;
-    for (struct logger_line *line = atomic_exchange(&logger->newest, NULL); line;) {
+    struct logger_line *oldest = nullptr;
+    for (struct logger_line *line = atomic_exchange(&logger->newest, nullptr); line;) {
         struct logger_line *older = line->next;
         line->next = oldest;
         oldest = line;
@@ -486,7 +486,7 @@ static void *logger_run(void *ctx)
             sleep_until_woken(logger);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Opening and closing -- */
@@ -547,7 +547,7 @@ void logger_close(struct logger *logger)
     }
     atomic_store(&logger->is_closing, true);
     wake(logger);
-    int error = pthread_join(logger->thread, NULL);
+    int error = pthread_join(logger->thread, nullptr);
     ASSERT(error == 0);
     (void)sem_destroy(&logger->wake);
     logger_free(logger);

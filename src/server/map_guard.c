@@ -28,7 +28,7 @@ static size_t guarded_copy(const struct segment_guard *, struct bytes_mut to, co
         sigset_t set;
         (void)sigemptyset(&set);
         (void)sigaddset(&set, SIGBUS);
-        this_thread.is_unblocked = pthread_sigmask(SIG_UNBLOCK, &set, NULL) == 0;
+        this_thread.is_unblocked = pthread_sigmask(SIG_UNBLOCK, &set, nullptr) == 0;
     }
     sigjmp_buf jump;
     volatile size_t done = 0;
@@ -47,7 +47,7 @@ static size_t guarded_copy(const struct segment_guard *, struct bytes_mut to, co
          * here through siglongjmp(). */
         this_thread.is_unblocked = false;
     }
-    this_thread.jump = NULL;
+    this_thread.jump = nullptr;
     return done;
 }
 
@@ -57,6 +57,6 @@ const struct segment_guard *map_guard_install(void)
     /* With SA_NODEFER the handler runs with an unchanged signal mask, so its siglongjmp() need not
      * restore the mask. */
     const struct sigaction action = {.sa_handler = on_sigbus, .sa_flags = SA_NODEFER};
-    (void)sigaction(SIGBUS, &action, NULL); /* Fails only for an invalid signal number. */
+    (void)sigaction(SIGBUS, &action, nullptr); /* Fails only for an invalid signal number. */
     return &guard;
 }

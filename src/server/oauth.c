@@ -77,7 +77,7 @@ static void *refresh_run(void *ctx)
     struct oauth *oauth = ctx;
     for (bool has_succeeded = false; !oauth->is_stopping;) {
         uint64_t start_ns = io_now_mono_ns(oauth->io);
-        struct jwt_keys *keys = NULL;
+        struct jwt_keys *keys = nullptr;
         struct pyr_error error;
         if (fetch_keys(oauth, &keys, &error) != PYR_OK && !oauth->is_stopping) {
             LOG(oauth->logger, LOGGER_WARNING, "oauth_keys_failed",
@@ -90,7 +90,7 @@ static void *refresh_run(void *ctx)
             LOG(oauth->logger, LOGGER_INFO, "oauth_keys_loaded",
                 LOGGER_NUMBER("usable_keys", jwt_keys_count(keys)));
         }
-        has_succeeded = keys != NULL;
+        has_succeeded = keys != nullptr;
         uint64_t end_ns = io_now_mono_ns(oauth->io);
         uint64_t delay_ns = keys ? REFRESH_NS : OAUTH_RETRY_NS;
         (void)pthread_mutex_lock(&oauth->lock);
@@ -106,7 +106,7 @@ static void *refresh_run(void *ctx)
         }
         (void)pthread_mutex_unlock(&oauth->lock);
     }
-    return NULL;
+    return nullptr;
 }
 
 bool oauth_lacks_keys(const struct oauth *oauth)
@@ -139,7 +139,7 @@ enum pyr_err oauth_open(struct io *io,
                         struct oauth **ret_oauth,
                         struct pyr_error *reterr)
 {
-    struct tls_context *tls = NULL;
+    struct tls_context *tls = nullptr;
     if (strncmp(config->oauth_jwks_url, "https://", 8) == 0 && config->oauth_ca_file[0]) {
         const struct tls_options options = {.files.ca = config->oauth_ca_file};
         TRY_WRAP(tls_context_open(&options, &tls, reterr), reterr, "auth.oauth.ca_file");
@@ -151,7 +151,7 @@ enum pyr_err oauth_open(struct io *io,
         oauth->config = config;
         oauth->logger = logger;
         oauth->tls = tls;
-        (void)pthread_mutex_init(&oauth->lock, NULL);
+        (void)pthread_mutex_init(&oauth->lock, nullptr);
         client_cond_init(&oauth->changed);
         error = kernel_thread_start(&oauth->thread, "pyr-oauth", refresh_run, oauth);
     }
@@ -173,7 +173,7 @@ void oauth_close(struct oauth *oauth)
     oauth->is_stopping = true;
     (void)pthread_cond_signal(&oauth->changed);
     (void)pthread_mutex_unlock(&oauth->lock);
-    (void)pthread_join(oauth->thread, NULL);
+    (void)pthread_join(oauth->thread, nullptr);
     jwt_keys_free(oauth->keys);
     tls_context_release(oauth->tls);
     io_free(oauth->io, oauth);

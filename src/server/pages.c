@@ -87,7 +87,7 @@ static void *sample_history(void *ctx)
         uint64_t until_ns = io_now_mono_ns(pages->io) + (uint64_t)wait_ms * NS_PER_MS;
         const struct timespec until = {(time_t)(until_ns / NS_PER_S), (long)(until_ns % NS_PER_S)};
         if (sem_clockwait(&pages->sampler_stop, CLOCK_MONOTONIC, &until) == 0) {
-            return NULL;
+            return nullptr;
         }
         struct stats_report report = {.node.process = process_read_usage(pages->data_dir)};
         pages_lock(pages, &report);
@@ -106,7 +106,7 @@ enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr)
     int error = kernel_thread_start(&pages->sampler, "pyr-history", sample_history, pages);
     if (error != 0) {
         io_free(pages->io, pages->history);
-        pages->history = NULL;
+        pages->history = nullptr;
         return err_set_errno(reterr, error, "cannot start the thread that samples the metrics");
     }
     return PYR_OK;
@@ -116,7 +116,7 @@ void pages_stop_history(struct pages *pages)
 {
     if (pages->history) {
         (void)sem_post(&pages->sampler_stop);
-        (void)pthread_join(pages->sampler, NULL);
+        (void)pthread_join(pages->sampler, nullptr);
         (void)sem_destroy(&pages->sampler_stop);
         io_free(pages->io, pages->history);
     }
@@ -142,7 +142,7 @@ static enum pyr_err get_ready(struct http_request *request, struct pyr_error *)
     struct stats_report report = {0};
     pages_lock(pages, &report);
     enum pyr_err err =
-        respond_probe(request, report.node.is_ready ? NULL : report.node.unready_reason);
+        respond_probe(request, report.node.is_ready ? nullptr : report.node.unready_reason);
     (void)pthread_mutex_unlock(&pages->lock);
     return err;
 }
@@ -237,7 +237,7 @@ static enum pyr_err get_store(struct http_request *request, struct pyr_error *)
     bool has_failed =
         pages->store && read_store_id(pages, (struct bytes_mut){id, sizeof id}, &error) != PYR_OK;
     struct json json = json_start(request->out);
-    json_put_text(&json, "store_error", has_failed ? error.message : NULL);
+    json_put_text(&json, "store_error", has_failed ? error.message : nullptr);
     json_put_known(&json, "store_id", pages->store && !has_failed, get_le32(id) / 2);
     json_finish(&json);
     return PYR_OK;
@@ -262,5 +262,5 @@ const struct http_route pages_routes[] = {
     {"GET", "/debug/locks", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
     {"GET", "/debug/io", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
     {"GET", "/debug/cache", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

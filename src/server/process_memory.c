@@ -94,7 +94,7 @@ static void count_openssl(void *ctx, int64_t bytes)
 void process_memory_share(uint64_t bytes)
 {
     configure_allocator(bytes);
-    (void)tls_memory_watch(NULL, NULL);
+    (void)tls_memory_watch(nullptr, nullptr);
 }
 
 static void own_process(struct io *io, struct logger *logger)

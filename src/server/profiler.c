@@ -110,7 +110,7 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
     TRY(http_query_int(request, "seconds", 1, 300, &seconds, reterr));
     TRY(http_query_int(request, "hz", 1, 1000, &hz, reterr));
     options.hz = (uint32_t)hz;
-    struct pyr_profile *profile = NULL;
+    struct pyr_profile *profile = nullptr;
     TRY(pyr_profile_start(&options, &profile, reterr));
     request->content_type = formats[format].content_type;
     enum pyr_err err = PYR_OK;
@@ -134,7 +134,7 @@ enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_err
                                            [PYR_PROFILE_LOCKS] = {"/locks", "/mutex"},
                                            [PYR_PROFILE_IO] = {"/io", ""},
                                            [PYR_PROFILE_CACHE] = {"/cache", ""}};
-    bool is_pprof = strstr(request->path, "/pprof/") != NULL;
+    bool is_pprof = strstr(request->path, "/pprof/") != nullptr;
     size_t kind = 0;
     while (kind < PYR_PROFILE_CACHE &&
            strcmp(strrchr(request->path, '/'), names[kind][is_pprof]) != 0) {

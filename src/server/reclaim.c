@@ -67,7 +67,7 @@ void reclaim_limit_buffers(struct channel *channel)
 static struct channel *find_costliest_login(struct processor *processor)
 {
     const struct list_node *end = &processor->channels.sentinel;
-    struct channel *costliest = NULL;
+    struct channel *costliest = nullptr;
     uint64_t cost_max = 0;
     uint64_t age = 0; /* Counted in connections. */
 
@@ -113,7 +113,7 @@ static const char *stalled_action(const struct channel *channel)
         return "read its response";
     }
     return channel->frame && channel->request.slow_ms > CHANNEL_PROGRESS_MS ? "send its request"
-                                                                            : NULL;
+                                                                            : nullptr;
 }
 
 /* Return whether nothing is under way that would free the memory of @channel. A small transfer does

@@ -8,7 +8,7 @@ struct request_buffer *request_acquire(struct request_pool *pool, size_t count)
 {
     const struct pool_fit fit = pool_fit_of(count);
     uint32_t bytes = (uint32_t)sizeof(struct request_buffer) + fit.capacity;
-    struct request_buffer *buffer = fit.class < POOL_CLASSES ? pool->cached[fit.class] : NULL;
+    struct request_buffer *buffer = fit.class < POOL_CLASSES ? pool->cached[fit.class] : nullptr;
 
     if (buffer) {
         pool->cached[fit.class] = buffer->next;

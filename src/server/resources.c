@@ -33,11 +33,11 @@ struct controller {
     const char *period_file; /* File with the CPU period; NULL for a memory controller. */
 };
 
-static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};
+static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", nullptr};
 /* Above memory.high, the kernel throttles a process so much that it stops serving. */
-static const struct controller memory_high_v2 = {"0::", "/sys/fs/cgroup", "memory.high", NULL};
+static const struct controller memory_high_v2 = {"0::", "/sys/fs/cgroup", "memory.high", nullptr};
 static const struct controller memory_v1 = {":memory:", "/sys/fs/cgroup/memory",
-                                            "memory.limit_in_bytes", NULL};
+                                            "memory.limit_in_bytes", nullptr};
 static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", "cpu.max"};
 static const struct controller cpu_v1 = {":cpu,cpuacct:", "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us",
                                          "cpu.cfs_period_us"};
@@ -67,7 +67,7 @@ static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
     int64_t number = 0;
     strbuf_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
     struct parse_range range = {.min = 1, .max = INT64_MAX};
-    if (parse_number(buffer, range, &number, NULL) != PYR_OK) {
+    if (parse_number(buffer, range, &number, nullptr) != PYR_OK) {
         return false;
     }
     *ret_number = (uint64_t)number;
@@ -202,14 +202,14 @@ const char *host_file_system_warning(const char *path)
     struct statfs status;
 
     if (statfs(path, &status) != 0) {
-        return NULL;
+        return nullptr;
     }
     for (size_t index = 0; index < COUNT_OF(warnings); index++) {
         if (warnings[index].type == (unsigned long)status.f_type) {
             return warnings[index].text;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 uint64_t host_raise_files(void)

@@ -36,7 +36,7 @@ struct landlock_denials {
 /* Return the version of the kernel's Landlock, or a negative number. */
 static long landlock_version(void)
 {
-    return syscall(CALL_LANDLOCK_CREATE, NULL, 0, LANDLOCK_ASKS_VERSION);
+    return syscall(CALL_LANDLOCK_CREATE, nullptr, 0, LANDLOCK_ASKS_VERSION);
 }
 
 /* Any Landlock domain also denies ptrace, and the private files in /proc of other processes. */

@@ -43,7 +43,7 @@ uint64_t notify_watchdog_ms(const char *watchdog_usec)
 {
     int64_t usec = 0;
     struct parse_range range = {.min = 1, .max = INT64_MAX};
-    if (!watchdog_usec || parse_number(watchdog_usec, range, &usec, NULL) != PYR_OK) {
+    if (!watchdog_usec || parse_number(watchdog_usec, range, &usec, nullptr) != PYR_OK) {
         return 0;
     }
     uint64_t half_ms = (uint64_t)usec / USEC_A_HALF_MS;

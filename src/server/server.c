@@ -74,7 +74,7 @@ const char *server_health(const struct server *server)
             return "a shard is stalled";
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *error)
@@ -154,7 +154,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .compaction_bytes_per_s = ((uint64_t)node->compaction_bytes_per_s + shards - 1) / shards,
         .scrub_interval_ns = (uint64_t)node->scrub_interval_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)node->delete_grace_ms * NS_PER_MS,
-        .map_guard = node->use_mmap ? map_guard_install() : NULL,
+        .map_guard = node->use_mmap ? map_guard_install() : nullptr,
         .accepts_clock_step = node->accept_clock_step,
     };
 }
@@ -286,7 +286,7 @@ static void node_fill(struct server *server)
         .kafka_address = config->kafka_advertised_address[0] && config_has_kafka(config)
                              ? config->kafka_advertised_address
                              : server->kafka_port.address,
-        .listeners = server->listeners.count > 0 ? server->listeners.advertised : NULL,
+        .listeners = server->listeners.count > 0 ? server->listeners.advertised : nullptr,
         .http_address = server->http_advertised,
         .peer_address = config->peer_address,
         .rack = config->rack,
@@ -506,11 +506,11 @@ static void on_loop_iteration(void *ctx, uint32_t index)
     if (index == 0 && server->access.oauth) {
         const char *error = "the node has no keys, so OAuth logins fail; check "
                             "auth.oauth.jwks_url, and oauth_keys_failed in the log";
-        health_on_job(worker->broker, NULL, "loading the OAuth keys",
-                      oauth_lacks_keys(server->access.oauth) ? error : NULL);
+        health_on_job(worker->broker, nullptr, "loading the OAuth keys",
+                      oauth_lacks_keys(server->access.oauth) ? error : nullptr);
     }
     process_memory_step(&server->memory, server->io);
-    const char *refusal = index == 0 ? http_step(server->http) : NULL;
+    const char *refusal = index == 0 ? http_step(server->http) : nullptr;
     if (refusal) {
         health_on_refusal(worker->broker, "HTTP", refusal);
     }
@@ -604,7 +604,7 @@ static bool server_teardown(struct server *server)
     }
     /* A page may be waiting for an object store that hangs. */
     if (server->remote.store) {
-        server->remote.store->cancel(server->remote.store, NULL);
+        server->remote.store->cancel(server->remote.store, nullptr);
     }
     http_close(server->http);
     http_logins_close(server->logins);
@@ -695,7 +695,7 @@ enum pyr_err server_start(const struct server_options *options,
                           struct server **ret_server,
                           struct pyr_error *reterr)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
                                           .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
@@ -718,7 +718,7 @@ enum pyr_err server_start(const struct server_options *options,
     http_api_init(&server->api);
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
-    server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
+    server->profiler = (struct profiler){&options->config->node, options->logger, nullptr};
     profiler_start(&server->profiler);
     enum pyr_err err = start_all(server, reterr);
     if (err == PYR_ERR_NO_MEMORY && io_failed_allocations(io) > 0) {

@@ -30,7 +30,7 @@ enum socket_kind { CLIENT_SOCKETS, PEER_SOCKETS };
 
 static bool is_healthy(const struct worker *worker)
 {
-    ASSERT(worker->broker != NULL); /* Mailboxes are used only after the shard has opened. */
+    ASSERT(worker->broker != nullptr); /* Mailboxes are used only after the shard has opened. */
     return atomic_load(&worker->state) < WORKER_HALTED && !atomic_load(&worker->has_failed);
 }
 
@@ -145,8 +145,8 @@ static void collect_events(struct worker *worker)
 
 static void stop_collecting_events(struct worker *worker)
 {
-    io_loop_collect(worker->loop, CLIENT_SOCKETS, NULL);
-    io_loop_collect(worker->loop, PEER_SOCKETS, NULL);
+    io_loop_collect(worker->loop, CLIENT_SOCKETS, nullptr);
+    io_loop_collect(worker->loop, PEER_SOCKETS, nullptr);
 }
 
 /* Report the fatal @error, then discard all incoming messages. Never returns. */
@@ -222,7 +222,7 @@ static void run_iteration(struct worker *worker)
                         worker->options.processor, now_ns);
     publish_stats(worker, now_ns);
     io_turn_end_phase("collecting statistics and releasing memory");
-    if (io_turn_swap(NULL)) {
+    if (io_turn_swap(nullptr)) {
         turn_monitor_end(&worker->turns, &turn);
     }
 }
@@ -359,7 +359,7 @@ static void *worker_run(void *ctx)
     if (worker->err != PYR_OK) {
         worker_close(worker);
         set_state(worker, WORKER_ENDED);
-        return NULL;
+        return nullptr;
     }
     set_state(worker, WORKER_OPEN);
     wait_until(worker, WORKER_RUNNING);
@@ -376,7 +376,7 @@ static void *worker_run(void *ctx)
     wait_until(worker, WORKER_ENDED);
     worker_close(worker);
     set_state(worker, WORKER_ENDED);
-    return NULL;
+    return nullptr;
 }
 
 /* -- Control -- */
@@ -437,7 +437,7 @@ bool worker_await(struct worker *worker, uint64_t deadline_ns)
 
 void worker_join(struct worker *worker)
 {
-    int error = pthread_join(worker->thread, NULL);
+    int error = pthread_join(worker->thread, nullptr);
     ASSERT(error == 0);
     io_loop_destroy(worker->loop);
     (void)sem_destroy(&worker->reached);

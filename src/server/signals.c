@@ -21,7 +21,7 @@ enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr)
     (void)sigaddset(&set, SIGTERM);
     (void)sigaddset(&set, SIGINT);
     (void)sigaddset(&set, SIGHUP);
-    int error = pthread_sigmask(SIG_BLOCK, &set, NULL);
+    int error = pthread_sigmask(SIG_BLOCK, &set, nullptr);
     ASSERT(error == 0);
     (void)signal(SIGPIPE, SIG_IGN); /* Fails only for an invalid signal number. */
 

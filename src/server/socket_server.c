@@ -44,7 +44,7 @@ static struct processor *least_loaded(const struct socket_server *server)
         least = processor->socket_count < least->socket_count ? processor : least;
     }
     uint64_t extra = (uint64_t)server->options.shard_count * 2 * CHANNEL_ENDING_MAX;
-    return total < server->options.connections_max + extra ? least : NULL;
+    return total < server->options.connections_max + extra ? least : nullptr;
 }
 
 /* Accept one connection and give it to @processor. Return 0 or an errno value. */
@@ -78,19 +78,19 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     const struct tls_session_options tls_options = {.requires_cert = own->requires_cert,
                                                     .accepts_cert = own->accepts_cert,
                                                     .pacer = options->pacer,
-                                                    .address = channel ? channel->address : NULL,
+                                                    .address = channel ? channel->address : nullptr,
                                                     .read_cpu_ns = process_thread_cpu_ns,
                                                     .fd = fd};
-    struct tls_session *tls = channel && own->tls ? tls_open(own->tls, &tls_options) : NULL;
+    struct tls_session *tls = channel && own->tls ? tls_open(own->tls, &tls_options) : nullptr;
     if (!channel || (own->tls && !tls)) {
         (void)close(fd);
         io_free(io, channel);
         return ENOMEM;
     }
-    channel->stream = (struct channel_stream){.is_encrypted = tls != NULL,
+    channel->stream = (struct channel_stream){.is_encrypted = tls != nullptr,
                                               .tls = tls,
                                               .fd = fd,
-                                              .is_handshaking = tls != NULL};
+                                              .is_handshaking = tls != nullptr};
     channel->processor = processor;
     channel->protocol = own->protocol;
     channel->rules = own->rules;
@@ -160,7 +160,7 @@ static struct channel *find_victim(struct processor *processor, uint32_t host)
         majority++;
     }
     if (majority == SOCKET_SERVER_HOSTS || majority == host) {
-        return NULL;
+        return nullptr;
     }
     const struct list_node *end = &processor->channels.sentinel;
     for (struct list_node *node = end->previous; node != end; node = node->previous) {
@@ -169,7 +169,7 @@ static struct channel *find_victim(struct processor *processor, uint32_t host)
             return channel;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Take over the new @channel, and apply the connection limit. */
@@ -208,7 +208,7 @@ static void admit(struct processor *processor, struct channel *channel)
             processor->server->options.on_refusal(processor->broker, "connection", error.message);
         }
     }
-    channel_open(channel, is_refused ? &error : NULL);
+    channel_open(channel, is_refused ? &error : nullptr);
     reclaim_count(channel);
     reclaim_after_growth(processor);
 }
@@ -383,7 +383,7 @@ static void close_listeners(struct socket_server *server)
 {
     for (; server->listener_count > 0; server->listener_count--) {
         struct client_listener *listener = &server->listeners[server->listener_count - 1];
-        (void)epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_DEL, listener->stream.fd, NULL);
+        (void)epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_DEL, listener->stream.fd, nullptr);
         (void)close(listener->stream.fd);
         if (listener->path[0] != '\0') {
             (void)unlink(listener->path); /* The file may already be gone. */

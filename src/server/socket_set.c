@@ -114,7 +114,7 @@ struct socket_memory *socket_set_add(struct socket_set *set,
 {
     struct kept_socket *kept = io_alloc(set->io, sizeof *kept, alignof(struct kept_socket));
     if (!kept) {
-        return NULL;
+        return nullptr;
     }
     char address[ACCOUNT_NAME_BYTES_MAX];
     socket_address_text(remote, address, sizeof address);

@@ -94,7 +94,7 @@ static struct relayed *connection_find(const struct tls_relay *relay, int given_
             return relay->connections[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* If the table is full, close the connection that the HTTP server has given up first. The server
@@ -151,7 +151,7 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
     int pair[2];
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     struct relayed *connection = io_alloc(options->io, sizeof *connection, alignof(struct relayed));
-    const char *address = connection ? connection->address : NULL;
+    const char *address = connection ? connection->address : nullptr;
     struct tls_session *session = tls_open(
         options->tls, &(struct tls_session_options){.requires_cert = options->requires_cert,
                                                     .accepts_cert = options->accepts_cert,
@@ -369,7 +369,7 @@ static void *relay_run(void *ctx)
             relay->accept_ns = now_ns + TICK_MS * NS_PER_MS;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **ret_relay)
@@ -379,7 +379,7 @@ int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **r
         return ENOMEM;
     }
     relay->options = *options;
-    (void)pthread_mutex_init(&relay->lock, NULL);
+    (void)pthread_mutex_init(&relay->lock, nullptr);
     pacer_init(&relay->pacer, options->handshake_rate, PACER_CLIENT_BURST_NS);
     int error = kernel_thread_start(&relay->thread, "pyr-https", relay_run, relay);
     if (error != 0) {
@@ -417,7 +417,7 @@ void tls_relay_close(struct tls_relay *relay)
     }
     relay->is_stopping = true;
     (void)shutdown(relay->options.listener, SHUT_RDWR); /* Ends the thread's poll. */
-    (void)pthread_join(relay->thread, NULL);
+    (void)pthread_join(relay->thread, nullptr);
     while (relay->count > 0) {
         connection_free(relay, 0);
     }

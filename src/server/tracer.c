@@ -59,7 +59,7 @@ static enum pyr_err post_batch(struct tracer *tracer,
 {
     uint64_t offset_ns =
         (uint64_t)(io_now_wall_ms(tracer->io) * NS_PER_MS) - io_now_mono_ns(tracer->io);
-    char *body = NULL;
+    char *body = nullptr;
     FILE *out = open_memstream(&body, &call->body.count);
 
     /* Ignore the rounding of the wall clock, so that spans exported later fit their parents. */
@@ -134,7 +134,7 @@ static void *export_run(void *ctx)
     if (tracer->batch_count == 0) {
         (void)export_once(tracer);
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err tracer_open(struct io *io,
@@ -182,7 +182,7 @@ void tracer_close(struct tracer *tracer)
     if (tracer->has_thread) {
         atomic_store(&tracer->is_stopping, true);
         (void)sem_post(&tracer->wake);
-        (void)pthread_join(tracer->thread, NULL);
+        (void)pthread_join(tracer->thread, nullptr);
     }
     (void)sem_destroy(&tracer->wake);
     slow_log_destroy(tracer->slow_log);
@@ -215,5 +215,5 @@ static enum pyr_err get_slow_log(struct http_request *request, struct pyr_error 
 
 const struct http_route tracer_routes[] = {
     {"GET", "/debug/slow", HTTP_JSON, get_slow_log, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

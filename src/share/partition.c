@@ -59,7 +59,7 @@ static struct share_run change_peek(struct share_change *change, int64_t end)
 static void change_put(struct share_change *change, struct share_run run)
 {
     struct share_partition *next = &change->next;
-    struct share_run *last = next->run_count > 0 ? &next->runs[next->run_count - 1] : NULL;
+    struct share_run *last = next->run_count > 0 ? &next->runs[next->run_count - 1] : nullptr;
     int64_t count = run.end - next->end;
     ASSERT(count > 0);
 
@@ -403,7 +403,7 @@ static const char *ack_fault(const struct share_ack *ack, int64_t previous, bool
             return "the type must be 0 to 3, or 4 (renew) in a request that sets IsRenewAck";
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err share_acks_check(const struct share_ack *acks,

@@ -34,9 +34,10 @@ static void add_candidate(struct sql_vtab *vtab, const struct sql_plan *plan, in
     *candidate = (struct sql_candidate){.plan_id = plan_id,
                                         .table = sqlite3_mprintf("%s", vtab->name),
                                         .field = sqlite3_mprintf("%s", column->name),
-                                        .is_served = vtab->topic != NULL};
+                                        .is_served = vtab->topic != nullptr};
     if (!candidate->table || !candidate->field ||
-        sqlite3_prepare_v2(vtab->catalog->json_db, test, -1, &candidate->test, NULL) != SQLITE_OK) {
+        sqlite3_prepare_v2(vtab->catalog->json_db, test, -1, &candidate->test, nullptr) !=
+            SQLITE_OK) {
         return;
     }
     (void)sqlite3_bind_text(candidate->test, 7, sqlite3_mprintf("$.%s", column->name), -1,

@@ -31,12 +31,12 @@ void *sql_element_at(struct program *program, struct growing *array, int index, 
         char *data = sqlite3_realloc64(array->data, (size_t)count * bytes);
         if (!data) {
             program->err = sql_no_memory(program->error);
-            return NULL;
+            return nullptr;
         }
         memset(data + ((size_t)array->count * bytes), 0, (size_t)(count - array->count) * bytes);
         *array = (struct growing){data, count};
     }
-    return index < 0 ? NULL : (char *)array->data + ((size_t)index * bytes);
+    return index < 0 ? nullptr : (char *)array->data + ((size_t)index * bytes);
 }
 
 static struct flow flow_at(const struct growing *flows, int index)
@@ -116,7 +116,8 @@ bool sql_is_listed(const char *names, const char *name, size_t bytes)
 {
     char word[32];
 
-    return strstr(names, sqlite3_snprintf(sizeof word, word, " %.*s ", (int)bytes, name)) != NULL;
+    return strstr(names, sqlite3_snprintf(sizeof word, word, " %.*s ", (int)bytes, name)) !=
+           nullptr;
 }
 
 /* -- Comparisons -- */
@@ -183,7 +184,7 @@ static unsigned manner_of_key(const struct program *program,
                               const struct program_cursor *cursor,
                               int index)
 {
-    const char *at = cursor->key_info ? strchr(cursor->key_info, ',') : NULL;
+    const char *at = cursor->key_info ? strchr(cursor->key_info, ',') : nullptr;
     bool bypasses_binary = cursor->is_sorter && index == 0;
 
     for (; at && index > 0; index--) {
@@ -204,7 +205,7 @@ static void follow_comparison(struct program *program, struct instruction *instr
     unsigned manner = sql_manner_of_collation(program, instruction->p4);
 
     manner |= (instruction->p5 & AFFINITY_MASK) < AFFINITY_NUMERIC ? SQL_UNCONVERTED : 0;
-    bool is_equality = strstr(instruction->opcode->names, " Eq ") != NULL;
+    bool is_equality = strstr(instruction->opcode->names, " Eq ") != nullptr;
     bool wants_bytes = sqlite3_strlike(SQL_BYTES_COLLATION "%", instruction->p4, 0) == 0;
     manner |= is_equality || wants_bytes ? 0 : SQL_BY_ORDER;
     sql_compare_flows(program, sql_read_register(program, instruction->p3),
@@ -223,7 +224,7 @@ static struct flow flow_of_cursor(struct program *program,
 static void follow_lookup(struct program *program, struct instruction *instruction)
 {
     const struct program_cursor *cursor = cursor_at(program, instruction->p1);
-    long count = strtol(instruction->p4, NULL, 10);
+    long count = strtol(instruction->p4, nullptr, 10);
 
     for (int index = 0; cursor && index < count; index++) {
         const struct flow key = sql_read_register(program, instruction->p3 + index);
@@ -341,7 +342,7 @@ static void follow_end_coroutine(struct program *program, struct instruction *)
         merge_at(program, &program->registers, number, flow_at(&program->yielded, number));
     }
     sqlite3_free(program->yielded.data);
-    program->yielded = (struct growing){NULL, 0};
+    program->yielded = (struct growing){nullptr, 0};
 }
 
 /* -- Cursors -- */
@@ -357,7 +358,7 @@ static const struct sql_vtab *find_vtab(const struct program *program, const cha
             return vtab;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void follow_open_virtual(struct program *program, struct instruction *instruction)
@@ -396,7 +397,7 @@ static void follow_open_local(struct program *program, struct instruction *instr
     enum { ROOT_IS_REGISTER = 0x10 }; /* In P5: the statement creates the table or index. */
 
     struct program_cursor *cursor = cursor_at(program, instruction->p1);
-    bool writes = strstr(instruction->opcode->names, " OpenWrite ") != NULL;
+    bool writes = strstr(instruction->opcode->names, " OpenWrite ") != nullptr;
 
     if (!cursor) {
         return;
@@ -404,7 +405,7 @@ static void follow_open_local(struct program *program, struct instruction *instr
     cursor->root_page = writes && (instruction->p5 & ROOT_IS_REGISTER) ? 0 : instruction->p2;
     cursor->database = instruction->p3;
     /* In the extension, the application has chosen the order of its indexes. */
-    cursor->key_info = writes && !program->catalog->options ? NULL : instruction->p4;
+    cursor->key_info = writes && !program->catalog->options ? nullptr : instruction->p4;
 }
 
 static void follow_open_temporary(struct program *program, struct instruction *instruction)
@@ -413,7 +414,7 @@ static void follow_open_temporary(struct program *program, struct instruction *i
 
     if (cursor) {
         cursor->key_info = instruction->p4;
-        cursor->is_sorter = strstr(instruction->opcode->names, " SorterOpen ") != NULL;
+        cursor->is_sorter = strstr(instruction->opcode->names, " SorterOpen ") != nullptr;
     }
 }
 
@@ -441,7 +442,7 @@ static void follow_sorter_data(struct program *program, struct instruction *inst
 static void follow_virtual_column(struct program *program, struct instruction *instruction)
 {
     const struct program_cursor *cursor = cursor_at(program, instruction->p1);
-    const struct sql_vtab *vtab = cursor ? cursor->vtab : NULL;
+    const struct sql_vtab *vtab = cursor ? cursor->vtab : nullptr;
     int column = instruction->p2;
     struct flow flow = {.traits = 0};
 
@@ -663,7 +664,7 @@ static void add_instruction(struct program *program, sqlite3_stmt *listing)
     program->reads_cluster |= strcmp(name, "VOpen") == 0 && find_vtab(program, p4);
     sqlite3_snprintf(sizeof word, word, " %s ", name);
     for (size_t index = 0; index < COUNT_OF(opcodes) && !instruction->opcode; index++) {
-        instruction->opcode = strstr(opcodes[index].names, word) ? &opcodes[index] : NULL;
+        instruction->opcode = strstr(opcodes[index].names, word) ? &opcodes[index] : nullptr;
     }
 }
 
@@ -675,7 +676,7 @@ static int prepare_listing(struct sql_catalog *catalog,
     char *explained = sqlite3_mprintf("EXPLAIN %s", text);
 
     catalog->is_listing = catalog->is_starting = true;
-    int status = explained ? sqlite3_prepare_v2(catalog->db, explained, -1, ret_listing, NULL)
+    int status = explained ? sqlite3_prepare_v2(catalog->db, explained, -1, ret_listing, nullptr)
                            : SQLITE_NOMEM;
     catalog->is_listing = catalog->is_starting = false;
     sqlite3_free(explained);
@@ -688,7 +689,7 @@ enum pyr_err sql_inspect_bytecode(struct sql_catalog *catalog,
 {
     struct program program = {.catalog = catalog, .collation = "", .error = reterr};
     char *expanded = sqlite3_expanded_sql(statement); /* It has literals for the parameters. */
-    sqlite3_stmt *listing = NULL;
+    sqlite3_stmt *listing = nullptr;
 
     int status = expanded ? prepare_listing(catalog, expanded, &listing) : SQLITE_ERROR;
     sqlite3_free(expanded);

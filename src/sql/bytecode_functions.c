@@ -138,7 +138,7 @@ static struct flow follow_expression(struct program *program,
                                      const struct flow *operands,
                                      int count)
 {
-    sqlite3_str *parts[] = {sqlite3_str_new(NULL), sqlite3_str_new(NULL)};
+    sqlite3_str *parts[] = {sqlite3_str_new(nullptr), sqlite3_str_new(nullptr)};
     struct flow flow = {.traits = 0};
     int variable_count = 0;
 
@@ -169,7 +169,7 @@ static struct flow follow_expression(struct program *program,
 static struct flow follow_text_function(struct program *program, const struct instruction *call)
 {
     const struct bytes opening = {(const uint8_t *)call->p4, strcspn(call->p4, "(") + 1};
-    long declared = strtol(call->p4 + opening.count, NULL, 10); /* Negative if it varies. */
+    long declared = strtol(call->p4 + opening.count, nullptr, 10); /* Negative if it varies. */
     struct flow arguments[ARGUMENTS_MAX];
     int count = 0;
 

@@ -61,7 +61,7 @@ static void add_step(struct program *program,
     add_query(
         program, flow, origin,
         value ? sqlite3_mprintf("SELECT %s AS j FROM (%s LIMIT -1 OFFSET 0)%s", value, input, join)
-              : NULL);
+              : nullptr);
 }
 
 void sql_append_literal(sqlite3_str *text, const struct flow *flow)
@@ -82,11 +82,11 @@ struct flow sql_flow_of_column(struct program *program, const struct sql_vtab *v
 /* Return the text that @query selects, or NULL. This frees @query. The caller frees the text. */
 static char *select_text(const struct program *program, char *query)
 {
-    sqlite3_stmt *statement = NULL;
-    char *text = NULL;
+    sqlite3_stmt *statement = nullptr;
+    char *text = nullptr;
 
     if (query &&
-        sqlite3_prepare_v2(program->catalog->db, query, -1, &statement, NULL) == SQLITE_OK &&
+        sqlite3_prepare_v2(program->catalog->db, query, -1, &statement, nullptr) == SQLITE_OK &&
         sqlite3_step(statement) == SQLITE_ROW && sqlite3_column_text(statement, 0)) {
         text = sqlite3_mprintf("%s", sqlite3_column_text(statement, 0));
     }
@@ -123,7 +123,7 @@ struct flow sql_flow_of_local(struct program *program,
     char *source = database
                        ? select_text(program, sqlite3_mprintf(find_column, index, database, index,
                                                               database, cursor->root_page))
-                       : NULL;
+                       : nullptr;
     if (source) {
         add_query(program, &flow, (struct sql_origin){.path = ""},
                   sqlite3_mprintf("SELECT json_quote(iif(typeof(c) = 'blob', NULL, c)) AS j FROM "
@@ -140,7 +140,7 @@ struct flow sql_flow_of_local(struct program *program,
 struct flow sql_flow_at_path(struct program *program, struct flow json, struct flow path)
 {
     struct flow flow = {.traits = 0};
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    sqlite3_str *text = sqlite3_str_new(nullptr);
 
     sqlite3_str_appendall(text, JSON_OF_J " -> ");
     sql_append_literal(text, &path);
@@ -179,7 +179,7 @@ struct flow sql_flow_of_members(struct program *program,
                                 const struct program_cursor *cursor,
                                 int column)
 {
-    static const char *const values[] = {"json_quote(e.key)", "json_quote(e.value)", NULL,
+    static const char *const values[] = {"json_quote(e.key)", "json_quote(e.value)", nullptr,
                                          "json_quote(e.atom)"};
     struct flow json = cursor->json;
     struct flow flow = {.traits = column > 0 ? json.traits & SQL_IS_HEADER : 0};
@@ -205,12 +205,12 @@ struct flow sql_flow_of_members(struct program *program,
 /* Return whether the table-valued @function appears as @name in the bytecode of @db. */
 static bool is_listed_as(sqlite3 *db, const char *function, const char *name)
 {
-    sqlite3_stmt *listing = NULL;
+    sqlite3_stmt *listing = nullptr;
     char text[64];
     bool is_listed = false;
 
     sqlite3_snprintf(sizeof text, text, "EXPLAIN SELECT 1 FROM %s(1)", function);
-    (void)sqlite3_prepare_v2(db, text, -1, &listing, NULL);
+    (void)sqlite3_prepare_v2(db, text, -1, &listing, nullptr);
     while (listing && !is_listed && sqlite3_step(listing) == SQLITE_ROW) {
         const char *p4 = (const char *)sqlite3_column_text(listing, 5);
         is_listed = p4 && strcmp(p4, name) == 0;
@@ -228,7 +228,7 @@ const char *sql_find_json_function(const struct program *program, const char *na
             return functions[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void sql_watch_conversion(struct program *program, struct flow json, enum sql_conversion conversion)

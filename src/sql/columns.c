@@ -59,14 +59,14 @@ sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
     (void)sqlite3_bind_int(statement, 2, vtab->columns[column].is_field);
     if (vtab->columns[column].is_field) {
         if (bind_field(statement, find_field(cursor->value, &vtab->columns[column])) != SQLITE_OK) {
-            return NULL;
+            return nullptr;
         }
     } else if (column == vtab->source->key_column) {
         (void)bind_value(statement, cursor->key);
     } else {
         (void)sqlite3_bind_int64(statement, 1, cursor->integers[column]);
     }
-    return sqlite3_step(statement) == SQLITE_ROW ? sqlite3_column_value(statement, 0) : NULL;
+    return sqlite3_step(statement) == SQLITE_ROW ? sqlite3_column_value(statement, 0) : nullptr;
 }
 
 /* Convert the valid @json if it is a short unsigned number with at most two decimals. With more,
@@ -224,7 +224,7 @@ static void append_header_part(sqlite3_str *json, struct bytes part)
 enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     if (!cursor->header_text) {
-        cursor->header_text = sqlite3_str_new(NULL);
+        cursor->header_text = sqlite3_str_new(nullptr);
     }
     sqlite3_str *json = cursor->header_text;
 
@@ -254,9 +254,9 @@ static void log_hidden_field(const struct sql_vtab *vtab, const char *field)
     char path[SQL_BUILT_IN_NAME_BYTES + 8];
 
     sqlite3_snprintf(sizeof path, path, "$.%s", field);
-    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, nullptr); statement;
          statement = sqlite3_next_stmt(db, statement)) {
-        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
+        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : nullptr;
         if (text && strstr(text, path)) {
             return;
         }

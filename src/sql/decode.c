@@ -72,7 +72,7 @@ void sql_cursor_name_row(const struct sql_cursor *cursor, struct strbuf *out)
 {
     if (cursor->vtab->kv) {
         strbuf_put(out, "key ");
-        json_put_string(&(struct json){.text = out}, NULL,
+        json_put_string(&(struct json){.text = out}, nullptr,
                         (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
     } else {
         strbuf_format(out, "partition %lld, offset %lld", (long long)cursor->integers[0],
@@ -84,7 +84,7 @@ void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error 
 {
     const struct sql_vtab *vtab = cursor->vtab;
     const struct decoder *decoder = vtab->catalog->decoder;
-    const struct decoded *last = decoder ? &decoder->results[FIELD_VALUE] : NULL;
+    const struct decoded *last = decoder ? &decoder->results[FIELD_VALUE] : nullptr;
     bool has_reason = last && last->error.code != PYR_OK && last->data.data == cursor->value.data;
     char buffer[128];
     struct strbuf row = strbuf_of(buffer, sizeof buffer);

@@ -33,7 +33,7 @@ static enum pyr_err extension_connect(struct extension *extension,
     struct pyr_client_options options;
     size_t index = 0;
 
-    if (!addresses || !level || parse_choice(level, levels, 3, &index, NULL) != PYR_OK) {
+    if (!addresses || !level || parse_choice(level, levels, 3, &index, nullptr) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "usage: pyralog_connect('HOST:PORT' [, 'leader' | 'local' | 'quorum' "
                        "[, 'PROFILE']])");
@@ -52,10 +52,10 @@ static enum pyr_err extension_connect(struct extension *extension,
     }
     /* An earlier attempt may have failed after it opened a client. */
     pyr_client_close(catalog->client);
-    catalog->client = NULL;
+    catalog->client = nullptr;
     pyr_client_options_init(&options);
     options.profile = profile;
-    TRY(pyr_client_open(addresses[0] ? addresses : NULL, &options, &catalog->client, reterr));
+    TRY(pyr_client_open(addresses[0] ? addresses : nullptr, &options, &catalog->client, reterr));
     TRY(sql_catalog_refresh(catalog, reterr));
     extension->addresses = sqlite3_mprintf("%s", target);
     return PYR_OK;
@@ -65,9 +65,9 @@ static void call_connect(sqlite3_context *context, int count, sqlite3_value **va
 {
     struct pyr_error error;
     const char *addresses =
-        count >= 1 && count <= 3 ? (const char *)sqlite3_value_text(values[0]) : NULL;
+        count >= 1 && count <= 3 ? (const char *)sqlite3_value_text(values[0]) : nullptr;
     const char *level = count >= 2 ? (const char *)sqlite3_value_text(values[1]) : "leader";
-    const char *profile = count == 3 ? (const char *)sqlite3_value_text(values[2]) : NULL;
+    const char *profile = count == 3 ? (const char *)sqlite3_value_text(values[2]) : nullptr;
 
     if (extension_connect(sqlite3_user_data(context), addresses, level, profile, &error) ==
         PYR_OK) {
@@ -94,7 +94,7 @@ PYR_API int sqlite3_pyralogsql_init(sqlite3 *db,
 int sqlite3_pyralogsql_init(sqlite3 *db, char **ret_message, const sqlite3_api_routines *routines)
 {
     struct pyr_error error;
-    sqlite3_stmt *probe = NULL;
+    sqlite3_stmt *probe = nullptr;
 
     SQLITE_EXTENSION_INIT2(routines)
     if (sqlite3_libversion_number() < SQLITE_VERSION_MIN) {
@@ -103,7 +103,7 @@ int sqlite3_pyralogsql_init(sqlite3 *db, char **ret_message, const sqlite3_api_r
         return SQLITE_ERROR;
     }
     /* Loading twice must not replace the function, which owns the state of open virtual tables. */
-    if (sqlite3_prepare_v2(db, "SELECT pyralog_connect()", -1, &probe, NULL) == SQLITE_OK) {
+    if (sqlite3_prepare_v2(db, "SELECT pyralog_connect()", -1, &probe, nullptr) == SQLITE_OK) {
         return sqlite3_finalize(probe);
     }
     struct extension *extension = sqlite3_malloc64(sizeof *extension);
@@ -117,5 +117,5 @@ int sqlite3_pyralogsql_init(sqlite3 *db, char **ret_message, const sqlite3_api_r
         return SQLITE_ERROR;
     }
     return sqlite3_create_function_v2(db, "pyralog_connect", -1, SQLITE_UTF8 | SQLITE_DIRECTONLY,
-                                      extension, call_connect, NULL, NULL, extension_free);
+                                      extension, call_connect, nullptr, nullptr, extension_free);
 }

@@ -78,8 +78,8 @@ bool sql_add_field(struct sql_vtab *vtab, const char *field, bool is_provisional
     *column = (struct sql_column){.name = sqlite3_mprintf("%s", field),
                                   .is_field = true,
                                   .is_provisional = is_provisional};
-    vtab->column_count += column->name != NULL;
-    return column->name != NULL;
+    vtab->column_count += column->name != nullptr;
+    return column->name != nullptr;
 }
 
 /* -- Discovery -- */
@@ -161,7 +161,7 @@ static bool add_members(struct sql_vtab *vtab, const struct layout_type *type)
 static const struct layout_type *guess_message(const struct sql_vtab *vtab,
                                                const struct layout *layout)
 {
-    const struct layout_type *best = NULL;
+    const struct layout_type *best = nullptr;
     int best_count = 0;
 
     for (const struct layout_type *type = layout->first; type; type = type->next) {
@@ -209,13 +209,13 @@ static enum pyr_err add_schemas(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     char data[SUBJECT_BYTES_MAX + 2]; /* A name that is cut off is too long for a subject. */
     struct strbuf subject = strbuf_of(data, sizeof data);
-    const struct layout *layout = NULL;
+    const struct layout *layout = nullptr;
     int32_t id = 0;
 
     strbuf_format(&subject, "%s-value", vtab->name);
     for (int count = 0; count < SQL_SCHEMAS_MAX; count++) {
         TRY(sql_report_progress(vtab->catalog, 1, vtab->catalog->sample_rows, reterr));
-        if (decoder_next_version(vtab->catalog->decoder, data, &id, &layout, NULL) != PYR_OK) {
+        if (decoder_next_version(vtab->catalog->decoder, data, &id, &layout, nullptr) != PYR_OK) {
             break;
         }
         if (add_layout(vtab, layout)) {
@@ -297,7 +297,7 @@ static void note_field(struct row_check *check, const char *field)
         field = WHOLE_VALUE;
     }
     check->has_new_field = true;
-    check->is_noted &= sql_catalog_note(vtab->catalog, vtab->name, field, true) != NULL;
+    check->is_noted &= sql_catalog_note(vtab->catalog, vtab->name, field, true) != nullptr;
     vtab->new_field_count += vtab->catalog->note_count > count;
 }
 

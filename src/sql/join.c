@@ -44,14 +44,14 @@ void sql_join_plan(const struct sql_vtab *vtab,
     join->uses_all_fields = sql_uses_all_fields(vtab, info->colUsed);
     join->reads_headers = (info->colUsed & headers_bit) != 0;
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
-        arguments += plan->terms[slot] != NULL;
+        arguments += plan->terms[slot] != nullptr;
         join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;
         join->has_variable_bound |= slot < SQL_LIMIT && plan->terms[slot] && !plan->values[slot];
     }
     for (int index = 0; index < info->nConstraint && join->count < SQL_JOIN_COLUMNS_MAX; index++) {
         const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
         int *argument = &info->aConstraintUsage[index].argvIndex;
-        sqlite3_value *literal = NULL;
+        sqlite3_value *literal = nullptr;
         /* Accepting an IN that the source cannot look up would turn one scan into several. */
         if (!constraint->usable || constraint->op != SQLITE_INDEX_CONSTRAINT_EQ ||
             constraint->iColumn == vtab->source->key_column + 1 ||
@@ -86,7 +86,7 @@ struct sql_join_plan sql_join_plan_of(const char *description)
 static bool hash_value(sqlite3_value *value, uint32_t *hash)
 {
     int type = value ? sqlite3_value_type(value) : SQLITE_NULL;
-    const uint8_t *text = type == SQLITE_TEXT ? sqlite3_value_text(value) : NULL;
+    const uint8_t *text = type == SQLITE_TEXT ? sqlite3_value_text(value) : nullptr;
 
     if (text && text[0] <= '9') {
         sqlite3_value *copy = sqlite3_value_dup(value);
@@ -108,7 +108,7 @@ static bool hash_value(sqlite3_value *value, uint32_t *hash)
 
 static struct bytes copy_bytes(uint8_t *to, struct bytes from)
 {
-    return (struct bytes){from.data ? memcpy(to, from.data, from.count) : NULL, from.count};
+    return (struct bytes){from.data ? memcpy(to, from.data, from.count) : nullptr, from.count};
 }
 
 /* Copy the current row of @cursor. Returns false if it does not fit. */
@@ -124,7 +124,7 @@ static bool add_row(struct sql_cursor *cursor, struct sql_join *join)
     for (int index = 0; index < join->plan.count && fits; index++) {
         fits = hash_value(sql_cursor_value(cursor, join->plan.columns[index]), &hash);
     }
-    struct sql_join_row *row = fits ? sqlite3_malloc64(bytes) : NULL;
+    struct sql_join_row *row = fits ? sqlite3_malloc64(bytes) : nullptr;
     if (!row) {
         return false;
     }
@@ -163,7 +163,7 @@ static enum pyr_err build(struct sql_cursor *cursor,
         TRY(sql_cursor_read(cursor, false, reterr));
     }
     size_t bytes = (join->row_count | 1) * sizeof(void *);
-    join->buckets = cursor->is_end ? sqlite3_malloc64(bytes) : NULL;
+    join->buckets = cursor->is_end ? sqlite3_malloc64(bytes) : nullptr;
     if (!join->buckets) {
         free_rows(catalog, join);
         return PYR_OK;
@@ -188,7 +188,7 @@ static enum pyr_err build_if_cheaper(struct sql_cursor *cursor,
     struct sql_plan all = original;
 
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
-        all.values[slot] = join->plan.literal_slots >> slot & 1 ? all.values[slot] : NULL;
+        all.values[slot] = join->plan.literal_slots >> slot & 1 ? all.values[slot] : nullptr;
     }
     all.has_list = false;
     all.column = join->plan.literal_slots || join->plan.is_sorted ? all.column : 0;
@@ -233,9 +233,9 @@ enum pyr_err sql_join_start(struct sql_cursor *cursor,
         TRY(build_if_cheaper(cursor, join, reterr));
     }
     join->cost += cursor->vtab->topic ? START_COST : 1;
-    join->is_probing = join->buckets != NULL;
+    join->is_probing = join->buckets != nullptr;
     join->hash = 0;
-    join->current = NULL;
+    join->current = nullptr;
     for (int index = 0; index < join->plan.count && join->is_probing; index++) {
         sqlite3_value *value = values[join->plan.arguments[index]];
         /* To compare a real with a key, SQLite may round it to a text. */

@@ -30,17 +30,17 @@ enum pyr_err sql_error(const struct sql_catalog *catalog, int status, struct pyr
 static const char *parse_unknown_column(const char *message, char *out, int bytes)
 {
     static const char *const forms[][2] = {{"no such column: \"", "\" - should this be"},
-                                           {"no such column: ", NULL},
+                                           {"no such column: ", nullptr},
                                            {"cannot join using column ", " - column not present"}};
 
     for (size_t index = 0; index < COUNT_OF(forms); index++) {
         if (strncmp(message, forms[index][0], strlen(forms[index][0])) == 0) {
             const char *name = message + strlen(forms[index][0]);
-            const char *end = forms[index][1] ? strstr(name, forms[index][1]) : NULL;
+            const char *end = forms[index][1] ? strstr(name, forms[index][1]) : nullptr;
             return sqlite3_snprintf(bytes, out, "%.*s", end ? (int)(end - name) : bytes, name);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* If @text starts with a qualified column that SQLite would report as @name, return its length. */
@@ -102,7 +102,8 @@ enum pyr_err sql_reopen_tables(struct sql_catalog *catalog, struct pyr_error *re
 {
     TRY(sql_catalog_refresh(catalog, reterr));
     /* Views remember the positions of their tables' columns. */
-    int status = sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL);
+    int status =
+        sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", nullptr, nullptr, nullptr);
     return status == SQLITE_OK ? PYR_OK : sql_error(catalog, status, reterr);
 }
 
@@ -135,7 +136,7 @@ enum pyr_err sql_prepare(struct sql_catalog *catalog,
         catalog->plan_count = 0;
         catalog->wanted = wanted;
         status = compile(catalog, text, ret_query, tail);
-        catalog->wanted = NULL;
+        catalog->wanted = nullptr;
     }
     return status == SQLITE_OK ? PYR_OK : sql_error(catalog, status, reterr);
 }
@@ -155,10 +156,10 @@ static struct scope parse_scope(const char *text)
         depth += (token[0] == '(') - (token[0] == ')');
         if (depth == 0 && sql_is_keyword(token, scope.end, "WITH")) {
             scope.start = token;
-            scope.query = NULL; /* The clause may follow INSERT. */
+            scope.query = nullptr; /* The clause may follow INSERT. */
         }
         for (size_t index = 0; depth == 0 && !scope.query && index < COUNT_OF(verbs); index++) {
-            scope.query = sql_is_keyword(token, scope.end, verbs[index]) ? token : NULL;
+            scope.query = sql_is_keyword(token, scope.end, verbs[index]) ? token : nullptr;
         }
     }
     scope.start = scope.start ? scope.start : scope.query;
@@ -197,8 +198,8 @@ static enum pyr_err compile_probe(struct sql_catalog *catalog,
                                   struct pyr_error *reterr)
 {
     char *probe =
-        sqlite3_str_errcode(text) ? NULL : sqlite3_mprintf("%s)", sqlite3_str_value(text));
-    sqlite3_stmt *query = NULL;
+        sqlite3_str_errcode(text) ? nullptr : sqlite3_mprintf("%s)", sqlite3_str_value(text));
+    sqlite3_stmt *query = nullptr;
     enum pyr_err err;
 
     if (!probe) {
@@ -207,12 +208,12 @@ static enum pyr_err compile_probe(struct sql_catalog *catalog,
     catalog->probe = probe + position;
     catalog->plan_count = 0;
     if (searches) {
-        err = sql_prepare(catalog, probe, &query, NULL, reterr);
+        err = sql_prepare(catalog, probe, &query, nullptr, reterr);
     } else {
-        int status = compile(catalog, probe, &query, NULL);
+        int status = compile(catalog, probe, &query, nullptr);
         err = status == SQLITE_OK ? PYR_OK : sql_error(catalog, status, reterr);
     }
-    catalog->probe = NULL;
+    catalog->probe = nullptr;
     (void)sqlite3_finalize(query);
     sqlite3_free(probe);
     return err;
@@ -226,7 +227,7 @@ static enum pyr_err probe_subquery(struct sql_catalog *catalog,
                                    bool *searches,
                                    struct pyr_error *reterr)
 {
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    sqlite3_str *text = sqlite3_str_new(nullptr);
     int position = begin_probe(text, scopes, depth);
     char previous[NAME_BYTES] = "";
     char name[NAME_BYTES];

@@ -74,7 +74,7 @@ struct pyr_sql_statement {
  * at its first request, which says nothing about the statement. */
 static uint64_t elapsed_ns(const struct pyr_sql *sql, uint64_t start_ns)
 {
-    uint64_t now_ns = kernel_now_mono_ns(NULL) - client_logins_ns(sql->catalog.client);
+    uint64_t now_ns = kernel_now_mono_ns(nullptr) - client_logins_ns(sql->catalog.client);
     return MAX(now_ns, start_ns) - start_ns;
 }
 
@@ -118,7 +118,7 @@ static void result_add_text(struct result *result, const char *text)
 static void result_add_name(struct result *result, sqlite3_stmt *query, int column)
 {
     const char *name = sqlite3_column_name(query, column);
-    char *written = name ? sql_remove_time_collations(name) : NULL;
+    char *written = name ? sql_remove_time_collations(name) : nullptr;
 
     result_add_text(result, written ? written : name);
     sqlite3_free(written);
@@ -180,7 +180,7 @@ static struct pyr_sql_result result_finish(struct result *result, bool is_cached
                                    .values = values + result->column_count,
                                    .row_count = count / result->column_count - 1,
                                    .is_cached = is_cached,
-                                   .note = result->note[0] ? result->note : NULL};
+                                   .note = result->note[0] ? result->note : nullptr};
 }
 
 /* -- The result cache -- */
@@ -190,7 +190,7 @@ static bool is_current(struct sql_versions *versions)
     for (size_t index = 0; index < versions->count && versions->is_complete; index++) {
         struct sql_vtab *vtab = versions->vtabs[index];
         uint64_t sum = 0;
-        versions->is_complete = sql_vtab_check(vtab, NULL) == PYR_OK &&
+        versions->is_complete = sql_vtab_check(vtab, nullptr) == PYR_OK &&
                                 vtab->source->version(vtab, &sum) && sum == versions->sums[index];
     }
     return versions->is_complete;
@@ -200,7 +200,7 @@ static bool is_current(struct sql_versions *versions)
  * free the results that are unusable or exceed the limits. */
 static struct result *cache_take(struct pyr_sql *sql, sqlite3_str *key)
 {
-    struct result *found = NULL;
+    struct result *found = nullptr;
     uint64_t total = 0;
     size_t kept = 0;
 
@@ -270,7 +270,7 @@ static void finish_profile(struct pyr_sql *sql,
     profile->runs = 1;
     profile->failures = err != PYR_OK;
     profile->max_ns = profile->planning_ns + profile->execution_ns;
-    profile->last_ms = kernel_now_wall_ms(NULL);
+    profile->last_ms = kernel_now_wall_ms(nullptr);
     char *written = sql_remove_time_collations(text);
     query_remove_literals(written ? written : text, is_compiled, profile->statement,
                           sizeof profile->statement);
@@ -426,10 +426,10 @@ static void explain_step(struct pyr_sql *sql, struct result *result, int depth, 
 {
     static const char mark[] = " VIRTUAL TABLE INDEX ";
     const char *found = strstr(step, mark);
-    char *rest = NULL;
+    char *rest = nullptr;
     long plan_id = found ? strtol(found + strlen(mark), &rest, 0) : 0;
-    const char *method = found && strncmp(rest, ":~", 2) == 0 ? strchr(rest, ',') : NULL;
-    int64_t numbers[4] = {method ? strtoll(rest + 2, NULL, 10) : -1, -1, -1, -1};
+    const char *method = found && strncmp(rest, ":~", 2) == 0 ? strchr(rest, ',') : nullptr;
+    int64_t numbers[4] = {method ? strtoll(rest + 2, nullptr, 10) : -1, -1, -1, -1};
     const char *join = "";
 
     for (size_t index = 0; method && index < sql->catalog.scan_count; index++) {
@@ -458,7 +458,7 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     int depth = 0;
     uint64_t rows = 0;
     uint64_t start_ns = elapsed_ns(sql, 0);
-    TRY(read_rows(sql, statement->query, NULL, &rows, reterr));
+    TRY(read_rows(sql, statement->query, nullptr, &rows, reterr));
     uint64_t duration_ns = elapsed_ns(sql, start_ns);
     sql->profile.rows_returned = rows;
     while (result->column_count < COUNT_OF(columns)) {
@@ -542,7 +542,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     sql_clear_notes(catalog);
     catalog->defers_new_fields = sqlite3_stmt_readonly(statement->query);
     catalog->has_new_fields = catalog->has_schemaless_rows = false;
-    catalog->is_timed = statement->plan != NULL;
+    catalog->is_timed = statement->plan != nullptr;
     catalog->versions = (struct sql_versions){
         .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
                        !statement->plan && !statement->is_volatile};
@@ -562,7 +562,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     sql->profile.execution_ns = elapsed_ns(sql, start_ns);
     write_notes(catalog, sqlite3_sql(statement->query), result);
     sql_advisor_finish(catalog, &sql->profile);
-    catalog->advisor = NULL;
+    catalog->advisor = nullptr;
     /* In a definition, such as that of a view, a word in double quotes can still be a value. */
     finish_profile(sql, sqlite3_sql(statement->query), sqlite3_stmt_readonly(statement->query),
                    err);
@@ -634,9 +634,9 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     if (!result) {
         return sql_no_memory(reterr);
     }
-    *result = (struct result){.key = sqlite3_str_new(NULL),
-                              .values = sqlite3_str_new(NULL),
-                              .data = sqlite3_str_new(NULL)};
+    *result = (struct result){.key = sqlite3_str_new(nullptr),
+                              .values = sqlite3_str_new(nullptr),
+                              .data = sqlite3_str_new(nullptr)};
     sql->catalog.err = PYR_OK;
     sqlite3_str_appendall(result->key,
                           sqlite3_sql(statement->plan ? statement->plan : statement->query));
@@ -645,7 +645,7 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
         status = bind_parameters(statement->plan, parameters, expected, result->key);
     }
     enum pyr_err err = PYR_OK;
-    struct result *cached = NULL;
+    struct result *cached = nullptr;
     if (status != SQLITE_OK) {
         err = sql_error(&sql->catalog, status, reterr);
     } else if (sqlite3_str_errcode(result->key)) {
@@ -664,7 +664,7 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     result->next = sql->results; /* The next call frees it unless it can be cached. */
     sql->results = result;
     TRY(err);
-    *ret_result = result_finish(result, cached != NULL);
+    *ret_result = result_finish(result, cached != nullptr);
     return PYR_OK;
 }
 
@@ -677,7 +677,7 @@ static const char *skip_keyword(const char *text, const char *word)
     text += strspn(text, " \t\r\n");
     return sqlite3_strnicmp(text, word, (int)bytes) == 0 && isspace((unsigned char)text[bytes])
                ? text + bytes
-               : NULL;
+               : nullptr;
 }
 
 static enum pyr_err compile_statement(struct pyr_sql *sql,
@@ -686,16 +686,16 @@ static enum pyr_err compile_statement(struct pyr_sql *sql,
                                       struct pyr_error *reterr)
 {
     struct sql_catalog *catalog = &sql->catalog;
-    sqlite3_stmt *second = NULL;
-    const char *tail = NULL;
-    char *collated = NULL;
+    sqlite3_stmt *second = nullptr;
+    const char *tail = nullptr;
+    char *collated = nullptr;
 
     catalog->err = PYR_OK;
     TRY(sql_add_time_collations(catalog, text, &collated, reterr));
     catalog->plan_count = 0;
     enum pyr_err err = sql_prepare(catalog, collated, ret_query, &tail, reterr);
     if (err == PYR_OK &&
-        (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second)) {
+        (sqlite3_prepare_v2(catalog->db, tail, -1, &second, nullptr) != SQLITE_OK || second)) {
         (void)sqlite3_finalize(second);
         err =
             err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s", tail);
@@ -710,10 +710,10 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
                              struct pyr_error *reterr)
 {
     const char *explained = skip_keyword(text, "EXPLAIN");
-    const char *analyzed = explained ? skip_keyword(explained, "ANALYZE") : NULL;
+    const char *analyzed = explained ? skip_keyword(explained, "ANALYZE") : nullptr;
     bool is_explain = explained && !skip_keyword(explained, "QUERY");
     const char *query = !is_explain ? text : analyzed ? analyzed : explained;
-    TRY(sql_check_table_names(NULL, query, reterr));
+    TRY(sql_check_table_names(nullptr, query, reterr));
 
     struct pyr_sql_statement *statement = sqlite3_malloc64(sizeof *statement);
     uint64_t start_ns = elapsed_ns(sql, 0);
@@ -734,7 +734,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     }
     statement->is_volatile = sql->saw_volatile;
     statement->planning_ns = elapsed_ns(sql, start_ns);
-    sql->catalog.advisor = NULL;
+    sql->catalog.advisor = nullptr;
     if (err != PYR_OK && err != PYR_ERR_INVALID) { /* Any word of malformed SQL could be a value. */
         sql->profile = (struct pyr_sql_profile){.planning_ns = statement->planning_ns};
         finish_profile(sql, query, false, err);
@@ -825,7 +825,7 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
     sql->catalog.join_bytes_max = sql->options.result_bytes_max;
     (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
     sqlite3_progress_handler(sql->catalog.db, PROGRESS_INSTRUCTIONS,
-                             sql->options.on_progress ? report_progress : NULL, sql);
+                             sql->options.on_progress ? report_progress : nullptr, sql);
     *ret_sql = sql;
     return PYR_OK;
 }
@@ -854,8 +854,9 @@ enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
 enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql, int64_t bytes, struct pyr_error *reterr)
 {
     (void)sqlite3_hard_heap_limit64(bytes);
-    (void)sqlite3_set_authorizer(sql->catalog.db, NULL, NULL);
-    int status = sqlite3_exec(sql->catalog.db, "PRAGMA temp_store = MEMORY", NULL, NULL, NULL);
+    (void)sqlite3_set_authorizer(sql->catalog.db, nullptr, nullptr);
+    int status =
+        sqlite3_exec(sql->catalog.db, "PRAGMA temp_store = MEMORY", nullptr, nullptr, nullptr);
     (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
     return status == SQLITE_OK ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }

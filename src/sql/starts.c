@@ -21,7 +21,7 @@ static struct sql_starts *find_starts(const struct sql_vtab *vtab, int64_t first
             return starts;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum pyr_err look_up_starts(const struct sql_vtab *vtab,
@@ -82,7 +82,7 @@ int64_t *sql_start_of(const struct sql_vtab *vtab, int64_t number)
 {
     struct sql_starts *starts = find_starts(vtab, number, number);
 
-    return starts ? &starts->offsets[number - starts->first] : NULL;
+    return starts ? &starts->offsets[number - starts->first] : nullptr;
 }
 
 void sql_clear_starts(struct sql_catalog *catalog)

@@ -98,7 +98,7 @@ static void make_bounds(const struct sql_vtab *vtab,
     bool is_numeric = index && index->kind == PYR_KV_INDEX_NUMBER;
     struct pyr_kv_range *range = &bounds->range;
 
-    *range = (struct pyr_kv_range){.index = index ? index->name : NULL,
+    *range = (struct pyr_kv_range){.index = index ? index->name : nullptr,
                                    .is_backward = plan->is_backward,
                                    .is_keys_only = plan->is_keys_only};
     for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
@@ -128,13 +128,13 @@ static enum pyr_err open_reader(struct sql_vtab *vtab,
  * values, such as parameters and the columns of a joined table. */
 static double estimate_rows(struct sql_vtab *vtab, const struct sql_plan *plan)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct bounds bounds;
     uint64_t count = 0;
 
     make_bounds(vtab, plan, &bounds);
-    bool is_known = open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
-                    pyr_kv_estimate(reader, &bounds.range, &count, NULL) == PYR_OK;
+    bool is_known = open_reader(vtab, nullptr, &reader, nullptr) == PYR_OK &&
+                    pyr_kv_estimate(reader, &bounds.range, &count, nullptr) == PYR_OK;
     pyr_kv_reader_close(reader);
     double rows = is_known ? (double)count : 1e6;
     for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
@@ -154,7 +154,7 @@ static struct pyr_kv_range others_range(const char *index, char name[OTHERS_NAME
 static bool check_types(struct sql_vtab *vtab, struct sql_plan *plan)
 {
     const struct pyr_kv_index *index = vtab->columns[plan->column].index;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     char name[OTHERS_NAME_BYTES];
 
     if (!index) {
@@ -162,8 +162,8 @@ static bool check_types(struct sql_vtab *vtab, struct sql_plan *plan)
     }
     struct pyr_kv_range range = others_range(index->name, name);
     range.limit = 1;
-    bool is_exact = open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
-                    pyr_kv_scan(reader, &range, NULL) == PYR_OK;
+    bool is_exact = open_reader(vtab, nullptr, &reader, nullptr) == PYR_OK &&
+                    pyr_kv_scan(reader, &range, nullptr) == PYR_OK;
     if (is_exact && pyr_kv_next(reader, &(struct pyr_kv_entry){0})) {
         plan->is_sorted = plan->is_backward = false;
     }
@@ -230,7 +230,7 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
 /* Return the text of the statement that is running on @db, or NULL. */
 static const char *running_statement(sqlite3 *db)
 {
-    sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL);
+    sqlite3_stmt *statement = sqlite3_next_stmt(db, nullptr);
     while (statement && !sqlite3_stmt_busy(statement)) {
         statement = sqlite3_next_stmt(db, statement);
     }
@@ -260,7 +260,7 @@ static bool list_add(struct value_list *list, sqlite3_value *value)
         list->count_max = count_max;
     }
     list->values[list->count] = sqlite3_value_dup(value);
-    return list->values[list->count++] != NULL;
+    return list->values[list->count++] != nullptr;
 }
 
 /* Return whether the rows for @value can be read by themselves: make_bound turns it into a range,
@@ -271,7 +271,7 @@ static bool has_own_range(sqlite3_value *value, bool is_numeric, const struct va
     const int type = sqlite3_value_type(value);
 
     if (!is_numeric) {
-        const char *text = type == SQLITE_TEXT ? (const char *)sqlite3_value_text(value) : NULL;
+        const char *text = type == SQLITE_TEXT ? (const char *)sqlite3_value_text(value) : nullptr;
         const size_t bytes = text ? (size_t)sqlite3_value_bytes(value) : 0;
         return text && bytes <= SQL_BOUND_BYTES_MAX && strlen(text) == bytes;
     }
@@ -294,9 +294,9 @@ static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reter
     struct value_list *list = &((struct table_scan *)cursor->state)->list;
     const struct pyr_kv_index *index = vtab->columns[cursor->plan.column].index;
     sqlite3_value *source = cursor->plan.values[SQL_EQ];
-    sqlite3_value *value = NULL;
+    sqlite3_value *value = nullptr;
 
-    cursor->plan.values[SQL_EQ] = NULL;
+    cursor->plan.values[SQL_EQ] = nullptr;
     int status = sqlite3_vtab_in_first(source, &value);
     for (; status == SQLITE_OK; status = sqlite3_vtab_in_next(source, &value)) {
         if (sqlite3_value_type(value) == SQLITE_NULL) {
@@ -329,7 +329,7 @@ static void include_numeric_texts(const struct sql_cursor *cursor, struct pyr_kv
 {
     const struct sql_plan *plan = &cursor->plan;
     int slot = plan->values[SQL_LE] ? SQL_LE : SQL_LT;
-    sqlite3_value *bound = plan->values[SQL_EQ] ? NULL : plan->values[slot];
+    sqlite3_value *bound = plan->values[SQL_EQ] ? nullptr : plan->values[slot];
 
     bool may_convert = bound && sqlite3_value_type(bound) == SQLITE_TEXT &&
                        !sqlite3_value_frombind(bound) &&
@@ -348,7 +348,7 @@ static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *rete
     if (scan->list.next < scan->list.count) {
         cursor->plan.values[SQL_EQ] = scan->list.values[scan->list.next++];
     }
-    sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : NULL;
+    sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : nullptr;
     scan->is_lookup =
         key && sqlite3_value_type(key) == SQLITE_TEXT && !is_compared_as_time(&cursor->plan, key);
     if (scan->is_lookup) {
@@ -442,7 +442,7 @@ static enum pyr_err read_row(struct sql_cursor *cursor, struct pyr_error *reterr
     cursor->key = (struct bytes){entry->key ? entry->key : "", entry->key_bytes};
     cursor->value = (struct bytes){entry->value, entry->value_bytes};
     cursor->integers[VERSION] = entry->version;
-    entry->value = NULL;
+    entry->value = nullptr;
     scan->rows++;
     return PYR_OK;
 }
@@ -471,13 +471,13 @@ static void table_end(struct sql_cursor *cursor)
 
 static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_info info;
 
     pyr_kv_describe(vtab->kv, &info);
     int64_t *versions = sqlite3_malloc64(info.partitions * sizeof *versions);
-    bool is_known = versions && open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
-                    pyr_kv_versions(reader, versions, NULL) == PYR_OK;
+    bool is_known = versions && open_reader(vtab, nullptr, &reader, nullptr) == PYR_OK &&
+                    pyr_kv_versions(reader, versions, nullptr) == PYR_OK;
     *ret_sum = 0;
     for (uint32_t partition = 0; is_known && partition < info.partitions; partition++) {
         *ret_sum += (uint64_t)served_snapshot_decode(versions[partition]).end;
@@ -488,7 +488,7 @@ static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 }
 
 const struct sql_source sql_table_source = {
-    .columns = (const char *const[]){"key", "value", "version", NULL},
+    .columns = (const char *const[]){"key", "value", "version", nullptr},
     .key_column = KEY,
     .headers_column = -1,
     .primary_key = "key",

@@ -46,9 +46,9 @@ static bool has_star(const char *text)
 
 bool sql_is_running_star(sqlite3 *db)
 {
-    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, nullptr); statement;
          statement = sqlite3_next_stmt(db, statement)) {
-        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
+        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : nullptr;
         if (text && has_star(text)) {
             return true;
         }
@@ -198,13 +198,13 @@ static int prepare_texts_query(const struct sql_catalog *catalog, sqlite3_stmt *
         "SELECT sql FROM used WHERE sql NOT NULL AND "
         "EXISTS (SELECT 1 FROM used WHERE instr(lower(sql), lower(?2)))";
     sqlite3 *db = catalog->db;
-    sqlite3_stmt *list = NULL;
+    sqlite3_stmt *list = nullptr;
 
-    int status = sqlite3_prepare_v2(db, schemas, -1, &list, NULL);
+    int status = sqlite3_prepare_v2(db, schemas, -1, &list, nullptr);
     status = status == SQLITE_OK ? sqlite3_step(list) : status;
     if (status == SQLITE_ROW) {
         char *text = sqlite3_mprintf(texts, sqlite3_column_text(list, 0));
-        status = text ? sqlite3_prepare_v2(db, text, -1, ret_query, NULL) : SQLITE_NOMEM;
+        status = text ? sqlite3_prepare_v2(db, text, -1, ret_query, nullptr) : SQLITE_NOMEM;
         sqlite3_free(text);
     }
     (void)sqlite3_finalize(list);
@@ -228,7 +228,7 @@ static enum pyr_err check_with_views(struct sql_vtab *vtab,
                                      const char *text,
                                      struct pyr_error *reterr)
 {
-    sqlite3_stmt *texts = NULL;
+    sqlite3_stmt *texts = nullptr;
     enum pyr_err err = PYR_OK;
 
     int status = prepare_texts_query(vtab->catalog, &texts);
@@ -252,7 +252,7 @@ enum pyr_err sql_check_running_statements(struct sql_vtab *vtab, struct pyr_erro
     struct sql_catalog *catalog = vtab->catalog;
 
     sql_clear_comparisons(catalog);
-    for (sqlite3_stmt *statement = sqlite3_next_stmt(catalog->db, NULL); statement;
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(catalog->db, nullptr); statement;
          statement = sqlite3_next_stmt(catalog->db, statement)) {
         if (!sqlite3_stmt_busy(statement)) {
             continue;

@@ -301,11 +301,11 @@ static unsigned examine_row(const struct sql_watch *watch,
 
 unsigned sql_sample_origin(const struct sql_catalog *catalog, const struct sql_origin *origin)
 {
-    sqlite3_stmt *query = NULL;
+    sqlite3_stmt *query = nullptr;
     unsigned traits = 0;
 
-    if (sqlite3_prepare_v2(catalog->db, origin->query, -1, &query, NULL) == SQLITE_OK) {
-        traits = traits_of_query(query, NULL, NULL);
+    if (sqlite3_prepare_v2(catalog->db, origin->query, -1, &query, nullptr) == SQLITE_OK) {
+        traits = traits_of_query(query, nullptr, nullptr);
     }
     (void)sqlite3_finalize(query);
     /* In the extension, the application has chosen the collations of its tables. */
@@ -323,7 +323,7 @@ static bool breaks_rule(const struct time_rule *rule, unsigned first, unsigned s
 static enum pyr_err check_comparison(const struct sql_comparison *comparison,
                                      struct pyr_error *reterr)
 {
-    const struct sql_watch *watch = NULL;
+    const struct sql_watch *watch = nullptr;
     unsigned traits[2];
 
     for (int side = 0; side < 2; side++) {
@@ -405,7 +405,7 @@ struct sql_watch *sql_watch_origin(const struct sql_origin *origin)
     watch = sqlite3_malloc64(sizeof *watch + strlen(vtab->name) + 1 + strlen(name) + 1 +
                              strlen(origin->path) + 1 + strlen(query) + 1);
     if (!watch) {
-        return NULL;
+        return nullptr;
     }
     char *texts = (char *)(watch + 1);
     *watch = (struct sql_watch){.next = catalog->watches};
@@ -413,9 +413,10 @@ struct sql_watch *sql_watch_origin(const struct sql_origin *origin)
     watch->column = append_text(&texts, name);
     watch->path = append_text(&texts, origin->path);
     watch->query = append_text(&texts, query);
-    if (sqlite3_prepare_v2(catalog->json_db, query, -1, &watch->statement, NULL) == SQLITE_NOMEM) {
+    if (sqlite3_prepare_v2(catalog->json_db, query, -1, &watch->statement, nullptr) ==
+        SQLITE_NOMEM) {
         sqlite3_free(watch);
-        return NULL;
+        return nullptr;
     }
     catalog->watches = watch;
     return watch;

@@ -251,7 +251,7 @@ static char *finish_copy(sqlite3_str *copy, const char *rest)
 /* Return the @text of @tokens with the collations, or NULL if memory runs out. */
 static char *copy_with_collations(const struct tokens *tokens, const char *text)
 {
-    sqlite3_str *copy = sqlite3_str_new(NULL);
+    sqlite3_str *copy = sqlite3_str_new(nullptr);
 
     for (int index = 1; index < tokens->count; index++) {
         if (tokens->all[index].needs_collation && tokens->all[index].end > text) {
@@ -296,13 +296,13 @@ static enum pyr_err count_byte_sorters(struct sql_catalog *catalog,
 {
     int first = is_one_of(tokens, 1, "EXPLAIN") && is_one_of(tokens, 2, "QUERY") ? 4 : 1;
     char *collated = copy_with_collations(tokens, tokens->all[first].start);
-    char *text = collated ? sqlite3_mprintf("EXPLAIN %s", collated) : NULL;
-    sqlite3_stmt *listing = NULL;
+    char *text = collated ? sqlite3_mprintf("EXPLAIN %s", collated) : nullptr;
+    sqlite3_stmt *listing = nullptr;
     int count = 0;
 
     catalog->is_listing = true;
     enum pyr_err err =
-        text ? sql_prepare(catalog, text, &listing, NULL, reterr) : sql_no_memory(reterr);
+        text ? sql_prepare(catalog, text, &listing, nullptr, reterr) : sql_no_memory(reterr);
     catalog->is_listing = false;
     while (err == PYR_OK && sqlite3_step(listing) == SQLITE_ROW) {
         const char *opcode = (const char *)sqlite3_column_text(listing, 1);
@@ -363,7 +363,7 @@ enum pyr_err sql_add_time_collations(struct sql_catalog *catalog,
         mark_comparison(&tokens, index);
     }
     enum pyr_err err = mark_sort_keys(catalog, &tokens, reterr);
-    char *copy = err == PYR_OK ? copy_with_collations(&tokens, text) : NULL;
+    char *copy = err == PYR_OK ? copy_with_collations(&tokens, text) : nullptr;
     sqlite3_free(tokens.all);
     TRY(err);
     if (!copy) {
@@ -375,7 +375,7 @@ enum pyr_err sql_add_time_collations(struct sql_catalog *catalog,
 
 char *sql_remove_time_collations(const char *text)
 {
-    sqlite3_str *copy = sqlite3_str_new(NULL);
+    sqlite3_str *copy = sqlite3_str_new(nullptr);
 
     for (const char *found; (found = strstr(text, added_collation));) {
         sqlite3_str_append(copy, text, (int)(found - text));

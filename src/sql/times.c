@@ -71,9 +71,9 @@ static int collate_bytes(void *,
 
 enum pyr_err sql_define_collations(sqlite3 *db, struct pyr_error *reterr)
 {
-    if (sqlite3_create_collation(db, SQL_TIME_COLLATION, SQLITE_UTF8, NULL, collate_times) !=
+    if (sqlite3_create_collation(db, SQL_TIME_COLLATION, SQLITE_UTF8, nullptr, collate_times) !=
             SQLITE_OK ||
-        sqlite3_create_collation(db, SQL_BYTES_COLLATION, SQLITE_UTF8, NULL, collate_bytes) !=
+        sqlite3_create_collation(db, SQL_BYTES_COLLATION, SQLITE_UTF8, nullptr, collate_bytes) !=
             SQLITE_OK) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot define Pyralog's collations: %s",
                        sqlite3_errmsg(db));
@@ -83,7 +83,7 @@ enum pyr_err sql_define_collations(sqlite3 *db, struct pyr_error *reterr)
 
 enum pyr_err sql_replace_binary_collation(struct sql_catalog *catalog, struct pyr_error *reterr)
 {
-    if (sqlite3_create_collation(catalog->db, "BINARY", SQLITE_UTF8, NULL, collate_times) !=
+    if (sqlite3_create_collation(catalog->db, "BINARY", SQLITE_UTF8, nullptr, collate_times) !=
         SQLITE_OK) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot replace the collation BINARY: %s",
                        sqlite3_errmsg(catalog->db));

@@ -127,7 +127,7 @@ static double topic_estimate(struct sql_vtab *vtab, const struct sql_plan *plan)
     read_bounds(vtab, plan, bounds);
     for (int64_t number = bounds[PARTITION].first; number <= bounds[PARTITION].last; number++) {
         struct interval offsets;
-        if (find_offsets(vtab, number, bounds, NULL, &offsets, NULL) != PYR_OK) {
+        if (find_offsets(vtab, number, bounds, nullptr, &offsets, nullptr) != PYR_OK) {
             break; /* The scan will report the error. */
         }
         rows += offsets.first <= offsets.last ? (double)(offsets.last - offsets.first + 1) : 0;
@@ -172,7 +172,7 @@ bool sql_topic_fix_starts(struct sql_vtab *vtab, sqlite3_index_info *info)
 
     (void)sql_plan_add_column(vtab, &plan, info, PARTITION);
     read_bounds(vtab, &plan, bounds);
-    return sql_fix_starts(vtab, bounds[PARTITION].first, bounds[PARTITION].last, NULL) == PYR_OK;
+    return sql_fix_starts(vtab, bounds[PARTITION].first, bounds[PARTITION].last, nullptr) == PYR_OK;
 }
 
 static void note_deletion(const struct sql_vtab *vtab)
@@ -305,7 +305,7 @@ static enum pyr_err handle_gap(struct sql_cursor *cursor, struct pyr_error *rete
     if (!cursor->is_discovering) {
         *sql_start_of(cursor->vtab, batch->partition) = batch->offset_next;
     }
-    TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, NULL, &offsets, reterr));
+    TRY(find_offsets(cursor->vtab, batch->partition, scan->bounds, nullptr, &offsets, reterr));
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     return PYR_OK;
@@ -346,7 +346,7 @@ static enum pyr_err find_time_end(struct sql_cursor *cursor, struct pyr_error *r
     for (; can_ask && end == INT64_MAX && rows > 0; rows -= SHORT_SCAN_ROWS) {
         TRY(sql_report_progress(catalog, 1, (uint64_t)rows, reterr));
         can_ask = client_find_offset(client, partition, CLIENT_POSITION_TIME_END,
-                                     scan->bounds[TIMESTAMP].last, &end, NULL) == PYR_OK;
+                                     scan->bounds[TIMESTAMP].last, &end, nullptr) == PYR_OK;
     }
     scan->offset_last = MIN(scan->offset_last, end - 1);
     scan->has_more &= scan->batch.offset_next <= scan->offset_last;
@@ -371,9 +371,9 @@ static void check_held_back(struct sql_cursor *cursor)
     /* Ordinary records that arrived during the scan would have moved the last stable offset. */
     cursor->scan->is_held_back =
         client_find_offset(client, partition, client_position_for(CLIENT_POSITION_END, true), 0,
-                           &end, NULL) == PYR_OK &&
+                           &end, nullptr) == PYR_OK &&
         end > scan->offset_last + 1 &&
-        client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, NULL) == PYR_OK &&
+        client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, nullptr) == PYR_OK &&
         end == scan->offset_last + 1;
     catalog->versions.is_complete &= !cursor->scan->is_held_back; /* The cache keeps no notice. */
     if (cursor->scan->is_held_back && !catalog->options) {
@@ -428,15 +428,15 @@ static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
     *ret_sum = 0;
     for (int64_t number = 0; number <= bounds[PARTITION].last && is_known; number++) {
         struct interval offsets;
-        is_known = find_offsets(vtab, number, bounds, NULL, &offsets, NULL) == PYR_OK;
+        is_known = find_offsets(vtab, number, bounds, nullptr, &offsets, nullptr) == PYR_OK;
         *ret_sum += (uint64_t)offsets.first + (uint64_t)(offsets.last + 1);
     }
     return is_known;
 }
 
 const struct sql_source sql_topic_source = {
-    .columns =
-        (const char *const[]){"partition", "offset", "timestamp", "key", "value", "headers", NULL},
+    .columns = (const char *const[]){"partition", "offset", "timestamp", "key", "value", "headers",
+                                     nullptr},
     .key_column = RECORD_KEY,
     .headers_column = RECORD_HEADERS,
     .primary_key = "\"partition\", \"offset\"",

@@ -68,7 +68,7 @@ enum pyr_err pyr_sql_limit_memory([[maybe_unused]] struct pyr_sql *sql,
 
 const struct pyr_sql_profile *pyr_sql_last_profile([[maybe_unused]] const struct pyr_sql *sql)
 {
-    return NULL;
+    return nullptr;
 }
 
 void pyr_sql_set_slow_threshold([[maybe_unused]] struct pyr_sql *sql, [[maybe_unused]] uint64_t ns)

@@ -118,8 +118,8 @@ void sql_catalog_replan(struct sql_catalog *catalog)
 
     /* SQLite has no call that invalidates statements, but changing any option does. */
     (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, -1, &was_set);
-    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, !was_set, NULL);
-    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, NULL);
+    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, !was_set, nullptr);
+    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, nullptr);
 }
 
 void sql_clear_notes(struct sql_catalog *catalog)
@@ -143,7 +143,7 @@ static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error
         TRY(sql_check_running_statements(vtab, reterr));
     }
     enum pyr_err err = sql_vtab_check(vtab, reterr);
-    if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
+    if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, nullptr) == PYR_OK) {
         sql_catalog_replan(vtab->catalog);
     }
     return err;
@@ -184,9 +184,9 @@ static int cursor_close(sqlite3_vtab_cursor *base)
 
     if (successor && successor != cursor) { /* A subquery moves on to its next outer row. */
         successor->joins = cursor->joins;
-        cursor->joins = NULL;
+        cursor->joins = nullptr;
     }
-    cursor->vtab->opened = NULL;
+    cursor->vtab->opened = nullptr;
     sql_join_free(cursor);
     cursor->vtab->source->end(cursor);
     cursor->vtab->cursor_count--;
@@ -201,7 +201,7 @@ static int cursor_close(sqlite3_vtab_cursor *base)
 enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct pyr_error *reterr)
 {
     struct sql_vtab *vtab = cursor->vtab;
-    uint64_t start_ns = vtab->catalog->is_timed ? kernel_now_mono_ns(NULL) : 0;
+    uint64_t start_ns = vtab->catalog->is_timed ? kernel_now_mono_ns(nullptr) : 0;
 
     cursor->is_end = cursor->is_json = false;
     if (is_first) {
@@ -220,7 +220,7 @@ enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct py
     if (cursor->scan) {
         cursor->scan->starts += is_first;
         cursor->scan->rows += !cursor->is_end;
-        cursor->scan->duration_ns += start_ns ? kernel_now_mono_ns(NULL) - start_ns : 0;
+        cursor->scan->duration_ns += start_ns ? kernel_now_mono_ns(nullptr) - start_ns : 0;
         sql_advisor_sample(cursor);
     }
     return PYR_OK;
@@ -253,11 +253,11 @@ static struct sql_scan *find_scan(struct sql_catalog *catalog, int plan_id, cons
         }
     }
     if (catalog->scan_count == SQL_SCANS_MAX || !description) {
-        return NULL;
+        return nullptr;
     }
     catalog->scans[catalog->scan_count] =
         (struct sql_scan){.plan_id = plan_id,
-                          .rows_estimated = strtoull(description + strlen("~"), NULL, 10)};
+                          .rows_estimated = strtoull(description + strlen("~"), nullptr, 10)};
     return &catalog->scans[catalog->scan_count++];
 }
 
@@ -288,7 +288,7 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
     struct pyr_error error;
     bool has_null = false;
 
-    cursor->vtab->opened = NULL;
+    cursor->vtab->opened = nullptr;
     *plan = (struct sql_plan){.column = plan_id >> ID_COLUMN & 15,
                               .is_backward = plan_id >> ID_BACKWARD & 1,
                               .is_keys_only = plan_id >> ID_KEYS_ONLY & 1};
@@ -339,7 +339,7 @@ static int cursor_is_end(sqlite3_vtab_cursor *base)
 
 static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
-    sqlite3_vtab_cursor *base = NULL;
+    sqlite3_vtab_cursor *base = nullptr;
     vtab->cursor_count++; /* The definition has just been checked. */
     int status = cursor_open(&vtab->base, &base);
     vtab->cursor_count--;
@@ -381,7 +381,7 @@ static const char *column_collation(const struct sql_vtab *vtab, int index)
 static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3 *db = vtab->catalog->db;
-    sqlite3_str *schema = sqlite3_str_new(NULL);
+    sqlite3_str *schema = sqlite3_str_new(nullptr);
 
     sqlite3_str_appendall(schema, "CREATE TABLE x(");
     for (int index = 0; index < vtab->column_count; index++) {
@@ -430,10 +430,10 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
                                     const char *const *words,
                                     struct pyr_error *reterr)
 {
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     bool is_table = false;
     TRY(sql_vtab_check(vtab, reterr));
-    enum pyr_err err = pyr_cluster_read(vtab->catalog->client, NULL, &cluster, reterr);
+    enum pyr_err err = pyr_cluster_read(vtab->catalog->client, nullptr, &cluster, reterr);
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const char *name = cluster->topics[index].name;
         if (strcmp(name, vtab->name) == 0) {
@@ -449,7 +449,7 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
     if (err != PYR_OK || !is_table) {
         return err;
     }
-    return pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
+    return pyr_kv_connect(vtab->catalog->client, vtab->name, nullptr, &vtab->kv, reterr);
 }
 
 static void attach_index(struct sql_vtab *vtab, const struct pyr_kv_index *index)
@@ -561,13 +561,13 @@ bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *inf
     const struct sql_catalog *catalog = vtab->catalog;
     const bool may_be_in = index >= IN_FLAGS_MAX || sqlite3_vtab_in(info, index, -1);
     const bool may_hold_text =
-        vtab->kv != NULL; /* Topics are read only by their integer columns. */
+        vtab->kv != nullptr; /* Topics are read only by their integer columns. */
 
     if (may_be_in && may_hold_text &&
         (index >= IN_FLAGS_MAX || (catalog->has_collation_bug && !catalog->lacks_collations))) {
         return false;
     }
-    sqlite3_value *literal = NULL;
+    sqlite3_value *literal = nullptr;
     if (catalog->may_have_row_value_in &&
         info->aConstraint[index].op == SQLITE_INDEX_CONSTRAINT_EQ &&
         sqlite3_vtab_rhs_value(info, index, &literal) != SQLITE_OK) {
@@ -643,7 +643,7 @@ static int plan_scan(struct sql_vtab *vtab, sqlite3_index_info *info)
                    plan.is_keys_only << ID_KEYS_ONLY | plan.is_backward << ID_BACKWARD;
 
     /* EXPLAIN QUERY PLAN prints this text. find_scan and explain_step parse its beginning. */
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    sqlite3_str *text = sqlite3_str_new(nullptr);
     int count = 0;
     sqlite3_str_appendf(text, "~%lld rows, %s", info->estimatedRows, plan.method);
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
@@ -731,11 +731,11 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
         .xEof = cursor_is_end,
         .xColumn = sql_cursor_column,
     };
-    struct registration *registration = name ? sqlite3_malloc64(sizeof *registration) : NULL;
+    struct registration *registration = name ? sqlite3_malloc64(sizeof *registration) : nullptr;
     if (!registration) {
         return sql_no_memory(reterr);
     }
-    struct sql_note *note = kv ? sql_catalog_note(catalog, name, "", true) : NULL;
+    struct sql_note *note = kv ? sql_catalog_note(catalog, name, "", true) : nullptr;
     if (note) {
         note->kv = kv;
     }
@@ -747,7 +747,7 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
 
 enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr)
 {
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
 
     for (const struct sql_note *note = catalog->notes; note; note = note->next) {
         if (note->kv) {
@@ -757,14 +757,14 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
     if (!catalog->client) {
         return PYR_OK;
     }
-    enum pyr_err err = pyr_cluster_read(catalog->client, NULL, &cluster, reterr);
+    enum pyr_err err = pyr_cluster_read(catalog->client, nullptr, &cluster, reterr);
 
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
-        err = sql_catalog_add(catalog, topic->name, NULL, reterr);
+        err = sql_catalog_add(catalog, topic->name, nullptr, reterr);
         if (err == PYR_OK && topic->options.table.is_enabled) {
             char *name = sqlite3_mprintf("%s:changes", topic->name);
-            err = sql_catalog_add(catalog, name, NULL, reterr);
+            err = sql_catalog_add(catalog, name, nullptr, reterr);
             sqlite3_free(name);
         }
     }
@@ -779,10 +779,10 @@ static bool has_collation_bug(sqlite3 *db)
     static const char setup[] =
         "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES ('A')";
     static const char query[] = "SELECT a FROM t WHERE a = 'b' OR a = 'a' COLLATE NOCASE";
-    sqlite3_stmt *statement = NULL;
+    sqlite3_stmt *statement = nullptr;
 
-    bool finds_row = sqlite3_exec(db, setup, NULL, NULL, NULL) == SQLITE_OK &&
-                     sqlite3_prepare_v2(db, query, -1, &statement, NULL) == SQLITE_OK &&
+    bool finds_row = sqlite3_exec(db, setup, nullptr, nullptr, nullptr) == SQLITE_OK &&
+                     sqlite3_prepare_v2(db, query, -1, &statement, nullptr) == SQLITE_OK &&
                      sqlite3_step(statement) == SQLITE_ROW;
     (void)sqlite3_finalize(statement);
     return !finds_row;
@@ -809,12 +809,14 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
     catalog->sample_rows = SAMPLE_ROWS;
     catalog->join_bytes_max = JOIN_BYTES_DEFAULT;
     /* By default, SQLite takes an unknown name in double quotes for a string. */
-    (void)sqlite3_db_config(db, SQLITE_DBCONFIG_DQS_DML, 0, NULL);
+    (void)sqlite3_db_config(db, SQLITE_DBCONFIG_DQS_DML, 0, nullptr);
     if (sqlite3_open_v2(":memory:", &catalog->json_db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
-                        NULL) != SQLITE_OK ||
-        sqlite3_prepare_v2(catalog->json_db, field, -1, &catalog->json_field, NULL) != SQLITE_OK ||
-        sqlite3_prepare_v2(catalog->json_db, valid, -1, &catalog->json_valid, NULL) != SQLITE_OK ||
-        sqlite3_prepare_v2(catalog->json_db, path, -1, &catalog->json_path, NULL) != SQLITE_OK) {
+                        nullptr) != SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, field, -1, &catalog->json_field, nullptr) !=
+            SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, valid, -1, &catalog->json_valid, nullptr) !=
+            SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, path, -1, &catalog->json_path, nullptr) != SQLITE_OK) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }

@@ -141,7 +141,7 @@ void history_write(const struct history *history,
         if (sample->time_ms <= since_ms) {
             continue;
         }
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_int(json, "time_ms", sample->time_ms);
         for (size_t index = 0; index < HISTORY_COLUMNS; index++) {
             double value = sample->values[index];

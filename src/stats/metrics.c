@@ -32,38 +32,38 @@ static const struct metric info_table[] = {
 
 #define ROW struct stats_node
 static const struct metric node_table[] = {
-    {NULL, "node", NODE(node), "Node id."},
-    {NULL, "cluster", NODE(cluster), "Cluster name."},
-    {NULL, "version", NODE(version), "Version of Pyralog."},
-    {NULL, "pid", NODE(process.pid), "Process id."},
-    {NULL, "time_ms", NODE(time_ms), "Wall-clock time."},
+    {nullptr, "node", NODE(node), "Node id."},
+    {nullptr, "cluster", NODE(cluster), "Cluster name."},
+    {nullptr, "version", NODE(version), "Version of Pyralog."},
+    {nullptr, "pid", NODE(process.pid), "Process id."},
+    {nullptr, "time_ms", NODE(time_ms), "Wall-clock time."},
     {"pyralog_uptime_seconds", "uptime_ms", BOTH(uptime_ns),
      "Time since the node started or the store was opened."},
     {"pyralog_healthy", "is_healthy", NODE(is_healthy), "1 if /health returns 200."},
     {"pyralog_ready", "is_ready", NODE(is_ready), "1 if the node is ready to serve clients."},
-    {NULL, "wal_dir", NODE(wal_dir),
+    {nullptr, "wal_dir", NODE(wal_dir),
      "The directory of the WAL's files; empty if they are in the data directory."},
-    {NULL, "unready", NODE(unready_reason), "Why the node is not ready."},
-    {NULL, "client_address", NODE(client_address), "Address for native clients."},
+    {nullptr, "unready", NODE(unready_reason), "Why the node is not ready."},
+    {nullptr, "client_address", NODE(client_address), "Address for native clients."},
     {"pyralog_clients", "clients", NODE(clients), "Open client connections."},
     {"pyralog_network_received_bytes_total", "bytes_received", NODE(bytes_received),
      "Bytes received from clients and other nodes."},
     {"pyralog_network_sent_bytes_total", "bytes_sent", NODE(bytes_sent),
      "Bytes sent to clients and other nodes."},
-    {"pyralog_quota_throttled_seconds_total", NULL, NODE(throttled_ns),
+    {"pyralog_quota_throttled_seconds_total", nullptr, NODE(throttled_ns),
      "Pauses that quotas have imposed, summed over all connections."},
-    {"pyralog_oauth_keys_missing", NULL, NODE(lacks_oauth_keys),
+    {"pyralog_oauth_keys_missing", nullptr, NODE(lacks_oauth_keys),
      "1 if auth.oauth.jwks_url is set, but the node has not loaded any keys."},
-    {"pyralog_remote_failures_total", NULL, NODE(store_failures),
+    {"pyralog_remote_failures_total", nullptr, NODE(store_failures),
      "Requests to the object store that failed."},
-    {"pyralog_tls_enabled", NULL, NODE(has_tls), "1 if a listener of the node uses TLS."},
-    {"pyralog_tls_certificate_expiry_seconds", NULL, NODE(tls_expiry_ns),
+    {"pyralog_tls_enabled", nullptr, NODE(has_tls), "1 if a listener of the node uses TLS."},
+    {"pyralog_tls_certificate_expiry_seconds", nullptr, NODE(tls_expiry_ns),
      "Time until the node's certificate, or one of its issuers, expires. 0 without TLS."},
     {"pyralog_cpu_seconds_total", "cpu_ms", BOTH(process.cpu_ns),
      "User and system CPU time of the process."},
-    {"pyralog_cpu_system_seconds_total", NULL, BOTH(process.cpu_system_ns),
+    {"pyralog_cpu_system_seconds_total", nullptr, BOTH(process.cpu_system_ns),
      "CPU time that the process has spent in the kernel."},
-    {"pyralog_profiling_hertz", NULL, NODE(profiling_hz),
+    {"pyralog_profiling_hertz", nullptr, NODE(profiling_hz),
      "Current sampling rate of continuous profiling, or 0 if it is off."},
     {"pyralog_resident_bytes", "memory_bytes", BOTH(process.resident_bytes),
      "Resident memory of the process."},
@@ -79,19 +79,19 @@ static const struct metric node_table[] = {
 
 #define ROW struct stats_counters
 const struct metric metric_cluster_table[] = {
-    {"pyralog_disk_time_left_seconds", NULL, NODE(disk_time_left_ns),
+    {"pyralog_disk_time_left_seconds", nullptr, NODE(disk_time_left_ns),
      "Time until the node refuses produces, forecast from the use of its disk in the last week. "
      "At most 30 days."},
-    {"pyralog_disk_trimmable_bytes", NULL, NODE(disk_trimmable_bytes),
+    {"pyralog_disk_trimmable_bytes", nullptr, NODE(disk_trimmable_bytes),
      "Disk space that limits.disk_policy allows the node to free by deleting old records."},
-    {"pyralog_disk_low", NULL, NODE(is_disk_low),
+    {"pyralog_disk_low", nullptr, NODE(is_disk_low),
      "1 if the node's disk is full, or is forecast to be within a week."},
-    {"pyralog_cluster_nodes", NULL, NODE(cluster.nodes), "Nodes in the cluster."},
+    {"pyralog_cluster_nodes", nullptr, NODE(cluster.nodes), "Nodes in the cluster."},
     {"pyralog_cluster_live_nodes", "live_nodes", NODE(cluster.live_nodes),
      "Nodes that this node has recently heard from, including itself."},
     {"pyralog_controller", "controller", NODE(cluster.controller),
      "Node id of the controller, or 0 if this node knows no live controller."},
-    {"pyralog_cluster_partitions", NULL, NODE(summary.cluster_partitions),
+    {"pyralog_cluster_partitions", nullptr, NODE(summary.cluster_partitions),
      "Partitions in the whole cluster."},
     {"pyralog_offline_partitions", "offline_partitions", NODE(summary.offline),
      "Partitions in the whole cluster for which this node knows no leader."},
@@ -104,32 +104,33 @@ const struct metric metric_cluster_table[] = {
 #define TABLE(member) .section = SECTION_NONE, NODE(requests[STATS_REQUEST_KV].member)
 
 const struct metric metric_shard_table[] = {
-    {"pyralog_writes_total", NULL, PRODUCE(done_count), "Produce requests that were acknowledged."},
-    {"pyralog_write_errors_total", NULL, PRODUCE(failed_count), "Produce requests that failed."},
-    {"pyralog_written_records_total", NULL, PRODUCE(records), "Records that were acknowledged."},
-    {"pyralog_written_bytes_total", NULL, PRODUCE(bytes),
+    {"pyralog_writes_total", nullptr, PRODUCE(done_count),
+     "Produce requests that were acknowledged."},
+    {"pyralog_write_errors_total", nullptr, PRODUCE(failed_count), "Produce requests that failed."},
+    {"pyralog_written_records_total", nullptr, PRODUCE(records), "Records that were acknowledged."},
+    {"pyralog_written_bytes_total", nullptr, PRODUCE(bytes),
      "Bytes of acknowledged batches, as the producers sent them."},
-    {"pyralog_write_duration_seconds", NULL, PRODUCE(latency_ns), "Produce request latency."},
-    {"pyralog_reads_total", NULL, FETCH(done_count), "Fetch requests served."},
-    {"pyralog_read_errors_total", NULL, FETCH(failed_count), "Fetch requests that failed."},
-    {"pyralog_read_bytes_total", NULL, FETCH(bytes), "Bytes returned by fetches."},
-    {"pyralog_read_duration_seconds", NULL, FETCH(latency_ns),
+    {"pyralog_write_duration_seconds", nullptr, PRODUCE(latency_ns), "Produce request latency."},
+    {"pyralog_reads_total", nullptr, FETCH(done_count), "Fetch requests served."},
+    {"pyralog_read_errors_total", nullptr, FETCH(failed_count), "Fetch requests that failed."},
+    {"pyralog_read_bytes_total", nullptr, FETCH(bytes), "Bytes returned by fetches."},
+    {"pyralog_read_duration_seconds", nullptr, FETCH(latency_ns),
      "Fetch request latency, excluding the wait for new records."},
-    {"pyralog_table_reads_total", NULL, TABLE(done_count),
+    {"pyralog_table_reads_total", nullptr, TABLE(done_count),
      "Requests that read a served table: gets, scan pages and statistics."},
-    {"pyralog_table_read_errors_total", NULL, TABLE(failed_count),
+    {"pyralog_table_read_errors_total", nullptr, TABLE(failed_count),
      "Reads of served tables that failed."},
-    {"pyralog_table_read_duration_seconds", NULL, TABLE(latency_ns),
+    {"pyralog_table_read_duration_seconds", nullptr, TABLE(latency_ns),
      "Latency of reads of served tables."},
     {"wal_append_duration_seconds", "append_us", BOTH(append_ns),
      "Time from an append until it is durable."},
     {"wal_fsync_duration_seconds", "flush_us", BOTH(flush_ns),
      "Duration of one WAL write and fsync.", .section = SECTION_WAL, .wire_key = "flush_ns"},
-    {"pyralog_compression_input_bytes_total", NULL, BOTH(compression.input_bytes),
+    {"pyralog_compression_input_bytes_total", nullptr, BOTH(compression.input_bytes),
      "Bytes that the node or store tried to compress. Excludes compression by producers."},
-    {"pyralog_compression_output_bytes_total", NULL, BOTH(compression.output_bytes),
+    {"pyralog_compression_output_bytes_total", nullptr, BOTH(compression.output_bytes),
      "Bytes stored after compression. The compression ratio is input bytes divided by this."},
-    {"pyralog_compression_seconds_total", NULL, BOTH(compression.duration_ns),
+    {"pyralog_compression_seconds_total", nullptr, BOTH(compression.duration_ns),
      "Time spent compressing batches."},
 #define WAL_METRIC(member, name, key, ...)     {name, key, BOTH(wal.member), __VA_ARGS__},
 #define STORAGE_METRIC(member, name, key, ...) {name, key, BOTH(storage.member), __VA_ARGS__},
@@ -143,11 +144,11 @@ const struct metric metric_shard_table[] = {
 
 #define ROW struct stats_requests
 const struct metric metric_request_table[] = {
-    {NULL, "done", NODE(done_count), "Requests that succeeded.", .wire_key = "done"},
-    {NULL, "failed", NODE(failed_count), "Requests that failed.", .wire_key = "failed"},
-    {NULL, "records", NODE(records), "Records written.", .wire_key = "records"},
-    {NULL, "bytes", NODE(bytes), "Bytes written or returned.", .wire_key = "bytes"},
-    {NULL, "latency_us", NODE(latency_ns), "Latency of the requests that succeeded.",
+    {nullptr, "done", NODE(done_count), "Requests that succeeded.", .wire_key = "done"},
+    {nullptr, "failed", NODE(failed_count), "Requests that failed.", .wire_key = "failed"},
+    {nullptr, "records", NODE(records), "Records written.", .wire_key = "records"},
+    {nullptr, "bytes", NODE(bytes), "Bytes written or returned.", .wire_key = "bytes"},
+    {nullptr, "latency_us", NODE(latency_ns), "Latency of the requests that succeeded.",
      .wire_key = "latency_ns"},
     {0},
 };
@@ -155,8 +156,8 @@ const struct metric metric_request_table[] = {
 
 #define ROW struct stats_peer
 static const struct metric peer_table[] = {
-    {NULL, "address", NODE(address), "Address of the peer."},
-    {NULL, "is_up", NODE(is_up), "The connection to the peer is open."},
+    {nullptr, "address", NODE(address), "Address of the peer."},
+    {nullptr, "is_up", NODE(is_up), "The connection to the peer is open."},
     {"pyralog_peer_up", "is_live", NODE(is_live), "1 if the peer responds to heartbeats."},
     {"pyralog_peer_round_trip_seconds", "round_trip_us", NODE(round_trip_ns),
      "Round-trip time of the last timed heartbeat to the peer."},
@@ -164,8 +165,8 @@ static const struct metric peer_table[] = {
     {"pyralog_peer_sent_bytes_total", "bytes_sent", NODE(bytes_sent), "Bytes sent to the peer."},
     {"pyralog_peer_queued_bytes", "bytes_queued", NODE(bytes_queued),
      "Bytes waiting to be sent to the peer."},
-    {NULL, "frames_sent", NODE(frames_sent), "Frames sent to the peer."},
-    {NULL, "frames_lost", NODE(frames_lost), "Frames dropped when a connection closed."},
+    {nullptr, "frames_sent", NODE(frames_sent), "Frames sent to the peer."},
+    {nullptr, "frames_lost", NODE(frames_lost), "Frames dropped when a connection closed."},
     {0},
 };
 #undef ROW
@@ -206,10 +207,10 @@ static const struct metric group_table[] = {
 };
 
 static const struct metric forwarder_table[] = {
-    {"pyralog_forwarder_running", NULL, NODE(members), "1 if the forwarder is running, or 0."},
-    {"pyralog_forwarder_stopped_partitions", NULL, NODE(forwarder.stopped_count),
+    {"pyralog_forwarder_running", nullptr, NODE(members), "1 if the forwarder is running, or 0."},
+    {"pyralog_forwarder_stopped_partitions", nullptr, NODE(forwarder.stopped_count),
      "Partitions of the topic whose next record the forwarder cannot deliver."},
-    {"pyralog_forwarder_loss_timestamp_seconds", NULL, NODE(forwarder.loss_ns),
+    {"pyralog_forwarder_loss_timestamp_seconds", nullptr, NODE(forwarder.loss_ns),
      "When the forwarder last found that records of any topic were deleted before it had sent "
      "them, or 0. Take the maximum over all topics."},
     {0},
@@ -250,18 +251,19 @@ const struct metric metric_header_table[] = {
 
 #define ROW struct stats_partition
 static const struct metric leader_table[] = {
-    {"isr_count", NULL, NODE(in_sync), "In-sync replicas of the partition, including the leader."},
-    {"pyralog_partition_replicas", NULL, NODE(replicas), "Voting replicas of the partition."},
+    {"isr_count", nullptr, NODE(in_sync),
+     "In-sync replicas of the partition, including the leader."},
+    {"pyralog_partition_replicas", nullptr, NODE(replicas), "Voting replicas of the partition."},
     {0},
 };
 #undef ROW
 
 #define ROW struct stats_follower
 const struct metric metric_follower_table[] = {
-    {NULL, "node", NODE(node), "Node id of the follower."},
-    {NULL, "is_live", NODE(is_live), "The follower's node responds to heartbeats."},
-    {NULL, "is_learner", NODE(is_learner), "The follower does not vote."},
-    {NULL, "end", NODE(end), "Log end offset that the follower has acknowledged."},
+    {nullptr, "node", NODE(node), "Node id of the follower."},
+    {nullptr, "is_live", NODE(is_live), "The follower's node responds to heartbeats."},
+    {nullptr, "is_learner", NODE(is_learner), "The follower does not vote."},
+    {nullptr, "end", NODE(end), "Log end offset that the follower has acknowledged."},
     {"pyralog_replication_lag_seconds", "lag_ms", NODE(lag_ns),
      "Time since the follower last had all committed records."},
     {"pyralog_replication_lag_records", "lag_records", NODE(lag),
@@ -276,11 +278,11 @@ static const struct metric budget_table[] = {
      "The node's memory budget, which limits.memory sets."},
     {"pyralog_memory_used_bytes", "memory_used_bytes", NODE(bytes),
      "Memory that counts toward the budget, including that of libraries and SQL workers."},
-    {"pyralog_memory_state_bytes", NULL, NODE(state_bytes),
+    {"pyralog_memory_state_bytes", nullptr, NODE(state_bytes),
      "Memory for state, which stays until it expires or is deleted, such as offsets and tables."},
-    {"pyralog_memory_state_free_bytes", NULL, NODE(state_bytes_free),
+    {"pyralog_memory_state_free_bytes", nullptr, NODE(state_bytes_free),
      "Memory that is left for more state."},
-    {"pyralog_memory_refusals_total", NULL, NODE(refusals),
+    {"pyralog_memory_refusals_total", nullptr, NODE(refusals),
      "Times that the node refused or delayed a client's work for lack of memory."},
     {0},
 };
@@ -298,55 +300,55 @@ struct usage_row {
 
 #define ROW struct usage_row
 static const struct metric io_table[] = {
-    {"pyralog_io_operations_total", NULL, BOTH(count), "File operations."},
-    {"pyralog_io_bytes_total", NULL, BOTH(ops.bytes), "Bytes moved by file operations."},
-    {"pyralog_io_errors_total", NULL, BOTH(ops.errors), "File operations that failed."},
-    {"pyralog_io_duration_seconds", NULL, BOTH(ops.latency), "Latency of file operations."},
+    {"pyralog_io_operations_total", nullptr, BOTH(count), "File operations."},
+    {"pyralog_io_bytes_total", nullptr, BOTH(ops.bytes), "Bytes moved by file operations."},
+    {"pyralog_io_errors_total", nullptr, BOTH(ops.errors), "File operations that failed."},
+    {"pyralog_io_duration_seconds", nullptr, BOTH(ops.latency), "Latency of file operations."},
     {0},
 };
 
 static const struct metric store_table[] = {
-    {"pyralog_remote_requests_total", NULL, NODE(count), "Requests to the object store."},
-    {"pyralog_remote_transferred_bytes_total", NULL, NODE(bytes),
+    {"pyralog_remote_requests_total", nullptr, NODE(count), "Requests to the object store."},
+    {"pyralog_remote_transferred_bytes_total", nullptr, NODE(bytes),
      "Bytes uploaded to or downloaded from the object store."},
     {0},
 };
 
 static const struct metric memory_table[] = {
-    {"pyralog_memory_bytes", NULL, BOTH(bytes), "Memory that the subsystem holds."},
-    {"pyralog_memory_peak_bytes", NULL, BOTH(memory.peak_bytes),
+    {"pyralog_memory_bytes", nullptr, BOTH(bytes), "Memory that the subsystem holds."},
+    {"pyralog_memory_peak_bytes", nullptr, BOTH(memory.peak_bytes),
      "Most memory that the subsystem has held."},
-    {"pyralog_memory_allocated_bytes_total", NULL, BOTH(memory.allocated_bytes),
+    {"pyralog_memory_allocated_bytes_total", nullptr, BOTH(memory.allocated_bytes),
      "Bytes that the subsystem has allocated, including those freed since."},
-    {"pyralog_memory_growth_bytes_per_second", NULL, BOTH(memory.growth_bytes_per_second),
+    {"pyralog_memory_growth_bytes_per_second", nullptr, BOTH(memory.growth_bytes_per_second),
      "Steady growth of the subsystem's memory over the last 20 minutes, or 0."},
     {0},
 };
 
 static const struct metric charge_table[] = {
-    {"pyralog_memory_charged_bytes", NULL, NODE(bytes),
+    {"pyralog_memory_charged_bytes", nullptr, NODE(bytes),
      "Memory that all accounts together hold for this use."},
     {0},
 };
 
 static const struct metric wait_table[] = {
-    {"pyralog_wait_acquisitions_total", NULL, BOTH(waits.acquisitions),
+    {"pyralog_wait_acquisitions_total", nullptr, BOTH(waits.acquisitions),
      "Acquisitions of the lock, or items that passed through the queue."},
-    {"pyralog_waits_total", NULL, BOTH(count),
+    {"pyralog_waits_total", nullptr, BOTH(count),
      "Contended acquisitions of the lock, or items whose time in the queue was measured."},
-    {"pyralog_wait_seconds_total", NULL, BOTH(waits.wait.total_ns),
+    {"pyralog_wait_seconds_total", nullptr, BOTH(waits.wait.total_ns),
      "Time spent waiting for the lock or in the queue."},
     {0},
 };
 
 static const struct metric cache_table[] = {
-    {"pyralog_cache_hits_total", NULL, BOTH(cache.lookups[USAGE_OUTCOME_HIT]), "Cache hits."},
-    {"pyralog_cache_evictions_total", NULL, BOTH(cache.evictions), "Cache evictions."},
+    {"pyralog_cache_hits_total", nullptr, BOTH(cache.lookups[USAGE_OUTCOME_HIT]), "Cache hits."},
+    {"pyralog_cache_evictions_total", nullptr, BOTH(cache.evictions), "Cache evictions."},
     {0},
 };
 
 static const struct metric miss_table[] = {
-    {"pyralog_cache_misses_total", NULL, BOTH(count), "Cache misses."},
+    {"pyralog_cache_misses_total", nullptr, BOTH(count), "Cache misses."},
     {0},
 };
 #undef ROW
@@ -570,26 +572,26 @@ static void each_miss(struct metric_walk *walk)
 }
 
 const struct metric_family metric_families[] = {
-    {"Version", {"node", "version", "cluster"}, NULL, each_info, info_table},
-    {"Process", {NULL}, "", each_node, node_table},
-    {"Cluster", {NULL}, "", each_cluster, metric_cluster_table},
+    {"Version", {"node", "version", "cluster"}, nullptr, each_info, info_table},
+    {"Process", {nullptr}, "", each_node, node_table},
+    {"Cluster", {nullptr}, "", each_cluster, metric_cluster_table},
     {"Requests", {"kind"}, "requests", each_request, metric_request_table},
     {"Shards", {"shard"}, "shards", each_shard, metric_shard_table},
-    {"File I/O", {"file", "op"}, NULL, each_io, io_table},
-    {"Object store", {"verb"}, NULL, each_verb, store_table},
-    {"Memory", {"subsystem"}, NULL, each_subsystem, memory_table},
-    {"Memory budget", {NULL}, "", each_budget, budget_table},
-    {"Memory by use", {"use"}, NULL, each_use, charge_table},
-    {"Locks and queues", {"site"}, NULL, each_site, wait_table},
-    {"Caches", {"cache"}, NULL, each_cache, cache_table},
-    {"Cache misses", {"cache", "reason"}, NULL, each_miss, miss_table},
+    {"File I/O", {"file", "op"}, nullptr, each_io, io_table},
+    {"Object store", {"verb"}, nullptr, each_verb, store_table},
+    {"Memory", {"subsystem"}, nullptr, each_subsystem, memory_table},
+    {"Memory budget", {nullptr}, "", each_budget, budget_table},
+    {"Memory by use", {"use"}, nullptr, each_use, charge_table},
+    {"Locks and queues", {"site"}, nullptr, each_site, wait_table},
+    {"Caches", {"cache"}, nullptr, each_cache, cache_table},
+    {"Cache misses", {"cache", "reason"}, nullptr, each_miss, miss_table},
     {"Peers", {"node"}, "peers", each_peer, peer_table},
     {"Topics", {"topic"}, "topics", each_topic, topic_table},
     {"Consumer groups", {"group", "topic"}, "groups", each_group, group_table},
-    {"Forwarders", {"group", "topic"}, NULL, each_group, forwarder_table},
+    {"Forwarders", {"group", "topic"}, nullptr, each_group, forwarder_table},
     {"Partitions", {"topic", "partition"}, "partitions", each_listed, metric_replica_table},
-    {"Leaders", {"topic", "partition"}, NULL, each_listed, leader_table},
-    {"Followers", {"topic", "partition", "node"}, NULL, each_listed, metric_follower_table},
+    {"Leaders", {"topic", "partition"}, nullptr, each_listed, leader_table},
+    {"Followers", {"topic", "partition", "node"}, nullptr, each_listed, metric_follower_table},
     {0},
 };
 
@@ -604,7 +606,7 @@ const char *metric_type(const struct metric *metric)
 const char *metric_wire_key(const struct metric *metric, enum metric_section section)
 {
     const char *key = metric->wire_key ? metric->wire_key : metric->name;
-    return metric->section == section ? key : NULL;
+    return metric->section == section ? key : nullptr;
 }
 
 uint64_t metric_wire_unit(const struct metric *metric)

@@ -105,9 +105,9 @@ static void put_totals(const struct writer *writer, uint64_t count, uint64_t sum
 {
     put_series(writer, "_bucket", "+Inf");
     (void)fprintf(writer->out, "%" PRIu64 "\n", count);
-    put_series(writer, "_count", NULL);
+    put_series(writer, "_count", nullptr);
     (void)fprintf(writer->out, "%" PRIu64 "\n", count);
-    put_series(writer, "_sum", NULL);
+    put_series(writer, "_sum", nullptr);
     put_value(writer->out, writer->metric->name, METRIC_U64, &sum_ns);
 }
 
@@ -156,7 +156,7 @@ static void put_sample(struct metric_walk *walk, const void *row, const struct b
     } else if (metric->storage == METRIC_TIMING) {
         put_timing(writer, value);
     } else {
-        put_series(writer, "", NULL);
+        put_series(writer, "", nullptr);
         put_value(writer->out, metric->name, metric->storage, value);
     }
     (void)fputc('\n', writer->out);
@@ -226,7 +226,7 @@ static void put_partition(struct writer *writer, const struct stats_partition *r
     }
     json_begin_array(&writer->json, "followers");
     for (uint32_t index = 0; index < row->follower_count; index++) {
-        json_begin_object(&writer->json, NULL);
+        json_begin_object(&writer->json, nullptr);
         put_members(writer, metric_follower_table, &row->followers[index]);
         json_end(&writer->json);
     }
@@ -247,7 +247,7 @@ static void put_row(struct metric_walk *walk, const void *row, const struct byte
         put_members(writer, family->metrics, row);
         return;
     }
-    json_begin_object(&writer->json, is_keyed(family) ? (const char *)labels[0].data : NULL);
+    json_begin_object(&writer->json, is_keyed(family) ? (const char *)labels[0].data : nullptr);
     for (size_t index = 0; family->labels[index]; index++) {
         json_put_raw(&writer->json, family->labels[index], "");
         if (strstr("shard node partition", family->labels[index])) { /* These are numbers. */
@@ -310,9 +310,9 @@ static void put_buckets(struct json *json, const char *name, const struct histog
             count += fine.count;
             has_more = histogram_next(times, &cursor, &fine);
         }
-        json_begin_array(json, NULL);
-        json_put_uint(json, NULL, last);
-        json_put_uint(json, NULL, count);
+        json_begin_array(json, nullptr);
+        json_put_uint(json, nullptr, last);
+        json_put_uint(json, nullptr, count);
         json_end(json);
     }
     json_end(json);

@@ -176,7 +176,7 @@ void stats_publish(struct stats_slot *slot, uint64_t now_ns)
 
 struct stats_rows *stats_draft_rows(struct stats_slot *slot, uint64_t now_ns)
 {
-    return now_ns >= slot->rows_exchange.due_ns ? &slot->rows[slot->rows_exchange.draft] : NULL;
+    return now_ns >= slot->rows_exchange.due_ns ? &slot->rows[slot->rows_exchange.draft] : nullptr;
 }
 
 /* Return the capacity for an array of @count rows. Rows are large, so it has little to spare. */
@@ -194,12 +194,12 @@ static void recycle_rows(struct io *io, struct stats_rows *rows, const struct st
     rows->group_bytes = 0;
     if (rows->partition_capacity > capacity_for(latest->partition_count)) {
         io_free(io, rows->partitions);
-        rows->partitions = NULL;
+        rows->partitions = nullptr;
         rows->partition_capacity = 0;
     }
     if (rows->group_capacity > capacity_for(latest->group_count)) {
         io_free(io, rows->groups);
-        rows->groups = NULL;
+        rows->groups = nullptr;
         rows->group_capacity = 0;
     }
 }
@@ -219,7 +219,7 @@ struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *ro
         size_t capacity = capacity_for(rows->partition_count);
         if (!IO_RESIZE(io, &rows->partitions, rows->partition_count, capacity)) {
             rows->summary.omitted++; /* BRD-2 */
-            return NULL;
+            return nullptr;
         }
         rows->partition_capacity = capacity;
     }

@@ -327,7 +327,7 @@ void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generati
 uint32_t tier_owner_generation(const char *key)
 {
     char claim[OBJECT_KEY_BYTES];
-    uint32_t generation = (uint32_t)strtoul(key + strlen("owner/"), NULL, 16);
+    uint32_t generation = (uint32_t)strtoul(key + strlen("owner/"), nullptr, 16);
     (void)snprintf(claim, sizeof claim, TIER_OWNER_KEY, generation);
     return strcmp(key, claim) == 0 ? generation : 0;
 }

@@ -86,7 +86,7 @@ bool tier_summary_parse(struct bytes tail, struct tier_txn_summary *ret_summary)
     for (size_t index = 0; index < FIELD_COUNT; index++) {
         char digits[FIELD_BYTES] = "";
         memcpy(digits, rest.data + (index * FIELD_BYTES), FIELD_BYTES - 1);
-        fields[index] = strtoull(digits, NULL, HEXADECIMAL);
+        fields[index] = strtoull(digits, nullptr, HEXADECIMAL);
     }
     *ret_summary = (struct tier_txn_summary){.end = (int64_t)(fields[0] & INT64_MAX),
                                              .stable = (int64_t)(fields[1] & INT64_MAX),

@@ -43,7 +43,7 @@ struct slow_log *slow_log_create(struct io *io, uint32_t node, uint64_t threshol
         log->io = io;
         log->node = node;
         log->threshold_ns = threshold_ns;
-        (void)pthread_mutex_init(&log->lock, NULL);
+        (void)pthread_mutex_init(&log->lock, nullptr);
     }
     return log;
 }
@@ -136,7 +136,7 @@ static void write_head(struct json *json,
 {
     enum trace_stage slowest = slowest_stage(stage_ns);
 
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "operation", operation);
     json_put_text(json, "partition", partition);
     json_put_text(json, "slowest_stage", trace_stage_name(slowest));
@@ -159,9 +159,9 @@ static void write_slow_request(struct json *json, struct io *io, const struct tr
 
     write_head(json, trace->operation, trace->partition, timer->stage_ns, slowest_follower(trace));
     (void)snprintf(id_text, sizeof id_text, "%016" PRIx64 "%016" PRIx64, id[0], id[1]);
-    json_put_text(json, "trace_id", (id[0] | id[1]) != 0 ? id_text : NULL);
+    json_put_text(json, "trace_id", (id[0] | id[1]) != 0 ? id_text : nullptr);
     json_put_text(json, "client", trace->client);
-    json_put_text(json, "label", trace->label[0] ? trace->label : NULL);
+    json_put_text(json, "label", trace->label[0] ? trace->label : nullptr);
     json_put_text(json, "error", trace->error);
     json_put_int(json, "time_ms", io_now_wall_ms(io) - age_ms);
     json_put_uint(json, "bytes", trace->bytes);
@@ -170,7 +170,7 @@ static void write_slow_request(struct json *json, struct io *io, const struct tr
     json_begin_array(json, "followers");
     for (uint32_t index = 0; index < trace->follower_count; index++) {
         const struct trace_replica *follower = &trace->followers[index];
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_uint(json, "node", follower->node);
         json_put_bool(json, "has_acked", follower->has_acked);
         json_put_uint(json, "duration_ns", follower->ack_us * (uint64_t)NS_PER_US);

@@ -79,7 +79,7 @@ enum { DEPTH_RESOURCES = 2, DEPTH_SPANS = 6 };
 /* Write the attribute @key, whose value is @text or, if that is NULL, @number. */
 static void write_attribute(struct json *json, const char *key, const char *text, uint64_t number)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "key", key);
     json_begin_object(json, "value");
     if (text) {
@@ -97,16 +97,16 @@ static void resource_begin(struct json *json, const char *cluster, uint32_t node
     char instance[16];
     (void)snprintf(instance, sizeof instance, "%" PRIu32, node);
     json_end_to(json, DEPTH_RESOURCES);
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_begin_object(json, "resource");
     json_begin_array(json, "attributes");
     write_attribute(json, "service.name", "pyralog", 0);
     write_attribute(json, "service.namespace", cluster, 0);
     write_attribute(json, "service.instance.id", instance, 0);
-    write_attribute(json, "pyralog.node", NULL, node);
+    write_attribute(json, "pyralog.node", nullptr, node);
     json_end_to(json, DEPTH_RESOURCES + 1);
     json_begin_array(json, "scopeSpans");
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_begin_object(json, "scope");
     json_put_text(json, "name", "pyralog");
     json_end(json);
@@ -125,7 +125,7 @@ static void span_begin(struct writer *writer, uint32_t node, struct span span)
         writer->node = node;
     }
     json_end_to(json, DEPTH_SPANS);
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_format(json, "traceId", "%016" PRIx64 "%016" PRIx64, trace_id[0], trace_id[1]);
     json_put_format(json, "spanId", "%016" PRIx64, span.id);
     json_put_text(json, "name", span.name);
@@ -157,7 +157,7 @@ static void write_request(struct writer *writer)
     json_begin_array(json, "attributes");
     write_attribute(json, "client.address", trace->client, 0);
     write_attribute(json, "pyralog.partition", trace->partition, 0);
-    write_attribute(json, "pyralog.bytes", NULL, trace->bytes);
+    write_attribute(json, "pyralog.bytes", nullptr, trace->bytes);
     for (enum trace_stage stage = 0; stage < TRACE_STAGE_COUNT; stage++) {
         if (timer->stage_ns[stage] > 0) {
             span_begin(writer, writer->source->node,
@@ -185,7 +185,7 @@ static void write_follower(struct writer *writer, const struct trace_replica *fo
                (struct span){"replicate", KIND_CLIENT, id, trace->context.span_id,
                              trace->appended_ns, follower->ack_us * (uint64_t)NS_PER_US});
     json_begin_array(&writer->json, "attributes");
-    write_attribute(&writer->json, "pyralog.follower", NULL, follower->node);
+    write_attribute(&writer->json, "pyralog.follower", nullptr, follower->node);
     for (enum trace_stage stage = TRACE_WAL_WRITE; stage <= TRACE_FSYNC; stage++) {
         uint64_t duration_ns = disk_us[stage - TRACE_WAL_WRITE] * (uint64_t)NS_PER_US;
         span_begin(writer, follower->node,

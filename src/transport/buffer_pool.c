@@ -60,7 +60,7 @@ static void pool_trim(struct pool *pool)
         struct pool_class *class = &pool->classes[i];
         io_mutex_lock(&class->lock);
         struct pool_buffer *buffer = class->first;
-        class->first = NULL;
+        class->first = nullptr;
         io_mutex_unlock(&class->lock);
         while (buffer) {
             struct pool_buffer *next = buffer->next;
@@ -150,12 +150,12 @@ static bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes)
 static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t bytes)
 {
     if (!pool_budget_reserve(pool->budget, bytes)) {
-        return NULL;
+        return nullptr;
     }
     struct pool_buffer *buffer = io_alloc_raw(pool->io, bytes, POOL_ALIGNMENT);
     if (!buffer) {
         (void)atomic_fetch_sub(&pool->budget->bytes, bytes);
-        return NULL;
+        return nullptr;
     }
 
     *buffer = (struct pool_buffer){.pool = pool, .bytes = bytes, .class = class};
@@ -193,17 +193,17 @@ static void share_release(struct pool *pool, enum pool_share_kind share, uint32_
 
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share)
 {
-    struct pool_buffer *buffer = NULL;
+    struct pool_buffer *buffer = nullptr;
     ASSERT(count > 0);
 
     if (count > UINT32_MAX / 2) {
-        return NULL;
+        return nullptr;
     }
     const struct pool_fit fit = pool_fit_of(count);
     uint32_t class = fit.class;
     uint32_t bytes = (uint32_t)sizeof *buffer + fit.capacity;
     if (share_acquire(pool, &share, bytes)) {
-        buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
+        buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : nullptr;
         buffer = buffer ? buffer : buffer_alloc(pool, class, bytes);
         if (!buffer) {
             share_release(pool, share, bytes);
@@ -211,13 +211,13 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     }
     if (!buffer) {
         (void)atomic_fetch_add(&pool->budget->refused, 1);
-        return NULL;
+        return nullptr;
     }
 
     ASSERT(buffer->bytes == bytes);
-    buffer->origin = NULL;
+    buffer->origin = nullptr;
     buffer->share = (uint8_t)share;
-    buffer->next = NULL;
+    buffer->next = nullptr;
     buffer->shared.count = (uint32_t)count;
     atomic_store_explicit(&buffer->ref_count, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&pool->in_use_count, 1, memory_order_relaxed);
@@ -231,7 +231,7 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
     uint32_t before = atomic_fetch_sub_explicit(&own->ref_count, 1, memory_order_acq_rel);
     ASSERT(before > 0); /* POOL-2 */
     if (before > 1) {
-        return NULL;
+        return nullptr;
     }
 
     struct connection *origin = own->origin;

@@ -523,7 +523,7 @@ static void connection_read(struct connection *connection)
 static void connection_receive(struct connection *connection)
 {
     const struct transport_limits *limits = &connection->transport->limits;
-    struct transport_buffer *frame = NULL;
+    struct transport_buffer *frame = nullptr;
     uint64_t bytes = 0;
     uint32_t bytes_max = 0;
     enum frame_reader_result outcome = FRAME_READER_EMPTY;
@@ -671,7 +671,7 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     }
     const char *reason = connection->state != CONNECTION_CLOSED
                              ? connection_check_timeouts(connection, now_ns)
-                             : NULL;
+                             : nullptr;
     if (reason) {
         connection_shut(connection, reason);
     } else if (connection->state == CONNECTION_CLOSED && !connection_can_finish(connection)) {

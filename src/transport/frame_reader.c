@@ -13,12 +13,12 @@
 void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool)
 {
     frame_reader->pool = pool;
-    frame_reader->frame = NULL;
+    frame_reader->frame = nullptr;
     frame_reader->frame_filled = 0;
     frame_reader->first = 0;
     frame_reader->end = 0;
     frame_reader->quiet_reads = 0;
-    frame_reader->large = NULL;
+    frame_reader->large = nullptr;
 }
 
 void frame_reader_deinit(struct frame_reader *frame_reader)
@@ -50,7 +50,7 @@ static void read_buffer_adapt(struct frame_reader *reader)
         reader->quiet_reads = 0;
     } else if (reader->large && reader->quiet_reads >= QUIET_READS_MAX) {
         transport_buffer_release(reader->large);
-        reader->large = NULL;
+        reader->large = nullptr;
     }
     memcpy(read_buffer_of(reader).data, rest, count);
     reader->first = 0;
@@ -145,7 +145,7 @@ enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
         return FRAME_READER_EMPTY;
     }
     *ret_frame = frame_reader->frame;
-    frame_reader->frame = NULL;
+    frame_reader->frame = nullptr;
     frame_reader->frame_filled = 0;
     return FRAME_READER_FRAME;
 }

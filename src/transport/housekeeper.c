@@ -70,7 +70,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     if (now_ns - connection->ending_ns > idle_ns / TRANSPORT_DRAINS_PER_IDLE) {
         return "";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- The thread -- */
@@ -131,5 +131,5 @@ void *transport_housekeeper_run(void *arg)
         transport->has_work = false;
         io_mutex_unlock(&transport->lock);
     }
-    return NULL;
+    return nullptr;
 }

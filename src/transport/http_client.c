@@ -63,13 +63,13 @@ static bool resolve(void *library, const char *name, void *ret_function)
 {
     void *function = dlsym(library, name);
     memcpy(ret_function, &function, sizeof function);
-    return function != NULL;
+    return function != nullptr;
 }
 
 static bool find_functions(void)
 {
     void *library = dlopen(LIBCURL, RTLD_NOW);
-    bool is_complete = library != NULL;
+    bool is_complete = library != nullptr;
 
 #define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
     FUNCTIONS(RESOLVE)
@@ -79,9 +79,10 @@ static bool find_functions(void)
 
 static void load_libcurl(void)
 {
-    curl.is_loaded = find_functions() &&
-                     curl.global_sslset(CURLSSLBACKEND_OPENSSL, NULL, NULL) == CURLSSLSET_OK &&
-                     curl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
+    curl.is_loaded =
+        find_functions() &&
+        curl.global_sslset(CURLSSLBACKEND_OPENSSL, nullptr, nullptr) == CURLSSLSET_OK &&
+        curl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
 }
 
 static CURLcode on_tls(CURL *, void *ssl_context, void *ctx)
@@ -100,7 +101,7 @@ static size_t on_header(const char *line, size_t unit, size_t count, void *ctx)
     struct http_call *call = transfer->call;
     long status = 0;
     curl_off_t retry_after_s = 0;
-    const char *type = NULL;
+    const char *type = nullptr;
     (void)curl.easy_getinfo(transfer->easy, CURLINFO_RESPONSE_CODE, &status);
     if (status < STATUS_FINAL_MIN || (line[0] != '\r' && line[0] != '\n')) {
         return unit * count;
@@ -143,11 +144,12 @@ static bool set_options(struct transfer *transfer, struct curl_slist *headers)
           SET(POSTFIELDS, call->body.data ? (const char *)call->body.data : ""))) {
         return false;
     }
-    if (call->tls && !(SET(CAINFO, NULL) && SET(CAPATH, NULL) && SET(SSL_CTX_FUNCTION, on_tls) &&
-                       SET(SSL_CTX_DATA, transfer))) {
+    if (call->tls && !(SET(CAINFO, nullptr) && SET(CAPATH, nullptr) &&
+                       SET(SSL_CTX_FUNCTION, on_tls) && SET(SSL_CTX_DATA, transfer))) {
         return false;
     }
-    if (call->ca_file && call->ca_file[0] && !(SET(CAINFO, call->ca_file) && SET(CAPATH, NULL))) {
+    if (call->ca_file && call->ca_file[0] &&
+        !(SET(CAINFO, call->ca_file) && SET(CAPATH, nullptr))) {
         return false;
     }
     if (call->buffer.count > RECEIVE_BYTES) {
@@ -174,7 +176,7 @@ static CURLcode perform(struct transfer *transfer)
     /* libcurl omits a header that has no value. */
     struct curl_slist headers[3 + HTTP_CALL_HEADERS_MAX] = {{type, &headers[1]},
                                                             {login, &headers[2]},
-                                                            {bytes_unconst("Expect:"), NULL}};
+                                                            {bytes_unconst("Expect:"), nullptr}};
     for (size_t index = 0; index < HTTP_CALL_HEADERS_MAX && call->headers[index]; index++) {
         headers[2 + index].next = &headers[3 + index];
         headers[3 + index].data = bytes_unconst(call->headers[index]);
@@ -189,7 +191,7 @@ static CURLcode perform(struct transfer *transfer)
     }
     while (!call->is_canceled || !call->is_canceled(call->ctx)) {
         int count = 0;
-        if (curl.multi_poll(transfer->multi, NULL, 0, POLL_MS, NULL) != CURLM_OK ||
+        if (curl.multi_poll(transfer->multi, nullptr, 0, POLL_MS, nullptr) != CURLM_OK ||
             curl.multi_perform(transfer->multi, &count) != CURLM_OK) {
             return CURLE_OUT_OF_MEMORY;
         }

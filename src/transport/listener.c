@@ -73,7 +73,7 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
 {
     struct listener *listener = ctx;
     struct transport *transport = listener->transport;
-    ASSERT((error == 0) == (socket.ops != NULL));
+    ASSERT((error == 0) == (socket.ops != nullptr));
 
     if (error != 0) {
         atomic_store(&listener->is_stuck, true);

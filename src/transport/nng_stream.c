@@ -45,8 +45,8 @@
  * the next call into nng tries again and reports the error. */
 static void initialize_nng(void)
 {
-    nng_aio *aio = NULL;
-    if (nng_aio_alloc(&aio, NULL, NULL) == 0) {
+    nng_aio *aio = nullptr;
+    if (nng_aio_alloc(&aio, nullptr, nullptr) == 0) {
         nng_aio_free(aio);
     }
 }
@@ -136,15 +136,15 @@ static void deinit(struct stream *stream)
 {
     nng_aio_free(stream->read);
     nng_aio_free(stream->write);
-    stream->read = NULL;
-    stream->write = NULL;
+    stream->read = nullptr;
+    stream->write = nullptr;
 }
 
 static enum pyr_err open_socket(struct stream *stream)
 {
     /* The operations of an earlier connection are used again. */
-    if (!stream->read && (nng_aio_alloc(&stream->read, NULL, NULL) != 0 ||
-                          nng_aio_alloc(&stream->write, NULL, NULL) != 0)) {
+    if (!stream->read && (nng_aio_alloc(&stream->read, nullptr, nullptr) != 0 ||
+                          nng_aio_alloc(&stream->write, nullptr, nullptr) != 0)) {
         deinit(stream);
         return PYR_ERR_NO_MEMORY;
     }
@@ -230,7 +230,8 @@ static void free_socket(const struct stream_socket *socket)
      * must hold no input. MSG_TRUNC discards it, but the C library's recv() wants a buffer. */
     if (fd >= 0) {
         (void)shutdown(fd, SHUT_RDWR);
-        (void)syscall(SYS_recvfrom, fd, NULL, INT_MAX, MSG_TRUNC | MSG_DONTWAIT, NULL, NULL);
+        (void)syscall(SYS_recvfrom, fd, nullptr, INT_MAX, MSG_TRUNC | MSG_DONTWAIT, nullptr,
+                      nullptr);
     }
     nng_stream_close(socket->nng);
     nng_stream_free(socket->nng);
@@ -263,9 +264,9 @@ static bool error_is_refusal(int error)
 static bool family_is_configured(int family)
 {
     const struct addrinfo hints = {.ai_family = family, .ai_flags = AI_ADDRCONFIG};
-    struct addrinfo *found = NULL;
+    struct addrinfo *found = nullptr;
 
-    if (getaddrinfo(NULL, "0", &hints, &found) != 0) {
+    if (getaddrinfo(nullptr, "0", &hints, &found) != 0) {
         return false;
     }
     freeaddrinfo(found);
@@ -307,7 +308,7 @@ static const char *url_for_nng(const char *url, char buffer[URL_BYTES])
 static struct stream_socket socket_of(nng_aio *aio)
 {
     if (nng_aio_result(aio) != 0) {
-        return (struct stream_socket){.ops = NULL};
+        return (struct stream_socket){.ops = nullptr};
     }
     struct nng_stream *nng = nng_aio_get_output(aio, 0);
     ASSERT(nng);
@@ -329,8 +330,8 @@ static void listener_close(struct stream_listener *listener)
     nng_aio_stop(listener->accept);
     nng_aio_free(listener->accept);
     nng_stream_listener_free(listener->nng);
-    listener->accept = NULL;
-    listener->nng = NULL;
+    listener->accept = nullptr;
+    listener->nng = nullptr;
 }
 
 static enum pyr_err listen_at(struct stream_listener *listener,
@@ -398,11 +399,11 @@ static void dialer_dialed(void *arg)
         send_nothing(dialer); /* This returns the socket's own error, such as a refusal. */
         return;
     }
-    struct stream_socket socket = {.ops = NULL};
+    struct stream_socket socket = {.ops = nullptr};
     if (error == 0) {
         socket =
             (struct stream_socket){.ops = &nng_stream_ops, .nng = dialer->connecting, .fd = -1};
-        dialer->connecting = NULL;
+        dialer->connecting = nullptr;
     }
     dialer->on_dialed(dialer->ctx, error, socket);
 }
@@ -424,9 +425,9 @@ static void dialer_close(struct stream_dialer *dialer)
         free_socket(&(struct stream_socket){.nng = dialer->connecting});
     }
     nng_stream_dialer_free(dialer->nng);
-    dialer->dial = NULL;
-    dialer->nng = NULL;
-    dialer->connecting = NULL;
+    dialer->dial = nullptr;
+    dialer->nng = nullptr;
+    dialer->connecting = nullptr;
     dialer->has_hung_up = false;
 }
 

@@ -8,4 +8,4 @@
 #include "transport/stream.h"
 
 /* Never called: the public client always selects the socket backend. */
-const struct stream_ops nng_stream_ops = {.open = NULL};
+const struct stream_ops nng_stream_ops = {.open = nullptr};

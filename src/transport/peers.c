@@ -40,7 +40,7 @@ static struct link *link_of(struct transport *transport, struct node_id node)
 /* Return the link after @link, or the first one if @link is NULL. Return NULL at the end. */
 static struct link *link_next(struct transport *transport, const struct link *link)
 {
-    struct link *next = link ? link->sibling : NULL;
+    struct link *next = link ? link->sibling : nullptr;
     for (int32_t i = link ? link->route.node.value + 1 : 0; !next && i < EPOCH_NODES; i++) {
         next = transport->links[i];
     }
@@ -54,7 +54,7 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
 {
     struct dial *dial = ctx;
     struct transport *transport = dial->transport;
-    ASSERT((error == 0) == (socket.ops != NULL));
+    ASSERT((error == 0) == (socket.ops != nullptr));
     ASSERT(!dial->is_done);
 
     io_mutex_lock(&transport->lock);
@@ -98,7 +98,7 @@ static struct stream_socket dial_end(struct dial *dial)
     dial->backend->dialer_close(&dial->dialer);
     struct stream_socket socket = dial->socket;
     ASSERT(!socket.ops || dial->is_done);
-    dial->socket.ops = NULL;
+    dial->socket.ops = nullptr;
     return socket;
 }
 
@@ -288,7 +288,8 @@ uint64_t links_step(struct transport *transport, uint64_t now_ns)
 {
     uint64_t due_ns = now_ns + LINK_POLL_NS;
 
-    for (struct link *link = link_next(transport, NULL); link; link = link_next(transport, link)) {
+    for (struct link *link = link_next(transport, nullptr); link;
+         link = link_next(transport, link)) {
         link_step(transport, link, now_ns);
         bool is_due =
             link->state == LINK_DIALING || (link->state == LINK_WAITING && link_is_wanted(link));
@@ -313,7 +314,8 @@ void links_stop(struct transport *transport)
 {
     ASSERT(transport->is_stopping);
 
-    for (struct link *link = link_next(transport, NULL); link; link = link_next(transport, link)) {
+    for (struct link *link = link_next(transport, nullptr); link;
+         link = link_next(transport, link)) {
         if (link->state != LINK_DIALING) {
             continue;
         }
@@ -326,7 +328,7 @@ void links_stop(struct transport *transport)
 
 void links_free(struct transport *transport)
 {
-    struct link *link = link_next(transport, NULL);
+    struct link *link = link_next(transport, nullptr);
     while (link) {
         struct link *next = link_next(transport, link);
         ASSERT(link->connection == 0);
@@ -384,7 +386,7 @@ enum pyr_err transport_peer_add(struct transport *transport,
         return err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
                        link->target.text);
     }
-    if (!link_add(transport, (struct transport_route){.node = node}, NULL, &parsed, handshake)) {
+    if (!link_add(transport, (struct transport_route){.node = node}, nullptr, &parsed, handshake)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
     }
     return PYR_OK;
@@ -436,7 +438,7 @@ bool transport_route_add(struct transport *transport,
     ASSERT(route.lane != TRANSPORT_LANE_CONTROL && route.lane < transport->lane_count);
 
     struct link *control = link_of(transport, route.node);
-    return control && link_add(transport, route, control, NULL, handshake);
+    return control && link_add(transport, route, control, nullptr, handshake);
 }
 
 /* Return the link that carries the frames of @route now, or NULL if @route was not added. */
@@ -487,7 +489,7 @@ enum pyr_err transport_send(struct transport *transport,
                             enum transport_priority priority,
                             struct transport_buffer *frame)
 {
-    return link_send(transport, (struct transport_route){.node = node}, priority, frame, NULL);
+    return link_send(transport, (struct transport_route){.node = node}, priority, frame, nullptr);
 }
 
 enum pyr_err transport_send_deferred(struct transport *transport,

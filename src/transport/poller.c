@@ -155,7 +155,7 @@ static int watch_register(struct watch *watch, const struct poller *poller)
 
 static void watch_unregister(const struct watch *watch, const struct poller *poller)
 {
-    int result = epoll_ctl(poller->epoll, EPOLL_CTL_DEL, watch->fd, NULL);
+    int result = epoll_ctl(poller->epoll, EPOLL_CTL_DEL, watch->fd, nullptr);
     ASSERT(result == 0);
 }
 
@@ -217,7 +217,7 @@ static uint32_t edges_of(uint32_t events)
 /* Run the callbacks of the watched sockets that were queued for the polling thread. */
 static void poller_serve_kicks(struct poller *poller)
 {
-    struct watch *watch = atomic_exchange(&poller->kicked, NULL);
+    struct watch *watch = atomic_exchange(&poller->kicked, nullptr);
 
     while (watch) {
         struct watch *next = watch->kicked_next;
@@ -274,7 +274,7 @@ static void *poller_run(void *arg)
         }
         poller_serve(poller, events, poller_wait(poller, events));
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Polling on another thread -- */
@@ -290,7 +290,7 @@ int poller_borrow(struct poller *poller)
 
 struct epoll_batch *poller_batch(struct poller *poller)
 {
-    return atomic_load(&poller->is_parked) ? &poller->batch : NULL;
+    return atomic_load(&poller->is_parked) ? &poller->batch : nullptr;
 }
 
 bool poller_poll_once(struct poller *poller)
@@ -348,7 +348,7 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
 
     poller->io = io;
     io_mutex_init(&poller->lock, io, USAGE_SITE_POLLER);
-    (void)pthread_cond_init(&poller->returned, NULL);
+    (void)pthread_cond_init(&poller->returned, nullptr);
     poller->epoll = epoll_create1(EPOLL_CLOEXEC);
     poller->wake.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     bool is_made = poller->epoll >= 0 && poller->wake.fd >= 0 &&
@@ -372,6 +372,6 @@ void poller_stop(struct poller *poller)
     atomic_store(&poller->is_stopping, true);
     poller_return(poller);
     poller_wake(poller);
-    int error = pthread_join(poller->thread, NULL);
+    int error = pthread_join(poller->thread, nullptr);
     ASSERT(error == 0);
 }

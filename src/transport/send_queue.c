@@ -53,7 +53,7 @@ void send_queue_deinit(struct send_queue *send_queue, struct io *io)
 
     for (uint32_t i = 0; i < SEND_QUEUE_PRIORITIES; i++) {
         io_free(io, send_queue->queues[i].frames);
-        send_queue->queues[i] = (struct send_ring){.frames = NULL};
+        send_queue->queues[i] = (struct send_ring){.frames = nullptr};
     }
 }
 
@@ -92,7 +92,7 @@ static struct send_ring *send_queue_next(struct send_queue *send_queue)
             return &send_queue->queues[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct transport_buffer *send_queue_pop(struct send_queue *send_queue,
@@ -176,7 +176,7 @@ bool batch_build_spans(struct batch *batch, struct pool *pool)
     while (batch->frame_next < batch->frame_count && batch->span_count < BATCH_SPANS_MAX) {
         uint32_t small_count = batch_small_count(batch);
         struct transport_buffer *hold =
-            small_count > 1 ? pool_acquire(pool, TRANSPORT_GATHER_BYTES, POOL_SENT) : NULL;
+            small_count > 1 ? pool_acquire(pool, TRANSPORT_GATHER_BYTES, POOL_SENT) : nullptr;
         struct bytes span;
         if (hold) {
             span = batch_gather(batch, small_count, hold);

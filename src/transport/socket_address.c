@@ -26,7 +26,7 @@ static bool url_is(const char *url, const char *scheme)
 
 const char *socket_path(const char *url)
 {
-    return url_is(url, IPC_PREFIX) ? url + strlen(IPC_PREFIX) : NULL;
+    return url_is(url, IPC_PREFIX) ? url + strlen(IPC_PREFIX) : nullptr;
 }
 
 /* Build the Unix socket address for @name. */
@@ -51,7 +51,7 @@ int socket_resolve_tcp(const char *text, int family, struct socket_addresses *re
 {
     char host[TRANSPORT_ADDRESS_BYTES_MAX];
     const struct addrinfo hints = {.ai_family = family, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *found = NULL;
+    struct addrinfo *found = nullptr;
     const char *colon = strrchr(text, ':');
     ASSERT(colon);
 

@@ -46,7 +46,7 @@ static void attempt_release(struct socket_attempt *attempt)
 static bool attempt_is_wanted(struct socket_attempt *attempt)
 {
     (void)pthread_mutex_lock(&attempt->lock);
-    bool is_wanted = attempt->dialer != NULL;
+    bool is_wanted = attempt->dialer != nullptr;
     (void)pthread_mutex_unlock(&attempt->lock);
     return is_wanted;
 }
@@ -55,14 +55,14 @@ static bool attempt_is_wanted(struct socket_attempt *attempt)
 static bool attempt_notify(struct socket_attempt *attempt, int error, int fd)
 {
     struct stream_dialer *dialer = attempt->dialer;
-    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : NULL, .fd = fd};
+    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : nullptr, .fd = fd};
     ASSERT((error == 0) == (fd >= 0));
 
-    attempt->dialer = NULL;
+    attempt->dialer = nullptr;
     if (dialer) {
         dialer->on_dialed(dialer->ctx, error, socket);
     }
-    return dialer != NULL;
+    return dialer != nullptr;
 }
 
 /* -- The thread -- */
@@ -112,7 +112,7 @@ static int socket_connect(struct socket_attempt *attempt,
         if (error != EAGAIN || !attempt_is_wanted(attempt)) {
             return error;
         }
-        (void)poll(NULL, 0, 1); /* Unix socket backlog is full; retry in 1 ms. */
+        (void)poll(nullptr, 0, 1); /* Unix socket backlog is full; retry in 1 ms. */
         error = 0;
     }
     return error == 0 && socket_is_self_connected(fd) ? ECONNREFUSED : error;
@@ -155,7 +155,7 @@ static void *attempt_run(void *arg)
         (void)close(fd);
     }
     attempt_release(attempt);
-    return NULL;
+    return nullptr;
 }
 
 /* -- Backend operations -- */
@@ -170,7 +170,7 @@ enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url)
         return PYR_ERR_NO_MEMORY;
     }
     (void)snprintf(attempt->url, sizeof attempt->url, "%s", url);
-    (void)pthread_mutex_init(&attempt->lock, NULL);
+    (void)pthread_mutex_init(&attempt->lock, nullptr);
     attempt->dialer = dialer;
     attempt->ref_count = 2;
     dialer->attempt = attempt;
@@ -202,8 +202,8 @@ void socket_dial_close(struct stream_dialer *dialer)
     if (attempt) {
         (void)pthread_mutex_lock(&attempt->lock);
         ASSERT(!attempt->dialer || attempt->dialer == dialer);
-        attempt->dialer = NULL;
-        dialer->attempt = NULL;
+        attempt->dialer = nullptr;
+        dialer->attempt = nullptr;
         attempt_release(attempt);
     }
 }

@@ -424,7 +424,7 @@ void socket_memory_close(struct socket_memory *memory)
     for (enum socket_charge charge = 0; charge < SOCKET_CHARGE_COUNT; charge++) {
         set_charge(memory, charge, 0);
     }
-    memory->io = NULL;
+    memory->io = nullptr;
 }
 
 void socket_memory_set_account(struct socket_memory *memory, uint64_t account)

@@ -77,7 +77,7 @@ static void listener_ready(struct watch *watch, enum watch_direction direction)
     ASSERT(direction == WATCH_IN);
 
     uint32_t previous_state = watch_try(watch, WATCH_IN);
-    int fd = accept4(watch->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(watch->fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     int error = fd >= 0 ? 0 : errno;
     if (error != EAGAIN) {
         watch_tried(watch, WATCH_IN, previous_state, true);
@@ -86,7 +86,7 @@ static void listener_ready(struct watch *watch, enum watch_direction direction)
         watch_want(watch, WATCH_IN);
         return;
     }
-    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : NULL, .fd = fd};
+    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : nullptr, .fd = fd};
     listener->on_accept(listener->ctx, error, socket);
 }
 

@@ -118,7 +118,7 @@ enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_sock
         err = PYR_ERR_NO_MEMORY;
     }
     if (err != PYR_OK) {
-        stream->stream_socket.ops = NULL;
+        stream->stream_socket.ops = nullptr;
     }
     return err;
 }
@@ -178,7 +178,7 @@ void stream_end(struct stream *stream)
     watch_close(&stream->watch);
     socket_memory_close(&stream->memory);
     stream_socket_free(stream->stream_socket);
-    stream->stream_socket.ops = NULL;
+    stream->stream_socket.ops = nullptr;
 }
 
 const char *stream_error_text(const struct stream *stream, int error)

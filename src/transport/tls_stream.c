@@ -117,7 +117,7 @@ void tls_stream_continue(struct stream *stream)
     struct tls_stream *tls = stream->tls; /* The pending read keeps it alive. */
     (void)pthread_mutex_lock(&tls->lock);
     int error = tls->is_closed ? STREAM_CLOSED
-                               : tls_read(tls->session, &(struct iovec){NULL, 0}, 1, &count);
+                               : tls_read(tls->session, &(struct iovec){nullptr, 0}, 1, &count);
     tls->is_accepting = error == 0 && !tls_is_established(tls->session);
     if (tls->is_accepting) {
         read_start(tls);
@@ -157,7 +157,7 @@ bool tls_stream_open(struct stream *stream,
     options.receive = receive_ciphertext;
     options.send = send_ciphertext;
     options.ctx = tls;
-    struct tls_session *session = tls ? tls_open(context, &options) : NULL;
+    struct tls_session *session = tls ? tls_open(context, &options) : nullptr;
     if (!session) {
         io_free(io, tls);
         return false;
@@ -182,7 +182,7 @@ bool tls_stream_open(struct stream *stream,
 
 const struct tls_session *tls_stream_session(const struct stream *stream)
 {
-    return stream->tls ? stream->tls->session : NULL;
+    return stream->tls ? stream->tls->session : nullptr;
 }
 
 void tls_stream_read(struct tls_stream *tls, const struct bytes_mut *spans, uint32_t span_count)
@@ -237,7 +237,7 @@ void tls_stream_close(struct tls_stream *tls)
 void tls_stream_end(struct tls_stream *tls)
 {
     struct stream *stream = tls->stream;
-    stream->tls = NULL;
+    stream->tls = nullptr;
     stream->on_read = tls->on_read;
     stream->on_write = tls->on_write;
     stream->ctx = tls->ctx;

@@ -93,7 +93,7 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
 {
     uint32_t index = (uint32_t)(id & ((1U << CONNECTION_INDEX_BITS) - 1));
 
-    return index < transport->slots_max ? atomic_load(&transport->slots[index]) : NULL;
+    return index < transport->slots_max ? atomic_load(&transport->slots[index]) : nullptr;
 }
 
 /* Allocate a connection and append it to the transport's connection table (`slots`). The caller
@@ -101,12 +101,12 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
 static struct connection *slot_create(struct transport *transport)
 {
     if (transport->slot_count == transport->slots_max) {
-        return NULL;
+        return nullptr;
     }
     struct connection *connection =
         io_alloc(transport->io, sizeof *connection, POOL_CACHE_LINE_BYTES);
     if (!connection) {
-        return NULL;
+        return nullptr;
     }
     connection_init(connection, transport, transport->slot_count);
     atomic_store(&transport->slots[transport->slot_count++], connection);
@@ -126,7 +126,7 @@ static struct connection *slot_reuse(struct transport *transport)
             return connection;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static uint32_t connections_max(const struct transport *transport, enum transport_kind kind)
@@ -150,7 +150,7 @@ static struct connection *slot_acquire(struct transport *transport,
                                        enum transport_kind kind,
                                        uint64_t *ret_id)
 {
-    struct connection *connection = NULL;
+    struct connection *connection = nullptr;
 
     io_mutex_lock(&transport->lock);
     if (!transport->is_stopping &&
@@ -183,7 +183,7 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
     if (connection && stream_open(&connection->stream, options->socket) != PYR_OK) {
         transport_uncount(transport, connection);
         transport_free_slot(transport, connection);
-        connection = NULL;
+        connection = nullptr;
     }
     if (!connection) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
@@ -194,7 +194,7 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
         .host = options->host,
         .node = options->node.value,
         .requires_cert = true,
-        .pacer = options->kind == TRANSPORT_PEER_IN ? &transport->listener.pacer : NULL,
+        .pacer = options->kind == TRANSPORT_PEER_IN ? &transport->listener.pacer : nullptr,
         .address = connection->address,
         .read_cpu_ns = process_thread_cpu_ns};
     if (transport->tls && !tls_stream_open(&connection->stream, transport->io, transport->tls, tls,
@@ -265,8 +265,8 @@ void transport_defer_flush(struct connection *connection)
 /* Detach and return the list of connections with frames to flush, oldest first. */
 static struct connection *listed_take(struct lane *lane)
 {
-    struct connection *first = NULL;
-    struct connection *connection = atomic_exchange(&lane->listed, NULL);
+    struct connection *first = nullptr;
+    struct connection *connection = atomic_exchange(&lane->listed, nullptr);
 
     while (connection) {
         struct connection *next = connection->listed_next;
@@ -488,7 +488,7 @@ void transport_stop(struct transport *transport)
     /* An application thread may have taken over polling the sockets. Make the poller's own
          * thread poll again, so that shutdown does not depend on the application. */
     for_each_poller(transport, poller_return);
-    int error = pthread_join(transport->housekeeper, NULL);
+    int error = pthread_join(transport->housekeeper, nullptr);
     ASSERT(error == 0);
     listener_stop(transport);
     links_stop(transport);

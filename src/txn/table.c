@@ -377,7 +377,7 @@ enum pyr_err txn_table_apply(struct txn_table *table,
         err = apply_record(table, &record, now_ns, reterr);
     }
     enum pyr_err end_err =
-        kv_replay_end(&replay, &table->offset_end, err == PYR_OK ? reterr : NULL);
+        kv_replay_end(&replay, &table->offset_end, err == PYR_OK ? reterr : nullptr);
     return err == PYR_OK ? end_err : err;
 }
 
@@ -501,11 +501,11 @@ enum pyr_err txn_table_write(struct txn_table *table,
         record.value = (struct bytes){memory, bytes};
     }
     builder_init(&builder, (struct bytes_mut){memory + bytes, space});
-    enum pyr_err err = builder_add(&builder, &record, NULL);
+    enum pyr_err err = builder_add(&builder, &record, nullptr);
     ASSERT(err == PYR_OK); /* The buffer was sized for the record. */
     err = append(ctx, builder_seal(&builder, &BATCH_IDENTITY_NONE), &end);
     if (err == PYR_OK &&
-        kv_map_put(&table->pending, record.key, record.value, end, NULL) != PYR_OK) {
+        kv_map_put(&table->pending, record.key, record.value, end, nullptr) != PYR_OK) {
         table->untracked_end = end;
     }
     io_free(table->rows.io, memory);

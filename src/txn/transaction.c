@@ -181,7 +181,7 @@ static int compare_logs(const void *left, const void *right)
 bool txn_has_partition(const struct txn *txn, const struct log_id *log)
 {
     return txn->partition_count > 0 && bsearch(log, txn->partitions, txn->partition_count,
-                                               sizeof *txn->partitions, compare_logs) != NULL;
+                                               sizeof *txn->partitions, compare_logs) != nullptr;
 }
 
 static enum txn_result verify_partitions(const struct txn_decision *decision,

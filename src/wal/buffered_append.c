@@ -108,7 +108,7 @@ void wal_buffered_close(struct wal *wal)
     wal->repeat_count = 0;
     wal->repeat_list = 1 - wal->repeat_list;
     flush->state = WAL_FLUSH_STATE_WRITTEN;
-    wal->open = NULL;
+    wal->open = nullptr;
     wal->counters.flushes++;
     wal->counters.bytes_written += flush->header.bytes;
     wal_flush_retire(wal);
@@ -123,7 +123,7 @@ static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct p
     } else {
         wal->extent_bytes = EXTENT_BYTES_MIN;
     }
-    struct wal_flush *flush = NULL;
+    struct wal_flush *flush = nullptr;
     TRY(wal_flush_begin(wal, entry_bytes, wal->extent_bytes, WAL_CLASS_DATA, &flush, reterr));
     ASSERT(flush->used + entry_bytes <= flush->header.bytes);
     memset(flush->data + flush->used, 0, flush->header.bytes - flush->used);

@@ -21,7 +21,7 @@ static void release_staging(struct wal *wal, struct wal_flush *staging)
     ASSERT(staging->state == WAL_FLUSH_STATE_STAGING && staging->bypass_running == 0);
 
     if (wal->staging == staging) {
-        wal->staging = NULL;
+        wal->staging = nullptr;
     }
     wal->staging_count--;
     wal_buffer_release(wal, staging);

@@ -18,7 +18,7 @@
 static void recreate_dir(struct io *io, const char *path)
 {
     if (io_create_dir(io, path) == 0) {
-        (void)!io_dir_sync_parent(io, path, NULL);
+        (void)!io_dir_sync_parent(io, path, nullptr);
     }
 }
 

@@ -322,7 +322,7 @@ static void mark_append(struct wal *wal)
         .kind = WAL_ENTRY_CHECKPOINT,
         .parts[0] = {payload, sizeof payload},
     };
-    enum pyr_err err = wal_flush_append(wal, &entry, WAL_CLASS_MARK, &work->mark_end, NULL);
+    enum pyr_err err = wal_flush_append(wal, &entry, WAL_CLASS_MARK, &work->mark_end, nullptr);
     if (err == PYR_OK) {
         wal->gathering->needs_durable = true;
         wal->gathering->is_due = true;

@@ -347,12 +347,12 @@ struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generati
             return &files->rows[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generation)
 {
-    struct wal_file *found = NULL;
+    struct wal_file *found = nullptr;
     for (uint32_t index = 0; index < files->count; index++) {
         struct wal_file *file = &files->rows[index];
         bool is_after = file->generation > generation && file->state != WAL_FILE_DAMAGED &&
@@ -382,7 +382,7 @@ const struct wal_file *wal_files_damaged(const struct wal_files *files)
             return &files->rows[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the lowest slot that no file has. */
@@ -513,7 +513,7 @@ static void create_file(struct wal_prepare *prepare)
     if (error != 0) {
         prepare->err = err_set_errno(&prepare->reason, error, "preallocate '%s'", path_new);
         io_close(prepare->io, prepare->file);
-        prepare->file = NULL;
+        prepare->file = nullptr;
         /* Ignore errors: the next startup also removes partly created files. */
         (void)!io_remove(prepare->io, path_new);
     }
@@ -524,7 +524,7 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     ASSERT(!files->is_read_only);
     ASSERT(files->identity.file_bytes > 0);
 
-    struct wal_file *chosen = NULL;
+    struct wal_file *chosen = nullptr;
     for (uint32_t index = 0; index < files->count; index++) {
         struct wal_file *file = &files->rows[index];
         if (file->state == WAL_FILE_FREE && !chosen) {
@@ -542,14 +542,14 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     if (prepare->is_replacing) { /* Free its space for the new file. */
         io_close(files->io, chosen->buffered);
         io_close(files->io, chosen->file);
-        chosen->buffered = NULL;
-        chosen->file = NULL;
+        chosen->buffered = nullptr;
+        chosen->file = nullptr;
     }
     prepare->io = files->io;
     prepare->dir = files->dir;
     prepare->is_direct = files->is_direct;
     prepare->is_recycling = chosen && !chosen->is_lost;
-    prepare->file = chosen ? chosen->file : NULL;
+    prepare->file = chosen ? chosen->file : nullptr;
     prepare->zeros_start = 0;
     /* The replacement of a lost file has its length, which can be less than that of a new file. */
     prepare->zeros_end = (int64_t)(chosen ? MIN(chosen->bytes, new_bytes) : new_bytes);
@@ -582,7 +582,7 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
 {
     ASSERT(!files->is_read_only);
 
-    struct wal_file *row = NULL;
+    struct wal_file *row = nullptr;
     for (uint32_t index = 0; index < files->count; index++) {
         if (files->rows[index].slot == prepare->header.slot) {
             row = &files->rows[index];
@@ -610,9 +610,9 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
         .generation = prepare->header.generation,
         .bytes = prepare->header.bytes,
         .file = prepare->file,
-        .buffered = prepare->is_recycling ? row->buffered : NULL,
+        .buffered = prepare->is_recycling ? row->buffered : nullptr,
     };
-    prepare->file = NULL;
+    prepare->file = nullptr;
 }
 
 /* Write the job's zeros. If they are the last, make the new length durable. Return 0 or an errno
@@ -667,7 +667,7 @@ void wal_prepare_resize(struct wal_prepare *prepare)
         error = headers_write(prepare, true);
     }
     io_close(prepare->io, prepare->file);
-    prepare->file = NULL;
+    prepare->file = nullptr;
     if (error == 0) {
         return;
     }

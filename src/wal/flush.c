@@ -25,15 +25,15 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
 {
     struct wal_flush *flush = is_large ? wal->large : wal->free_first;
     if (!flush) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(flush->state == WAL_FLUSH_STATE_FREE);
     if (is_large) {
-        wal->large = NULL;
+        wal->large = nullptr;
     } else {
         wal->free_first = flush->next;
     }
-    flush->next = NULL;
+    flush->next = nullptr;
     return flush;
 }
 
@@ -94,7 +94,7 @@ void wal_buffer_release(struct wal *wal, struct wal_flush *flush)
 
 static void order_push(struct wal *wal, struct wal_flush *flush)
 {
-    ASSERT((wal->order_first == NULL) == (wal->order_last == NULL));
+    ASSERT((wal->order_first == nullptr) == (wal->order_last == nullptr));
     ASSERT(!flush->next);
 
     if (wal->order_last) {
@@ -293,7 +293,7 @@ void wal_flush_close(struct wal *wal)
     wal->is_last_empty = (flush->header.flags & WAL_FLUSH_EMPTY) != 0;
     bool is_awaited = flush->is_due && flush->needs_durable;
     wal->proof_due_ns = is_awaited ? io_now_mono_ns(wal->io) + WAL_TRICKLE_NS : IO_TIME_NEVER;
-    wal->gathering = NULL;
+    wal->gathering = nullptr;
     flush->state = WAL_FLUSH_STATE_QUEUED;
     if (!wal->queue_first) {
         wal->queue_first = flush;
@@ -435,7 +435,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
         wal_buffered_close(wal);
     }
     uint64_t wanted = repeats_bytes(wal) + entry_bytes;
-    struct wal_flush *flush = NULL;
+    struct wal_flush *flush = nullptr;
     TRY(wal_buffer_take(wal, wanted, &flush, reterr));
     ASSERT(flush);
     wanted = align_up(wanted, BLOCK_BYTES);
@@ -575,8 +575,8 @@ bool wal_flush_empty(struct wal *wal, uint16_t flags)
     ASSERT(!wal->gathering);
     ASSERT(!wal->is_last_empty || wal->open || flags == WAL_FLUSH_CLEAN); /* WAL-6 */
 
-    struct wal_flush *flush = NULL;
-    if (wal_flush_begin(wal, 0, 0, WAL_CLASS_STATE, &flush, NULL) != PYR_OK) {
+    struct wal_flush *flush = nullptr;
+    if (wal_flush_begin(wal, 0, 0, WAL_CLASS_STATE, &flush, nullptr) != PYR_OK) {
         return false;
     }
     ASSERT(flush);
@@ -635,7 +635,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
 
     wal->order_first = flush->next;
     if (!wal->order_first) {
-        wal->order_last = NULL;
+        wal->order_last = nullptr;
     }
     if (!flush->needs_durable && end > wal->written_position) {
         flush->file->is_unsynced = true;

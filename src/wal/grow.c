@@ -106,7 +106,7 @@ struct wal_file *wal_growth_awaited_file(const struct wal *wal)
             return file;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool are_flushes_large(const struct wal *wal)
@@ -140,7 +140,7 @@ static struct wal_file *choose_file(const struct wal *wal,
         file = wal_files_after(&wal->files, file->generation);
     }
     if (!file || file->bytes >= MIN(end, most)) {
-        return NULL;
+        return nullptr;
     }
     *ret_bytes = MIN(end, most);
     *ret_backlog = backlog_of(end - file->bytes, MAX(ahead, needed) - MAX(ahead / 2, needed));

@@ -28,7 +28,7 @@ struct wal_inspect {
 /* The default payload verifier, which accepts everything. */
 static bool accept_payload(void *, const struct wal_replay_entry *entry)
 {
-    return entry != NULL;
+    return entry != nullptr;
 }
 
 /* Mark the files that replay needs as USED and the others as FREE, as wal_open() does. */
@@ -48,14 +48,14 @@ static void classify_inspected_files(struct wal_inspect *inspect)
 
 static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->checkpoint_dir, NULL,
+    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->checkpoint_dir, nullptr,
                                            &inspect->checkpoint, &inspect->checkpoint_file, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing",
                        inspect->checkpoint_dir);
     }
     TRY(err);
-    err = wal_run_read(inspect->io, inspect->checkpoint_dir, NULL, &inspect->run, reterr);
+    err = wal_run_read(inspect->io, inspect->checkpoint_dir, nullptr, &inspect->run, reterr);
     inspect->is_run_readable = err == PYR_OK;
     if (err != PYR_OK && err != PYR_ERR_CORRUPT && err != PYR_ERR_NOT_FOUND) {
         return err;
@@ -246,7 +246,7 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                struct pyr_error *reterr)
 {
     struct pyr_error error = inspect->rejection;
-    *ret_header = NULL;
+    *ret_header = nullptr;
     TRY(check_shortage(inspect, reterr));
     enum pyr_err err;
     if (inspect->replay.link.sequence + 1 == inspect->rejected_sequence) {
@@ -330,7 +330,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
         inspect->is_rest_begun = true;
         wal_replay_scan_start(&inspect->replay);
     }
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     do {
         TRY(wal_replay_scan_next(&inspect->replay, &header, reterr));
     } while (header && header->run < inspect->replay.link.run);

@@ -161,7 +161,7 @@ bool wal_discard_buffers(struct wal *wal)
     size_t gather_bytes = (size_t)wal->flushes[0].capacity * (wal->flush_count - 1);
     io_discard_pages((struct bytes_mut){wal->gather_memory, gather_bytes});
     io_free(wal->io, wal->large_memory);
-    wal->large_memory = wal->large->data = NULL;
+    wal->large_memory = wal->large->data = nullptr;
     wal->large->capacity = 0;
     return true;
 }
@@ -253,7 +253,7 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
     wal_prepare_run(&wal->prepare);
     wal_prepare_end(&wal->files, &wal->prepare);
     io_free(wal->io, wal->prepare.zeros);
-    wal->prepare.zeros = NULL;
+    wal->prepare.zeros = nullptr;
     if (wal->prepare.err != PYR_OK && reterr) {
         *reterr = wal->prepare.reason;
     }

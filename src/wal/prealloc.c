@@ -36,7 +36,7 @@ static void count_new_file(struct wal *wal)
     if (err != PYR_OK && !may_skip) {
         prepare->err = err;
         io_close(prepare->io, prepare->file);
-        prepare->file = NULL;
+        prepare->file = nullptr;
     }
 }
 

@@ -132,7 +132,7 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
     if (left < BLOCK_BYTES) {
         return PYR_OK;
     }
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
     TRY(read_range(replay, file, position, BLOCK_BYTES, &data, reterr));
     struct wal_flush_header header;
     if (!wal_flush_header_decode(identity, place, data, &header) || header.bytes > left ||
@@ -294,7 +294,7 @@ static enum pyr_err scan_block(struct wal_replay *replay,
     const struct wal_identity *identity = &replay->options.files->identity;
     const struct wal_file *file = replay->scan_file;
     int64_t position = replay->scan_position;
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
     TRY(read_range(replay, file, position, BLOCK_BYTES, &data, reterr));
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
     *ret_is_flush = wal_flush_header_decode(identity, place, data, &replay->header);
@@ -307,7 +307,7 @@ enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
 {
     ASSERT(replay->scan_position % BLOCK_BYTES == 0);
 
-    *ret_header = NULL;
+    *ret_header = nullptr;
     replay->end = 0;
     while (replay->scan_file) {
         int64_t end = (int64_t)replay->scan_file->bytes - BLOCK_BYTES;
@@ -374,7 +374,7 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
                                   struct pyr_error *reterr)
 {
     wal_replay_scan_start(replay);
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     bool is_settled = false;
     do {
         TRY(wal_replay_scan_next(replay, &header, reterr));
@@ -693,7 +693,7 @@ enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
         return PYR_OK;
     }
     wal_replay_scan_start(replay);
-    const struct wal_flush_header *later = NULL;
+    const struct wal_flush_header *later = nullptr;
     do {
         TRY(wal_replay_scan_next(replay, &later, reterr));
         /* Every later flush has waited for the blocks (WAL-10), except a buffered one. */
@@ -747,7 +747,7 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
                               struct pyr_error *reterr)
 {
     const struct wal_files *files = replay->options.files;
-    *ret_header = NULL;
+    *ret_header = nullptr;
     if (replay->is_ended) {
         return PYR_OK;
     }
@@ -838,7 +838,7 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 {
     ASSERT(replay->at <= replay->end || replay->end == 0);
 
-    *ret_entry = NULL;
+    *ret_entry = nullptr;
     while (!replay->is_ended) {
         struct wal_entry_view view;
         bool is_in_hole = replay->hole.is_open;
@@ -852,7 +852,7 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
             break;
         }
         if (!is_found) {
-            const struct wal_flush_header *header = NULL;
+            const struct wal_flush_header *header = nullptr;
             TRY(wal_replay_flush(replay, &header, reterr));
             continue;
         }

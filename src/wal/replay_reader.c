@@ -31,9 +31,9 @@ static void view_close(struct wal_window *window)
         io_unmap(window->files->io, window->map, (size_t)window->view_file->bytes);
     }
     io_close(window->files->io, window->view);
-    window->map = NULL;
-    window->view = NULL;
-    window->view_file = NULL;
+    window->map = nullptr;
+    window->view = nullptr;
+    window->view_file = nullptr;
 }
 
 /* Open and map @file without O_DIRECT, to read it from the page cache. On failure window->view
@@ -48,7 +48,7 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
     window->view_file = file;
     char path[PATH_BYTES_MAX];
     wal_files_path(files, file->slot, path);
-    struct io_file *view = NULL;
+    struct io_file *view = nullptr;
     if (!files->is_direct || io_open(files->io, path, IO_OPEN_READ, &view) != 0) {
         return;
     }
@@ -188,7 +188,7 @@ static void ahead_start(struct wal_window *window)
     int64_t left = (int64_t)window->file->bytes - position;
     uint32_t turn = 1 - window->turn;
     size_t whole = window->headroom_bytes + window->piece_bytes;
-    if (!window->loop || left <= 0 || buffer_grow(window, turn, whole, NULL) != PYR_OK) {
+    if (!window->loop || left <= 0 || buffer_grow(window, turn, whole, nullptr) != PYR_OK) {
         return;
     }
     size_t count = left < (int64_t)window->piece_bytes ? (size_t)left : window->piece_bytes;

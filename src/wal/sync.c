@@ -24,7 +24,7 @@ static struct wal_file *sync_next(struct wal *wal)
 {
     ASSERT(!wal->open || wal->open->written <= wal->open->used);
 
-    struct wal_file *found = NULL;
+    struct wal_file *found = nullptr;
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         bool is_lower = file->is_sync_due && (!found || file->generation < found->generation);

@@ -170,7 +170,7 @@ static void invariants_check(const struct wal *wal)
     ASSERT(wal->resume.position <= wal->link.position);
     ASSERT(wal->link.run <= wal->run); /* WAL-7 */
     ASSERT(wal->in_flight <= wal->options.depth);
-    ASSERT((wal->order_first == NULL) == (wal->order_last == NULL));
+    ASSERT((wal->order_first == nullptr) == (wal->order_last == nullptr));
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
     ASSERT(!wal->gathering || wal->gathering->state == WAL_FLUSH_STATE_GATHERING);
     ASSERT(!wal->open || wal->open == wal->order_last);

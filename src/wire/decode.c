@@ -24,7 +24,7 @@ void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, ui
     size_t first = (size_t)align_up(arena->used, ARENA_ALIGNMENT);
     size_t bytes = (size_t)count * body->bytes;
     if (first > arena->bytes || bytes > arena->bytes - first) {
-        return NULL;
+        return nullptr;
     }
     arena->used = first + bytes;
     ASSERT(arena->used <= arena->bytes); /* WIR-4 */
@@ -68,7 +68,7 @@ static enum pyr_err fields_get(struct cursor *cursor,
 {
     const char *place;
     const struct wire_field *field;
-    while ((field = wire_walk_next(walk, &place)) != NULL) {
+    while ((field = wire_walk_next(walk, &place)) != nullptr) {
         char *value = bytes_unconst(place);
         const uint8_t *data = cursor->fields.data + cursor->at;
         if (cursor->fields.count - cursor->at < field->bytes) {

@@ -25,7 +25,7 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     size_t at = 0;
     const char *value;
     const struct wire_field *field;
-    while ((field = wire_walk_next(walk, &value)) != NULL) {
+    while ((field = wire_walk_next(walk, &value)) != nullptr) {
         if (field->limit == 0 && out.count - at >= field->bytes) {
             wire_value_put(field->bytes, value, out.data + at);
             at += field->bytes;
@@ -82,7 +82,7 @@ uint8_t wire_version_needed(const struct wire_message *message)
     wire_walk_begin(&walk, row->body, &message->as, WIRE_VERSION);
     const char *value;
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         if (field->since > version &&
             (field->limit > 0 ? wire_variable_get(field, value).count > 0
                               : memcmp(value, &zeros, field->bytes) != 0)) {
@@ -106,7 +106,7 @@ size_t wire_head_bytes(const struct wire_message *message)
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     const char *value;
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         struct wire_variable more = wire_variable_get(field, value);
         bytes += field->bytes + more.text.count;
         if (field->type == WIRE_TYPE_ROWS) {
@@ -127,7 +127,7 @@ enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_er
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     const char *value;
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         struct wire_variable more = wire_variable_get(field, value);
         if (more.count > field->limit) {
             return exceeds_limit(field, more.count, reterr);

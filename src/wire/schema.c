@@ -110,19 +110,19 @@
      .limit = (count_max),                                  \
      .count_at = offsetof(struct wire_##of, field##_count), \
      .body = &body_##row},
-#define WIRE_END(of)                                                \
-    }                                                               \
-    ;                                                               \
-    static const struct wire_body body_##of = {                     \
-        .name = #of,                                                \
-        .fields = fields_##of,                                      \
-        .field_count = COUNT_OF(fields_##of),                       \
-        .bytes = sizeof(struct wire_##of),                          \
-        .bytes_min = least_##of,                                    \
-        .fixed_bytes = fixed_##of,                                  \
-        .versions = versions_##of,                                  \
-        .put = versions_##of & IS_VARIABLE ? NULL : put_fixed_##of, \
-        .get = versions_##of & IS_VARIABLE ? NULL : get_fixed_##of};
+#define WIRE_END(of)                                                   \
+    }                                                                  \
+    ;                                                                  \
+    static const struct wire_body body_##of = {                        \
+        .name = #of,                                                   \
+        .fields = fields_##of,                                         \
+        .field_count = COUNT_OF(fields_##of),                          \
+        .bytes = sizeof(struct wire_##of),                             \
+        .bytes_min = least_##of,                                       \
+        .fixed_bytes = fixed_##of,                                     \
+        .versions = versions_##of,                                     \
+        .put = versions_##of & IS_VARIABLE ? nullptr : put_fixed_##of, \
+        .get = versions_##of & IS_VARIABLE ? nullptr : get_fixed_##of};
 #include "wire/messages.def"
 
 static const struct wire_entry entries[] = {
@@ -164,13 +164,13 @@ const struct wire_op *wire_op_of(enum wire_kind kind)
             return &wire_ops[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct wire_kind_row *wire_kind_row(uint32_t kind)
 {
     if (kind >= COUNT_OF(kinds) || !kinds[kind].body) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(kinds[kind].kind == kind);
     return &kinds[kind];
@@ -178,7 +178,7 @@ const struct wire_kind_row *wire_kind_row(uint32_t kind)
 
 const struct wire_entry *wire_entry_at(size_t index)
 {
-    return index < COUNT_OF(entries) ? &entries[index] : NULL;
+    return index < COUNT_OF(entries) ? &entries[index] : nullptr;
 }
 
 bool wire_is_peer(uint32_t kind)
@@ -293,7 +293,7 @@ static const struct wire_field *field_next(struct wire_walk *walk, const char **
         enter(walk, field, value, 1);
         level = &walk->levels[walk->depth];
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct wire_field *wire_walk_next_slow(struct wire_walk *walk, const char **ret_value)
@@ -337,12 +337,12 @@ void *wire_field_find(struct wire_message *message, const char *name, enum wire_
     const struct wire_field *field;
 
     wire_walk_begin(&walk, kinds[message->kind].body, &message->as, WIRE_VERSION);
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         if (field->type == type && strcmp(field->name, name) == 0) {
             return bytes_unconst(value);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool wire_has_rows(const struct wire_body *body)
@@ -376,7 +376,7 @@ size_t wire_scalars_bytes(const struct wire_body *body, uint8_t version)
     const char *place;
     const struct wire_field *field;
     wire_walk_begin(&walk, body, &blank.as, version);
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         bytes += field->bytes;
     }
     return bytes;
@@ -397,7 +397,7 @@ void wire_scalars_put(const struct wire_body *body,
     const char *place;
     const struct wire_field *field;
     wire_walk_begin(&walk, body, value, version);
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         wire_value_put(field->bytes, place, out);
         out += field->bytes;
     }
@@ -418,7 +418,7 @@ bool wire_scalars_get(const struct wire_body *body,
     const struct wire_field *field;
     memset(value, 0, body->bytes);
     wire_walk_begin(&walk, body, value, version);
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         if (!wire_value_get(field->type, field->bytes, data, bytes_unconst(place))) {
             return false;
         }

@@ -32,7 +32,7 @@ static void format_value(const struct wire_field *field, const void *value, stru
 {
     switch (field->type) {
     case WIRE_TYPE_TEXT:
-        json_put_string(&(struct json){.text = text}, NULL, *(const struct bytes *)value);
+        json_put_string(&(struct json){.text = text}, nullptr, *(const struct bytes *)value);
         break;
     case WIRE_TYPE_ERROR:
         strbuf_put(text, err_name(*(const enum pyr_err *)value));
@@ -79,7 +79,7 @@ void wire_format_fields(enum wire_kind kind,
         return;
     }
     wire_walk_begin(&walk, row->body, body, version);
-    while (!text->is_truncated && (field = wire_walk_next(&walk, &value)) != NULL) {
+    while (!text->is_truncated && (field = wire_walk_next(&walk, &value)) != nullptr) {
         strbuf_put(text, " ");
         path_put(&walk, field, text);
         strbuf_put(text, "=");
@@ -148,7 +148,7 @@ static void follow_walk(struct json *json, struct wire_walk *open, const struct 
     }
     for (uint32_t depth = shared + 1; depth <= walk->depth; depth++) {
         const struct wire_field *from = walk->levels[depth].from;
-        json_begin_object(json, from->type == WIRE_TYPE_PART ? from->name : NULL);
+        json_begin_object(json, from->type == WIRE_TYPE_PART ? from->name : nullptr);
     }
     *open = *walk;
 }
@@ -163,9 +163,9 @@ void wire_put_json(struct wire_message *response, struct json *json)
     const struct wire_field *field;
     ASSERT(row);
 
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     wire_walk_begin(&walk, row->body, &response->as, response->version);
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         struct wire_variable array = wire_variable_get(field, value);
         bool is_outcome = walk.depth == 0 && field->at < sizeof(struct wire_outcome);
         follow_walk(json, &open, &walk);
@@ -194,17 +194,17 @@ static const char **find_argument(struct wire_arguments *arguments, const char *
             return text;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *wire_take_argument(struct wire_arguments *arguments, const char *prefix)
 {
     const char **text = find_argument(arguments, prefix);
     if (!text) {
-        return NULL;
+        return nullptr;
     }
     const char *rest = *text + strlen(prefix);
-    *text = NULL;
+    *text = nullptr;
     return rest;
 }
 
@@ -232,7 +232,7 @@ static enum pyr_err value_parse(const struct wire_field *field,
         }
         for (size_t at = 0; at < ID_DIGITS; at += 2) {
             const char digits[] = {text[at], text[at + 1], '\0'};
-            ((uint8_t *)value)[at / 2] = (uint8_t)strtoul(digits, NULL, 16);
+            ((uint8_t *)value)[at / 2] = (uint8_t)strtoul(digits, nullptr, 16);
         }
     } else {
         TRY(parse_number(text, ranges[field->type], &number, reterr));
@@ -283,7 +283,7 @@ enum pyr_err wire_parse(struct wire_arguments *arguments,
     ASSERT(row);
 
     wire_walk_begin(&walk, row->body, &message->as, WIRE_VERSION);
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         char data[FIELD_PATH_BYTES];
         struct strbuf path = strbuf_of(data, sizeof data);
         path_put(&walk, field, &path);

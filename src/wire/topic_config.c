@@ -13,9 +13,9 @@ enum { VALUE_BYTES_MAX = 63 };
 
 #define FROM(least, most)      .range = {(int64_t)(least), (int64_t)(most)}
 #define ONE_OF(words)          .choices = (words)
-#define ANY                    .choices = NULL
+#define ANY                    .choices = nullptr
 #define ONLY_WITH(key, words)  .required_key = TOPIC_CONFIG_##key, .required_words = (words)
-#define NO_FLAG                NULL
+#define NO_FLAG                nullptr
 #define FLAG(name)             name
 #define CHOICE_FLAG(name, ...) name
 
@@ -176,7 +176,7 @@ static enum pyr_err parse_ratio(const char *text, int64_t *ret_percent, struct p
     struct topic_config_value digits = topic_config_text(bytes_of_text(text));
     char *point = digits.text + strspn(digits.text, "+-0123456789");
     double scale = 1;
-    char *end = NULL;
+    char *end = nullptr;
 
     if (*point == '.' && !strchr(point + 1, '.')) {
         memmove(point, point + 1, strlen(point));

@@ -61,7 +61,7 @@ uint64_t topic_number_of(const struct wire_topic *topic, enum topic_config key)
     if (key == TOPIC_CONFIG_CLEANUP && setting.value.text[0] == '\0') {
         return PYR_CLEANUP_DELETE; /* An empty policy works like `delete` without limits. */
     }
-    if (topic_config_parse(key, setting.value.text, &number, NULL) != PYR_OK) {
+    if (topic_config_parse(key, setting.value.text, &number, nullptr) != PYR_OK) {
         return 0;
     }
     return (uint64_t)number;

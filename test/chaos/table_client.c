@@ -190,7 +190,7 @@ static enum pyr_err transact(struct worker *worker,
     const struct pyr_kv_range range = range_of(op);
     uint8_t memory[WORKLOAD_VALUE_BYTES_MAX];
     struct pyr_kv_entry entry;
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     enum pyr_err err = pyr_kv_txn_begin(worker->kv, &txn, &worker->error);
     require(err == PYR_OK, "cannot begin a transaction", worker->error.message);
     if (scans) {
@@ -261,7 +261,7 @@ static void *work(void *arg)
         (task < WORKLOAD_WRITE ? run_read : run_write)(worker, task, &op);
         (void)usleep((useconds_t)prng_below(&worker->workload.prng, THINK_US_MAX));
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- The watcher -- */
@@ -273,10 +273,10 @@ static enum pyr_err watch_once(struct worker *worker,
                                int64_t *position,
                                const int64_t *ends)
 {
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     bool is_done = false;
     enum pyr_err err =
-        pyr_kv_watch_resume(worker->kv, NULL, position, partition_count, &watch, &worker->error);
+        pyr_kv_watch_resume(worker->kv, nullptr, position, partition_count, &watch, &worker->error);
     while (err == PYR_OK && !is_done) {
         struct history_op op = {.kind = HISTORY_WATCH, .client = worker->workload.number};
         struct pyr_record change;
@@ -316,7 +316,7 @@ static void *watch_table(void *arg)
         bool is_final =
             atomic_load(worker->is_stopping) &&
             succeeded(pyr_kv_versions(worker->reader, ends, &worker->error), &worker->error);
-        enum pyr_err err = watch_once(worker, info.partitions, position, is_final ? ends : NULL);
+        enum pyr_err err = watch_once(worker, info.partitions, position, is_final ? ends : nullptr);
         if (err == PYR_ERR_OUT_OF_RANGE) { /* Tombstones were purged, so a new watch starts over. */
             (void)printf("# watch restarted: %s\n", worker->error.message);
             memset(position, 0, sizeof position);
@@ -334,7 +334,7 @@ static void *watch_table(void *arg)
                                       .client = worker->workload.number,
                                       .begin = now_ns()});
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- The program -- */
@@ -355,7 +355,7 @@ static void fill(struct pyr_kv *kv)
 int main(int argc, char **argv)
 {
     struct pyr_client_options client_options;
-    struct pyr_client *client = NULL;
+    struct pyr_client *client = nullptr;
     struct pyr_kv *handles[PYR_LEVEL_QUORUM + 1] = {0}; /* One for each read level. */
     static struct worker workers[WORKER_COUNT + 1];     /* The last one is the watcher. */
     struct pyr_error error = {0};
@@ -363,8 +363,8 @@ int main(int argc, char **argv)
     static atomic_bool have_workers_ended = false;
     require(argc == 4 || argc == 7, "usage",
             "table_client ADDRESSES TABLE SEED [CA USER PASSWORD]");
-    uint64_t seed = strtoull(argv[3], NULL, 10);
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    uint64_t seed = strtoull(argv[3], nullptr, 10);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
     pyr_client_options_init(&client_options);
     client_options.timeout_ms = TIMEOUT_MS;
     if (argc == 7) {
@@ -392,7 +392,7 @@ int main(int argc, char **argv)
                                                .prng = prng_of(seed, number)}};
         require(pyr_kv_reader_open(worker->kv, &worker->reader, &error) == PYR_OK,
                 "cannot open a reader", error.message);
-        int result = pthread_create(&worker->thread, NULL,
+        int result = pthread_create(&worker->thread, nullptr,
                                     number < WORKER_COUNT ? work : watch_table, worker);
         ASSERT(result == 0);
     }
@@ -401,7 +401,7 @@ int main(int argc, char **argv)
     atomic_store(&is_stopping, true);
     for (uint32_t number = 0; number <= WORKER_COUNT; number++) {
         atomic_store(&have_workers_ended, number == WORKER_COUNT);
-        (void)pthread_join(workers[number].thread, NULL);
+        (void)pthread_join(workers[number].thread, nullptr);
         pyr_kv_reader_close(workers[number].reader);
     }
     for (int level = 0; level <= PYR_LEVEL_QUORUM; level++) {

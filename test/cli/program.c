@@ -110,10 +110,10 @@ char *file_read(const char *path)
 {
     FILE *file = fopen(path, "r");
     if (!file) {
-        return NULL;
+        return nullptr;
     }
     char *text = calloc(1, PROGRAM_TEXT_BYTES);
-    CHECK(text != NULL);
+    CHECK(text != nullptr);
     CHECK(fread(text, 1, PROGRAM_TEXT_BYTES - 1, file) < PROGRAM_TEXT_BYTES);
     (void)fclose(file);
     return text;
@@ -122,7 +122,7 @@ char *file_read(const char *path)
 void file_write(const char *path, const char *text)
 {
     FILE *file = fopen(path, "w");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK(fputs(text, file) >= 0);
     CHECK_INT(fclose(file), 0);
 }

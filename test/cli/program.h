@@ -28,7 +28,7 @@ pid_t program_start(const char *const *words, int *ret_fd);
 /** Wait for @child and return its status as in struct program. */
 int program_wait(pid_t child);
 
-#define PROGRAM(...) program_run((const char *const[]){__VA_ARGS__, NULL})
+#define PROGRAM(...) program_run((const char *const[]){__VA_ARGS__, nullptr})
 
 /** Check that @text, which may be NULL, contains @part. */
 void check_contains(const char *text, const char *part);

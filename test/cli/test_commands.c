@@ -88,7 +88,7 @@ TEST(connect, uses_the_client_port_by_default)
 {
     struct program *program = PROGRAM("pyralog", "topic", "list", "--server=255.255.255.255");
     CHECK_INT(program->status, 1);
-    CHECK(strstr(program->err, "connect to '255.255.255.255:9192'") != NULL);
+    CHECK(strstr(program->err, "connect to '255.255.255.255:9192'") != nullptr);
     free(program);
 }
 
@@ -131,10 +131,10 @@ static struct test_node start_node(void)
                                         "--set=network.http_address=127.0.0.1:0",
                                         "--set=network.kafka_address=127.0.0.1:0",
                                         "--set=log.file=/dev/stdout",
-                                        NULL};
+                                        nullptr};
     struct test_node test_node = {.log = -1};
     char *text = calloc(1, LOG_BYTES);
-    const char *at = NULL;
+    const char *at = nullptr;
     size_t count = 0;
     CHECK_INT(chdir(case_dir()), 0);
     test_node.node = program_start(words, &test_node.log);
@@ -145,7 +145,7 @@ static struct test_node start_node(void)
         }
         count += (size_t)more;
         at = strstr(text, started);
-        at = at ? at + sizeof started - 1 : NULL;
+        at = at ? at + sizeof started - 1 : nullptr;
     }
     (void)snprintf(test_node.server, sizeof test_node.server, "--server=%.*s",
                    (int)strcspn(at, " "), at);
@@ -164,7 +164,7 @@ static void kill_node(struct test_node *test_node)
 static void set_stdin(const char *text)
 {
     FILE *file = tmpfile();
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK(fputs(text, file) >= 0);
     CHECK_INT(fflush(file), 0);
     rewind(file);
@@ -375,7 +375,7 @@ TEST(records, support_kcat_options)
     const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "more", server), "3");
     FILE *file = fopen("pairs", "w");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK(fputs("a:1\nb", file) >= 0);
     CHECK_INT(fclose(file), 0);
     set_stdin("c:\n");
@@ -520,7 +520,7 @@ TEST(records, have_a_maximum)
     enum { BYTES = 17 << 20 };
     struct test_node test_node = start_node();
     char *text = malloc(BYTES + 1);
-    CHECK(text != NULL);
+    CHECK(text != nullptr);
     memset(text, 'x', BYTES);
     text[1] = '\n';
     text[BYTES] = '\0';
@@ -545,7 +545,7 @@ TEST(admin, why_ignores_a_flushed_cache)
     enum { BYTES = 4 << 20, LINE_BYTES = 1024 };
     struct test_node test_node = start_node();
     char *text = malloc(BYTES + 1);
-    CHECK(text != NULL);
+    CHECK(text != nullptr);
     memset(text, 'x', BYTES);
     for (int end = LINE_BYTES; end <= BYTES; end += LINE_BYTES) {
         text[end - 1] = '\n';

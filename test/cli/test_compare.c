@@ -35,7 +35,7 @@ static bool has_overwritten_record(void)
 static void wait_compacted(void)
 {
     for (int waits = 0; waits < WAITS_MAX && has_overwritten_record(); waits++) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
+        (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, nullptr);
     }
     CHECK(!has_overwritten_record());
 }
@@ -46,7 +46,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
 {
     struct pyr_store_options store;
     struct pyr_log_options options;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     pyr_store_options_init(&store);
     store.wal_file_bytes = 1 << 20;
     pyr_log_options_init(&options);
@@ -56,7 +56,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     options.segment_bytes = 4 << 10;
     options.is_compacted = is_compacted;
     options.store = &store;
-    CHECK_INT(pyr_log_open(dir, &options, &log, NULL), PYR_OK);
+    CHECK_INT(pyr_log_open(dir, &options, &log, nullptr), PYR_OK);
     for (int number = 0; number < RECORDS; number++) {
         char key[32];
         char value[64];
@@ -68,7 +68,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
                                           .key_bytes = strlen(key),
                                           .value = value,
                                           .value_bytes = strlen(value)};
-        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_log_append(log, &record, nullptr, nullptr), PYR_OK);
     }
     if (is_compacted) {
         wait_compacted();
@@ -172,7 +172,7 @@ TEST(log_verify, checks_the_last_batch_against_the_checkpoint)
     glob_t files;
     size_t last = 0;
     stores_make();
-    CHECK_INT(glob("one/log-0/*.log", 0, NULL, &files), 0);
+    CHECK_INT(glob("one/log-0/*.log", 0, nullptr, &files), 0);
     int fd = open(files.gl_pathv[files.gl_pathc - 1], O_RDWR);
     globfree(&files);
     CHECK(read(fd, data, sizeof data) > 0);

@@ -48,7 +48,7 @@ TEST(example_configs, describe_their_sync_policy)
         struct program *program =
             PROGRAM("pyralog", "config", "print", shipped(shipped_names[index], path));
         FILE *file = fopen(path, "re");
-        CHECK(file != NULL && fread(text, 1, sizeof text - 1, file) > 0);
+        CHECK(file != nullptr && fread(text, 1, sizeof text - 1, file) > 0);
         (void)fclose(file);
         if (!strstr(program->out, "topics.defaults.sync = \"always\"")) {
             check_contains(text, "can be lost");
@@ -80,12 +80,12 @@ static void check_reported_keys(const char *json, const char *const *keys)
     char path[4096];
     (void)snprintf(path, sizeof path, "%s/node.json", case_dir());
     FILE *file = fopen(path, "we");
-    CHECK(file != NULL && fputs(json, file) >= 0 && fclose(file) == 0);
+    CHECK(file != nullptr && fputs(json, file) >= 0 && fclose(file) == 0);
     struct program *program = PROGRAM("pyralog", "config", "check", path);
     CHECK_INT(program->status, 2);
     char *rest = program->err;
     for (; *keys; keys++) {
-        CHECK(rest != NULL);
+        CHECK(rest != nullptr);
         check_contains(strsep(&rest, "\n"), *keys);
     }
     CHECK_TEXT(rest, "");
@@ -100,7 +100,7 @@ TEST(config_check, reports_all_errors_in_one_run)
                         " \"replication\": {\"quorum\": {\"write_quorum\": 5}},"
                         " \"network\": {\"client_address\": \"10.0.0.1:9192\"}}",
                         (const char *[]){"log.level: ", "write_quorum: ", "node.node_id: ",
-                                         "client_address: ", NULL});
+                                         "client_address: ", nullptr});
 }
 
 /* The quorums below are valid for three nodes; only the misspelled key is an error. */
@@ -108,9 +108,9 @@ TEST(config_check, omits_errors_that_follow_from_another)
 {
     check_reported_keys("{\"node\": {\"cluster_node\": [1, 2, 3]},"
                         " \"replication\": {\"quorum\": {\"write_quorum\": 2}}}",
-                        (const char *[]){"node.cluster_node: unknown key", NULL});
+                        (const char *[]){"node.cluster_node: unknown key", nullptr});
     check_reported_keys("{\"node\": {\"node_id\": \"two\", \"cluster_nodes\": [2, 3]}}",
-                        (const char *[]){"node.node_id: found \"two\"", NULL});
+                        (const char *[]){"node.node_id: found \"two\"", nullptr});
 }
 
 TEST(config_print, shows_the_source_of_each_value)

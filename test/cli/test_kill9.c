@@ -119,7 +119,7 @@ static void kill_rounds(const char *backend, uint64_t rounds, uint64_t seed)
                                      workload[1],
                                      workload[2],
                                      workload[3],
-                                     NULL};
+                                     nullptr};
         int fd = -1;
         pid_t child = program_start(words, &fd);
         size_t copied = acks_copy(fd, acks, child, prng_below(&prng, KILL_MS_MAX));
@@ -152,11 +152,11 @@ static void kill_during_reshard(const char *acks, const char *shards, uint64_t k
                                  "--wal-files=4",
                                  "--verify-against",
                                  acks,
-                                 NULL};
+                                 nullptr};
     int fd = -1;
     pid_t child = program_start(words, &fd);
     const struct timespec nap = {.tv_nsec = (long)kill_ms * 1000000};
-    (void)nanosleep(&nap, NULL);
+    (void)nanosleep(&nap, nullptr);
     CHECK_INT(kill(child, SIGKILL), 0);
     int status = program_wait(child);
     (void)close(fd);
@@ -200,7 +200,7 @@ TEST(kill, during_reshard_loses_nothing)
                                  "--size=900B",
                                  "--wal-files=4",
                                  "--wal-file-bytes=256KiB",
-                                 NULL};
+                                 nullptr};
     int fd = -1;
     pid_t child = program_start(words, &fd);
     CHECK(acks_copy(fd, acks, child, KILL_MS_MAX) > 0);

@@ -136,8 +136,8 @@ TEST(load, reports_when_interrupted)
     (void)enter();
     char text[4096];
     int fd = -1;
-    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=60s",
-                                 "--ack-file",   "/dev/stdout",      NULL};
+    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL,  "--duration=60s",
+                                 "--ack-file",   "/dev/stdout",      nullptr};
     pid_t child = program_start(words, &fd);
 
     ssize_t bytes = read(fd, text, sizeof text); /* The load has started. */
@@ -177,7 +177,7 @@ TEST(verify_against, passes_over_several_runs)
 
     /* An acknowledged record that does not exist must be detected. */
     FILE *file = fopen(acks, "a");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK(fprintf(file, "4000000000 0 0 1 600\n") > 0);
     CHECK_INT(fclose(file), 0);
     program = PROGRAM("pyralog-load", store, "--verify-against", acks);
@@ -233,8 +233,8 @@ TEST(load_dir, names_the_holder_of_the_lock)
     (void)enter();
     char text[256];
     int fd = -1;
-    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=60s",
-                                 "--ack-file",   "/dev/stdout",      NULL};
+    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL,  "--duration=60s",
+                                 "--ack-file",   "/dev/stdout",      nullptr};
     pid_t child = program_start(words, &fd);
     CHECK(read(fd, text, sizeof text) > 0);
     char holder[32];
@@ -257,7 +257,7 @@ TEST(load_output, fails_when_stdout_is_full)
         (void)close(STDERR_FILENO);
         char path[4096];
         (void)snprintf(path, sizeof path, "%s/pyralog-load", getenv("PYRALOG_PROGRAMS"));
-        (void)execl(path, "pyralog-load", "--help", (char *)NULL);
+        (void)execl(path, "pyralog-load", "--help", (char *)nullptr);
         _exit(127);
     }
     CHECK_INT(program_wait(child), 1);
@@ -270,7 +270,7 @@ TEST(demo, kills_recovers_verifies_and_cleans_up)
 {
     const char *dir = enter();
     const char *before = getenv("TMPDIR");
-    char *kept = before ? strdup(before) : NULL;
+    char *kept = before ? strdup(before) : nullptr;
     CHECK_INT(setenv("TMPDIR", dir, 1), 0);
 
     struct program *program =
@@ -292,12 +292,12 @@ TEST(demo, cleans_up_when_interrupted)
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
     const char *dir = enter();
     const char *before = getenv("TMPDIR");
-    char *kept = before ? strdup(before) : NULL;
+    char *kept = before ? strdup(before) : nullptr;
     CHECK_INT(setenv("TMPDIR", dir, 1), 0);
     for (size_t index = 0; index < sizeof signals / sizeof *signals; index++) {
         char text[64];
         int fd = -1;
-        const char *const words[] = {"pyralog-load", "--demo", SMALL, "--duration=60s", NULL};
+        const char *const words[] = {"pyralog-load", "--demo", SMALL, "--duration=60s", nullptr};
         pid_t child = program_start(words, &fd);
         CHECK(read(fd, text, sizeof text) > 0);
 

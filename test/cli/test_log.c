@@ -57,8 +57,8 @@ static void store_kill(const char *const *words, size_t lines_min)
 /* Create a store whose writer was killed, leaving WAL entries to replay. */
 static void store_make_killed(void)
 {
-    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=1h",
-                                 "--ack-file",   "/dev/stdout",      NULL};
+    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL,  "--duration=1h",
+                                 "--ack-file",   "/dev/stdout",      nullptr};
     store_kill(words, 40);
 }
 
@@ -161,8 +161,8 @@ TEST(pyralog_dir, names_the_holder_of_the_lock)
     char text[256];
     char holder[32];
     int fd = -1;
-    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=1h",
-                                 "--ack-file",   "/dev/stdout",      NULL};
+    const char *const words[] = {"pyralog-load", "--embedded=store", SMALL,  "--duration=1h",
+                                 "--ack-file",   "/dev/stdout",      nullptr};
     pid_t child = program_start(words, &fd);
     CHECK(read(fd, text, sizeof text) > 0);
     (void)snprintf(holder, sizeof holder, "%ld", (long)child);
@@ -201,12 +201,12 @@ TEST(log_stat, shows_original_name_of_deleted_log)
     memset(topic, 'n', sizeof topic - 1);
     topic[sizeof topic - 1] = '\0';
     CHECK_INT(chdir(case_dir()), 0);
-    struct pyr_store *store = NULL;
-    struct pyr_log *log = NULL;
-    CHECK_INT(pyr_store_open("store", NULL, &store, NULL), PYR_OK);
-    CHECK_INT(pyr_store_log(store, topic, 0, NULL, &log, NULL), PYR_OK);
+    struct pyr_store *store = nullptr;
+    struct pyr_log *log = nullptr;
+    CHECK_INT(pyr_store_open("store", nullptr, &store, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_log(store, topic, 0, nullptr, &log, nullptr), PYR_OK);
     pyr_log_close(log);
-    CHECK_INT(pyr_store_delete_log(store, topic, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_store_delete_log(store, topic, 0, nullptr), PYR_OK);
     pyr_store_close(store);
 
     char wanted[300];
@@ -309,7 +309,7 @@ TEST(log_verify, passes_full_segments_that_were_not_synced)
 {
     const char *const words[] = {"pyralog-load",  "--embedded=store",     SMALL,
                                  "--duration=1h", "--segment-bytes=4KiB", "--no-cache",
-                                 "--ack-file",    "/dev/stdout",          NULL};
+                                 "--ack-file",    "/dev/stdout",          nullptr};
     store_kill(words, 200);
 
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
@@ -477,18 +477,18 @@ TEST(log_verify, reports_a_damaged_wal_until_a_start_repairs_it)
 
     program = PROGRAM("pyralog", "log", "dump", "--wal", "store");
     const char *behind = strstr(program->out, "\nDamaged at ");
-    CHECK(behind != NULL);
+    CHECK(behind != nullptr);
     check_contains(behind, "append          load-0 ");
     check_end(program, 3, "00000000.wal' at position ");
     program = PROGRAM("pyralog", "log", "dump", "--wal", "--records", "--json", "store");
     behind = strstr(program->out, "\n{\"damage\":\"'");
-    CHECK(behind != NULL);
+    CHECK(behind != nullptr);
     check_contains(behind + 1, "\n{\"log\":\"load-0\"");
     check_end(program, 3, "00000000.wal' at position ");
 
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=5"), 0, "");
     program = PROGRAM("pyralog", "log", "stat", "store");
-    CHECK(strstr(program->out, "CORRUPT") == NULL);
+    CHECK(strstr(program->out, "CORRUPT") == nullptr);
     check_end(program, 0, "");
 }
 
@@ -497,7 +497,7 @@ TEST(log_verify, reports_a_damaged_wal_until_a_start_repairs_it)
 static void source_path(const char *path, char *full, size_t full_bytes)
 {
     const char *root = getenv("PYRALOG_SOURCE");
-    CHECK(root != NULL);
+    CHECK(root != nullptr);
     (void)snprintf(full, full_bytes, "%s/%s", root, path);
 }
 
@@ -509,7 +509,7 @@ static void abbreviate_connection_options(char *help)
     char full[1024];
     source_path("test/cli/golden/connection-options.txt", full, sizeof full);
     char *options = file_read(full);
-    char *found = options ? strstr(help, options) : NULL;
+    char *found = options ? strstr(help, options) : nullptr;
     if (found) {
         const char *rest = found + strlen(options);
         memmove(found + sizeof mark - 1, rest, strlen(rest) + 1);
@@ -530,7 +530,7 @@ static void check_golden(struct program *program, const char *path)
     if (record && strcmp(record, "1") == 0) {
         file_write(full, program->out);
     } else {
-        CHECK(kept != NULL);
+        CHECK(kept != nullptr);
         CHECK_TEXT(program->out, kept);
     }
     free(kept);
@@ -542,16 +542,16 @@ static void check_help(const char *words)
 {
     char typed[64];
     char path[128] = "test/cli/golden/";
-    const char *arguments[8] = {NULL};
+    const char *arguments[8] = {nullptr};
     size_t count = 0;
     size_t bytes = strlen(path);
-    char *rest = NULL;
+    char *rest = nullptr;
     (void)snprintf(typed, sizeof typed, "%s --help", words);
     (void)snprintf(path + bytes, sizeof path - bytes, "%s.txt", words);
     for (char *at = strchr(path, ' '); at; at = strchr(at, ' ')) {
         *at = '-';
     }
-    for (char *word = strtok_r(typed, " ", &rest); word; word = strtok_r(NULL, " ", &rest)) {
+    for (char *word = strtok_r(typed, " ", &rest); word; word = strtok_r(nullptr, " ", &rest)) {
         arguments[count++] = word;
     }
     check_golden(program_run(arguments), path);

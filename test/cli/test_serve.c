@@ -36,7 +36,7 @@ static pid_t node_start(int *ret_log)
                                         "--set=network.http_address=127.0.0.1:0",
                                         "--set=network.kafka_address=127.0.0.1:0",
                                         "--set=log.file=/dev/stdout",
-                                        NULL};
+                                        nullptr};
     return program_start(words, ret_log);
 }
 
@@ -69,9 +69,9 @@ TEST(serve, starts_and_stops)
 
     (void)log_until(log, text, "node_started");
     const char *line = log_until(log, text, "cluster_formed");
-    CHECK(strstr(text, "node 1: memory_budget mib=") != NULL);
-    CHECK(strstr(text, "node 1: node_started clients=127.0.0.1:") != NULL);
-    CHECK(line != NULL);
+    CHECK(strstr(text, "node 1: memory_budget mib=") != nullptr);
+    CHECK(strstr(text, "node 1: node_started clients=127.0.0.1:") != nullptr);
+    CHECK(line != nullptr);
     CHECK_INT(kill(node, SIGHUP), 0);
     (void)log_until(log, text, "reloaded");
     CHECK_INT(kill(node, SIGTERM), 0);
@@ -97,8 +97,8 @@ TEST(serve, recovers_after_a_kill)
 
     node = node_start(&log);
     (void)log_until(log, text, "node_started");
-    CHECK(strstr(text, "was_stopped=false") != NULL);
-    CHECK(strstr(text, "cluster_formed") == NULL); /* A cluster forms only once. */
+    CHECK(strstr(text, "was_stopped=false") != nullptr);
+    CHECK(strstr(text, "cluster_formed") == nullptr); /* A cluster forms only once. */
     CHECK_INT(kill(node, SIGINT), 0);
 
     CHECK_INT(program_wait(node), 0);
@@ -129,7 +129,7 @@ TEST(serve, explains_startup_failures)
     check_refused("--set=log.file=nowhere/node.log", "log.file: cannot open the log file", 1);
     CHECK_INT(mkdir("strange", 0700), 0);
     FILE *file = fopen("strange/notes", "w");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK_INT(fclose(file), 0);
     check_refused("--set=node.data_dir=strange", "strange", 1);
 }
@@ -225,10 +225,11 @@ TEST(serve, survives_malformed_frames)
 
     for (size_t which = 0; which < sizeof ports / sizeof *ports; which++) {
         const char *port = strstr(text, ports[which]);
-        CHECK(port != NULL);
+        CHECK(port != nullptr);
         for (uint32_t bytes = 1; bytes < 64; bytes++) {
             uint8_t frame[4 + 64] = {(uint8_t)bytes};
-            int connection = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
+            int connection =
+                socket_open((int)strtol(port + strlen(ports[which]), nullptr, 10), false);
             CHECK_INT(write(connection, frame, 4 + bytes), 4 + bytes);
             CHECK_INT(shutdown(connection, SHUT_WR), 0);
             read_until_closed(connection);
@@ -283,7 +284,7 @@ static void nodes_start(struct nodes *nodes, int index)
                                  "--set=storage.wal.file_bytes=1MiB",
                                  "--set=storage.wal.files_max=2",
                                  "--set=log.file=/dev/stdout",
-                                 NULL};
+                                 nullptr};
     nodes->nodes[index] = program_start(words, &nodes->logs[index]);
     nodes->texts[index][0] = '\0';
 }
@@ -346,7 +347,7 @@ TEST(serve, forms_a_cluster_of_three)
 
 TEST(dev, runs_a_cluster_with_nothing_configured)
 {
-    static const char *const words[] = {"pyralog", "dev", NULL};
+    static const char *const words[] = {"pyralog", "dev", nullptr};
     char *text = calloc(1, LOG_BYTES);
     int out = -1;
     CHECK_INT(chdir(case_dir()), 0);
@@ -354,8 +355,8 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
         text[0] = '\0';
         pid_t dev = program_start(words, &out);
         (void)log_until(out, text, "Ctrl-C stops; the data stays.\n");
-        CHECK(strstr(text, "3 nodes in this process, data and logs in pyralog-dev/") != NULL);
-        CHECK(strstr(text, "pyralog topic create orders") != NULL);
+        CHECK(strstr(text, "3 nodes in this process, data and logs in pyralog-dev/") != nullptr);
+        CHECK(strstr(text, "pyralog topic create orders") != nullptr);
         CHECK_INT(kill(dev, SIGINT), 0);
         CHECK_INT(program_wait(dev), 0);
         (void)close(out);
@@ -376,7 +377,7 @@ TEST(dev, starts_concurrently_with_other_instances)
     char *text = calloc(1, LOG_BYTES);
     CHECK_INT(chdir(case_dir()), 0);
     for (int index = 0; index < COUNT; index++) {
-        const char *const words[] = {"pyralog", "dev", "--nodes=1", dirs[index], NULL};
+        const char *const words[] = {"pyralog", "dev", "--nodes=1", dirs[index], nullptr};
         devs[index] = program_start(words, &outs[index]);
     }
     for (int index = 0; index < COUNT; index++) {
@@ -397,7 +398,8 @@ static int dev_until(const char *first, const char *second, const char *expected
 {
     char *text = calloc(1, LOG_BYTES);
     int out = -1;
-    pid_t dev = program_start((const char *const[]){"pyralog", "dev", first, second, NULL}, &out);
+    pid_t dev =
+        program_start((const char *const[]){"pyralog", "dev", first, second, nullptr}, &out);
     (void)log_until(out, text, expected);
     CHECK_INT(kill(dev, signal_number), 0);
     int status = program_wait(dev);
@@ -411,10 +413,10 @@ TEST(dev, keeps_the_node_count_of_its_directory)
     const char *fixed =
         "--set=network.kafka_listeners=[{\"name\":\"a\",\"address\":\"127.0.0.1:9\"}]";
     CHECK_INT(chdir(case_dir()), 0);
-    CHECK_INT(dev_until(fixed, NULL, "", 0), 2);
-    CHECK_INT(dev_until("--nodes=1", NULL, "1 node in this process", SIGINT), 0);
-    CHECK_INT(dev_until("--nodes=3", NULL, "", 0), 2);
-    CHECK_INT(dev_until(NULL, NULL, "1 node in this process", SIGINT), 0);
+    CHECK_INT(dev_until(fixed, nullptr, "", 0), 2);
+    CHECK_INT(dev_until("--nodes=1", nullptr, "1 node in this process", SIGINT), 0);
+    CHECK_INT(dev_until("--nodes=3", nullptr, "", 0), 2);
+    CHECK_INT(dev_until(nullptr, nullptr, "1 node in this process", SIGINT), 0);
 }
 
 TEST(dev, temporary_names_its_profile_and_ends_at_a_hangup)

@@ -44,7 +44,7 @@ static const char *value_after(const char *text,
                                size_t buffer_bytes)
 {
     const char *at = strstr(text, begin);
-    CHECK(at != NULL);
+    CHECK(at != nullptr);
     at += strlen(begin);
     (void)snprintf(buffer, buffer_bytes, "%.*s", (int)strcspn(at, "\n"), at);
     return buffer;
@@ -96,7 +96,7 @@ static struct program *command_run(char *text)
         *rest = '\0';
         rest += 1;
     }
-    words[count] = NULL;
+    words[count] = nullptr;
     return program_run(words);
 }
 
@@ -108,8 +108,8 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
     char *text = calloc(1, PROGRAM_TEXT_BYTES);
     struct program *first = PROGRAM("pyralog-sim", "--seed=7", LIGHT, "--nodes=5", "--delay=30");
     const char *begin = strstr(first->out, "pyralog-sim --seed=7 --nodes=5 ");
-    const char *end = begin ? strstr(begin, "\n  acknowledged") : NULL;
-    CHECK(end != NULL);
+    const char *end = begin ? strstr(begin, "\n  acknowledged") : nullptr;
+    CHECK(end != nullptr);
     (void)snprintf(text, PROGRAM_TEXT_BYTES, "%.*s ", (int)(end - begin), begin);
 
     struct program *second = command_run(text);
@@ -117,7 +117,7 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
     check_contains(first->out, " --delay=30 ");
     CHECK_TEXT(value_after(second->out, "\nhash ", again, sizeof again),
                value_after(first->out, "\nhash ", hash, sizeof hash));
-    CHECK(strstr(second->out, "\n[") == NULL);
+    CHECK(strstr(second->out, "\n[") == nullptr);
     check_last(second->out, "1 seed, 0 counted, no violation");
     check_end(first, 0, "");
     check_end(second, 0, "");
@@ -147,7 +147,7 @@ SLOW_TEST(sim_one, prints_the_history)
     check_contains(program->out, "node 1 is up");
     check_contains(program->out, ": leads");
     check_contains(program->out, "| 3 F ");
-    CHECK(strstr(program->out, " sent: ") == NULL);
+    CHECK(strstr(program->out, " sent: ") == nullptr);
     check_end(program, 0, "");
 
     program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--history", "--messages");
@@ -250,9 +250,9 @@ static long done_of(const char *path)
     for (const char *line = text; line; line = strchr(line, '\n')) {
         line += line[0] == '\n' ? 1 : 0;
         if (strncmp(line, "done ", 5) == 0) {
-            char *end = NULL;
+            char *end = nullptr;
             long first = strtol(line + 5, &end, 10);
-            done += strtol(end, NULL, 10) - first + 1;
+            done += strtol(end, nullptr, 10) - first + 1;
         }
     }
     free(text);
@@ -262,7 +262,8 @@ static long done_of(const char *path)
 /* Start a long sweep with --resume, send it the signal @number, and return its exit status. */
 static int sweep_end_by(int number)
 {
-    const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, "--resume=kept", NULL};
+    const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, "--resume=kept",
+                                 nullptr};
     int fd = -1;
     pid_t child = program_start(words, &fd);
     char text[256];
@@ -309,7 +310,7 @@ SLOW_TEST(sim_resume, resumes_after_a_kill)
 TEST(sim_resume, reports_progress_when_interrupted)
 {
     CHECK_INT(chdir(case_dir()), 0);
-    const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, NULL};
+    const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, nullptr};
     int fd = -1;
     pid_t child = program_start(words, &fd);
     char text[4096];

@@ -14,13 +14,13 @@
 
 TEST(sql_store, queries_a_store_that_is_in_use)
 {
-    struct pyr_store *store = NULL;
-    struct pyr_kv *users = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_kv *users = nullptr;
     const char *value = "{\"born\":1815}";
     CHECK_INT(chdir(case_dir()), 0);
-    CHECK_INT(pyr_store_open("data", NULL, &store, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_open(store, "users", NULL, &users, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_put(users, "ada", 3, value, strlen(value), NULL), PYR_OK);
+    CHECK_INT(pyr_store_open("data", nullptr, &store, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_open(store, "users", nullptr, &users, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_put(users, "ada", 3, value, strlen(value), nullptr), PYR_OK);
 
     struct program *program =
         PROGRAM("pyralog", "sql", "--store=data", "--format=csv",

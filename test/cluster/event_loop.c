@@ -114,10 +114,10 @@ static int64_t blocked_ms(void)
     FILE *file = fopen("/proc/thread-self/schedstat", "re");
 
     if (file) {
-        REQUIRE(fgets(line, sizeof line, file) != NULL);
+        REQUIRE(fgets(line, sizeof line, file) != nullptr);
         (void)fclose(file);
     }
-    int64_t ready_ms = strtoll(strchr(line, ' '), NULL, 10) / 1000000;
+    int64_t ready_ms = strtoll(strchr(line, ' '), nullptr, 10) / 1000000;
     return clock_ms(CLOCK_MONOTONIC) - clock_ms(CLOCK_THREAD_CPUTIME_ID) - ready_ms;
 }
 
@@ -127,7 +127,7 @@ static void run_awake(const char *name, void (*function)(void))
 
     forbidding_call = name;
     function();
-    forbidding_call = NULL;
+    forbidding_call = nullptr;
     require(blocked_ms() - before_ms < BLOCKED_MS_MAX, name);
 }
 
@@ -164,7 +164,7 @@ static void produce(void)
                                           .value_bytes = sizeof value};
         REQUIRE(loop.started < RECORDS_MAX);
         enum pyr_err err = pyr_producer_start(loop.producer, PYR_PARTITION_ANY, &record,
-                                              on_delivered, &loop.states[loop.started], NULL);
+                                              on_delivered, &loop.states[loop.started], nullptr);
         REQUIRE(err == PYR_OK || err == PYR_ERR_BUSY);
         loop.is_full = err == PYR_ERR_BUSY;
         loop.started += err == PYR_OK;
@@ -185,7 +185,7 @@ static void poll_watch(void)
 {
     struct pyr_record change;
 
-    while (pyr_kv_watch_next(loop.watch, 0, &change, NULL) == PYR_OK) {
+    while (pyr_kv_watch_next(loop.watch, 0, &change, nullptr) == PYR_OK) {
         mark(&change, WATCHED);
     }
 }
@@ -200,7 +200,7 @@ static void join(struct member *member)
     options.session_ms = 2000;
     options.commit_ms = 200;
     member->is_leaving = false;
-    REQUIRE(pyr_consumer_join_start(member->consumer, "loop", &options, NULL) == PYR_OK);
+    REQUIRE(pyr_consumer_join_start(member->consumer, "loop", &options, nullptr) == PYR_OK);
 }
 
 static void poll_member(struct member *member, int64_t timeout_ms)
@@ -208,12 +208,12 @@ static void poll_member(struct member *member, int64_t timeout_ms)
     struct pyr_batch batch;
 
     if (member->is_leaving) {
-        bool has_left = pyr_consumer_leave_within(member->consumer, 0, NULL) != PYR_ERR_TIMEOUT;
+        bool has_left = pyr_consumer_leave_within(member->consumer, 0, nullptr) != PYR_ERR_TIMEOUT;
         member->is_leaving = !has_left;
         if (has_left && member->rejoins) {
             join(member);
         }
-    } else if (pyr_consumer_poll(member->consumer, timeout_ms, &batch, NULL) == PYR_OK) {
+    } else if (pyr_consumer_poll(member->consumer, timeout_ms, &batch, nullptr) == PYR_OK) {
         REQUIRE(batch.gap == PYR_GAP_NONE);
         for (size_t index = 0; index < batch.record_count; index++) {
             mark(&batch.records[index], CONSUMED);
@@ -233,14 +233,14 @@ static void poll_restless(void)
 
 static void check_commit(void)
 {
-    bool is_pending = pyr_consumer_commit_wait(loop.steady.consumer, 0, NULL) == PYR_ERR_TIMEOUT;
+    bool is_pending = pyr_consumer_commit_wait(loop.steady.consumer, 0, nullptr) == PYR_ERR_TIMEOUT;
 
     loop.fds[FD_COMMIT].fd = is_pending ? loop.commit_fd : -1;
 }
 
 static void commit(void)
 {
-    REQUIRE(pyr_consumer_commit_start(loop.steady.consumer, NULL) == PYR_OK);
+    REQUIRE(pyr_consumer_commit_start(loop.steady.consumer, nullptr) == PYR_OK);
     check_commit();
 }
 
@@ -302,18 +302,19 @@ static void open_service(void)
     options.is_polled = 1;
     options.batch_bytes = 16 << 10;
     options.memory_bytes_max = 1 << 20;
-    REQUIRE(pyr_producer_open(client, loop.table, &options, &loop.producer, NULL) == PYR_OK);
-    REQUIRE(pyr_producer_descriptor(loop.producer, &loop.fds[FD_PRODUCER].fd, NULL) == PYR_OK);
-    REQUIRE(pyr_kv_watch_descriptor(loop.watch, &loop.fds[FD_WATCH].fd, NULL) == PYR_OK);
+    REQUIRE(pyr_producer_open(client, loop.table, &options, &loop.producer, nullptr) == PYR_OK);
+    REQUIRE(pyr_producer_descriptor(loop.producer, &loop.fds[FD_PRODUCER].fd, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_watch_descriptor(loop.watch, &loop.fds[FD_WATCH].fd, nullptr) == PYR_OK);
 
     struct member *members[] = {&loop.steady, &loop.restless};
     for (int index = 0; index < 2; index++) {
-        REQUIRE(pyr_consumer_open(client, NULL, &members[index]->consumer, NULL) == PYR_OK);
+        REQUIRE(pyr_consumer_open(client, nullptr, &members[index]->consumer, nullptr) == PYR_OK);
         REQUIRE(pyr_consumer_descriptor(members[index]->consumer, &loop.fds[FD_STEADY + index].fd,
-                                        NULL) == PYR_OK);
+                                        nullptr) == PYR_OK);
         join(members[index]);
     }
-    REQUIRE(pyr_consumer_commit_descriptor(loop.steady.consumer, &loop.commit_fd, NULL) == PYR_OK);
+    REQUIRE(pyr_consumer_commit_descriptor(loop.steady.consumer, &loop.commit_fd, nullptr) ==
+            PYR_OK);
     loop.restless.rejoins = true;
     loop.fds[FD_COMMIT].fd = -1;
     for (int index = 0; index < FD_COUNT; index++) {
@@ -403,8 +404,8 @@ static void finish(void)
 int main(int argc, char **argv)
 {
     struct pyr_client_options options;
-    struct pyr_client *watching = NULL;
-    struct pyr_kv *kv = NULL;
+    struct pyr_client *watching = nullptr;
+    struct pyr_kv *kv = nullptr;
     struct pyr_consumer_stat stat;
     REQUIRE(argc == 4);
 
@@ -412,11 +413,11 @@ int main(int argc, char **argv)
     loop.table = argv[2];
     pyr_client_options_init(&options);
     options.timeout_ms = 120000;
-    REQUIRE(pyr_client_open(argv[1], &options, &watching, NULL) == PYR_OK);
-    REQUIRE(pyr_kv_connect(watching, loop.table, NULL, &kv, NULL) == PYR_OK);
-    REQUIRE(pyr_kv_watch_open(kv, NULL, PYR_READ_FIRST, &loop.watch, NULL) == PYR_OK);
-    slow_resolver_set(NULL, (uint32_t)strtoul(argv[3], NULL, 10));
-    REQUIRE(pyr_client_open(argv[1], &options, &client, NULL) == PYR_OK);
+    REQUIRE(pyr_client_open(argv[1], &options, &watching, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_connect(watching, loop.table, nullptr, &kv, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_watch_open(kv, nullptr, PYR_READ_FIRST, &loop.watch, nullptr) == PYR_OK);
+    slow_resolver_set(nullptr, (uint32_t)strtoul(argv[3], nullptr, 10));
+    REQUIRE(pyr_client_open(argv[1], &options, &client, nullptr) == PYR_OK);
 
     AWAKE(open_service);
     run_until_end_of_input();
@@ -425,7 +426,7 @@ int main(int argc, char **argv)
     pyr_consumer_stat(loop.steady.consumer, &stat);
     REQUIRE(stat.assignments > 0 && stat.commits > 0 && stat.records > 0);
     (void)printf("%u records\n", loop.started);
-    slow_resolver_set(NULL, 0);
+    slow_resolver_set(nullptr, 0);
     pyr_consumer_close(loop.steady.consumer);
     pyr_consumer_close(loop.restless.consumer);
     pyr_producer_close(loop.producer);

@@ -16,11 +16,11 @@
 
 static void print_pin(struct pyr_kv *kv)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     int64_t version = 0;
 
-    if (pyr_kv_reader_open(kv, &reader, NULL) == PYR_OK &&
-        pyr_kv_versions(reader, &version, NULL) == PYR_OK) {
+    if (pyr_kv_reader_open(kv, &reader, nullptr) == PYR_OK &&
+        pyr_kv_versions(reader, &version, nullptr) == PYR_OK) {
         (void)printf("%" PRId64 " %" PRId64 "\n", pyr_kv_pin(reader), version);
     }
     pyr_kv_reader_close(reader);
@@ -29,22 +29,22 @@ static void print_pin(struct pyr_kv *kv)
 int main(int argc, char **argv)
 {
     struct pyr_error error = {.message = "usage: table_view ADDRESS TABLE VERSION"};
-    struct pyr_client *client = NULL;
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv *view = NULL;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_client *client = nullptr;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv *view = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     struct pyr_kv_options options;
 
     pyr_kv_options_init(&options);
     options.is_ordered = true;
-    bool is_connected = argc >= 3 && pyr_client_open(argv[1], NULL, &client, &error) == PYR_OK &&
-                        pyr_kv_connect(client, argv[2], NULL, &kv, &error) == PYR_OK;
+    bool is_connected = argc >= 3 && pyr_client_open(argv[1], nullptr, &client, &error) == PYR_OK &&
+                        pyr_kv_connect(client, argv[2], nullptr, &kv, &error) == PYR_OK;
     bool is_open =
         is_connected && argc == 4 &&
-        pyr_kv_open_as_of(kv, strtoll(argv[3], NULL, 10), &options, &view, &error) == PYR_OK &&
+        pyr_kv_open_as_of(kv, strtoll(argv[3], nullptr, 10), &options, &view, &error) == PYR_OK &&
         pyr_kv_reader_open(view, &reader, &error) == PYR_OK &&
-        pyr_kv_scan(reader, NULL, &error) == PYR_OK;
+        pyr_kv_scan(reader, nullptr, &error) == PYR_OK;
     while (is_open && pyr_kv_next(reader, &entry)) {
         (void)printf("%.*s@%" PRId64 " ", (int)entry.key_bytes, (const char *)entry.key,
                      entry.version);

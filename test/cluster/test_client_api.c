@@ -63,13 +63,13 @@ static void fixture_open(struct fixture *fixture, int64_t nodes)
     struct pyr_error error = {0};
     *fixture = (struct fixture){.begin = PYR_READ_FIRST};
     CHECK_INT(dev_cluster_start(&options, &fixture->dev_cluster, &error), PYR_OK);
-    CHECK_INT(pyr_client_open(dev_cluster_client_address(fixture->dev_cluster, 0), NULL,
+    CHECK_INT(pyr_client_open(dev_cluster_client_address(fixture->dev_cluster, 0), nullptr,
                               &fixture->client, &error),
               PYR_OK);
     pyr_topic_options_init(&topic);
     topic.partitions = PARTITIONS;
     CHECK_INT(pyr_topic_create(fixture->client, "orders", &topic, &error), PYR_OK);
-    CHECK_INT(pyr_producer_open(fixture->client, "orders", NULL, &fixture->producer, &error),
+    CHECK_INT(pyr_producer_open(fixture->client, "orders", nullptr, &fixture->producer, &error),
               PYR_OK);
 }
 
@@ -83,8 +83,8 @@ static void fixture_close(struct fixture *fixture)
 /* Check, without waiting, that @partition of @topic has a leader. */
 static void check_leader(struct fixture *fixture, const char *topic, uint32_t partition)
 {
-    struct pyr_replicas *replicas = NULL;
-    CHECK_INT(pyr_replicas_read(fixture->client, topic, partition, &replicas, NULL), PYR_OK);
+    struct pyr_replicas *replicas = nullptr;
+    CHECK_INT(pyr_replicas_read(fixture->client, topic, partition, &replicas, nullptr), PYR_OK);
     CHECK(replicas->leader > 0);
     pyr_replicas_free(replicas);
 }
@@ -95,11 +95,11 @@ static void append(struct fixture *fixture)
     for (int count = 0; count < RECORDS; count++, fixture->appended++) {
         const struct pyr_record record = {.value = &fixture->appended,
                                           .value_bytes = sizeof fixture->appended};
-        CHECK_INT(
-            pyr_producer_start(fixture->producer, count % PARTITIONS, &record, NULL, NULL, NULL),
-            PYR_OK);
+        CHECK_INT(pyr_producer_start(fixture->producer, count % PARTITIONS, &record, nullptr,
+                                     nullptr, nullptr),
+                  PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(fixture->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(fixture->producer, nullptr), PYR_OK);
 }
 
 static void assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
@@ -135,7 +135,7 @@ static void reader_open(struct reader *reader, struct fixture *fixture)
     options.start_offset = fixture->begin;
     options.commit_ms = fixture->is_manual ? 0 : options.commit_ms;
     *reader = (struct reader){0};
-    CHECK_INT(pyr_consumer_open(fixture->client, NULL, &reader->consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture->client, nullptr, &reader->consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_join(reader->consumer, "billing", &options, &error), PYR_OK);
 }
 
@@ -173,14 +173,14 @@ static bool is_read(const struct fixture *fixture)
 static int64_t committed_epoch_raise(struct client *client)
 {
     struct client_coordinator coordinator;
-    CHECK_INT(client_find_coordinator(client, "billing", false, 0, &coordinator, NULL), PYR_OK);
+    CHECK_INT(client_find_coordinator(client, "billing", false, 0, &coordinator, nullptr), PYR_OK);
     struct client_call call = {.target = CLIENT_LEADER,
                                .partition = coordinator.partition,
                                .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_OFFSETS_FETCH,
         .as.offsets = {.log = coordinator.log, .group = bytes_of_text("billing")}};
-    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, nullptr, nullptr), PYR_OK);
     CHECK_INT(call.response.as.offsets_response.offset_count, PARTITIONS);
     struct wire_group_offset row = call.response.as.offsets_response.offsets[0];
     client_call_release(client, &call);
@@ -191,7 +191,7 @@ static int64_t committed_epoch_raise(struct client *client)
     message.kind = WIRE_OFFSETS_COMMIT;
     message.as.offsets.offsets = &row;
     message.as.offsets.offset_count = 1;
-    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, nullptr, nullptr), PYR_OK);
     client_call_release(client, &call);
     client_topic_close(client, coordinator.topic);
     return row.offset;
@@ -210,13 +210,13 @@ TEST(group, detects_truncation_when_it_resumes)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
     }
-    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
     pyr_consumer_close(reader.consumer);
     int64_t offset = committed_epoch_raise(fixture.client->client);
 
     reader_open(&reader, &fixture);
     for (int count = 0; count < POLLS_MAX && !batch.is_end; count++) {
-        if (pyr_consumer_poll(reader.consumer, POLL_MS, &batch, NULL) == PYR_OK &&
+        if (pyr_consumer_poll(reader.consumer, POLL_MS, &batch, nullptr) == PYR_OK &&
             batch.gap != PYR_GAP_NONE) {
             CHECK_INT(batch.gap, PYR_GAP_LOST);
             CHECK_INT(batch.partition, 0);
@@ -250,7 +250,7 @@ SLOW_TEST(group, rebalances_when_a_member_leaves)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&readers[count % 2], &fixture);
     }
-    CHECK_INT(pyr_consumer_commit(readers[0].consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(readers[0].consumer, nullptr), PYR_OK);
     pyr_consumer_close(readers[0].consumer);
     append(&fixture);
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
@@ -276,11 +276,11 @@ TEST(group, resumes_at_committed_offsets)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
     }
-    CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_start(reader.consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
     pyr_consumer_leave(reader.consumer);
     CHECK_INT(reader.assigned, 0);
-    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
 
     append(&fixture);
@@ -292,10 +292,10 @@ TEST(group, resumes_at_committed_offsets)
     for (int number = 0; number < fixture.appended; number++) {
         CHECK_INT(fixture.seen[number], 1);
     }
-    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_ERR_CONDITION);
     pyr_consumer_close(reader.consumer);
-    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_OK);
-    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_OK);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_ERR_NOT_FOUND);
     fixture_close(&fixture);
 }
 
@@ -312,7 +312,7 @@ TEST(group, close_completes_queued_commit)
     reader_open(&reader, &fixture);
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
-        CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_commit_start(reader.consumer, nullptr), PYR_OK);
         bool is_first =
             !is_begun && fixture.seen[0] + fixture.seen[1] + fixture.seen[2] + fixture.seen[3] > 0;
         if (is_first) {
@@ -349,7 +349,7 @@ TEST(group, stores_initial_position)
     reader_open(&reader, &fixture);
     struct pyr_batch batch = {0};
     for (int ends = 0; ends < PARTITIONS;) {
-        enum pyr_err err = pyr_consumer_poll(reader.consumer, -1, &batch, NULL);
+        enum pyr_err err = pyr_consumer_poll(reader.consumer, -1, &batch, nullptr);
         CHECK_INT(err, PYR_OK);
         CHECK_INT(batch.record_count, 0);
         ends += batch.is_partition_end;
@@ -398,10 +398,10 @@ SLOW_TEST(group, reports_auto_commit_failure)
         err = pyr_consumer_poll(reader.consumer, POLL_MS, &batch, &error);
     }
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "cannot commit the group's offsets: ") != NULL);
+    CHECK(strstr(error.message, "cannot commit the group's offsets: ") != nullptr);
 
     source->assignment = share;
-    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
     err = pyr_consumer_poll(reader.consumer, 0, &batch, &error);
     CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
     pyr_consumer_close(reader.consumer);
@@ -411,8 +411,8 @@ SLOW_TEST(group, reports_auto_commit_failure)
 /* Check that group "billing" has @lag on each partition. -1 means no committed offset. */
 static void check_group(struct fixture *fixture, bool has_member, int64_t lag)
 {
-    struct pyr_group *group = NULL;
-    CHECK_INT(pyr_group_read(fixture->client, "billing", &group, NULL), PYR_OK);
+    struct pyr_group *group = nullptr;
+    CHECK_INT(pyr_group_read(fixture->client, "billing", &group, nullptr), PYR_OK);
     CHECK_INT(group->state, has_member ? PYR_GROUP_STABLE : PYR_GROUP_EMPTY);
     CHECK_INT(group->member_count, has_member);
     CHECK_INT(group->partition_count, PARTITIONS);
@@ -420,7 +420,7 @@ static void check_group(struct fixture *fixture, bool has_member, int64_t lag)
         const struct pyr_group_partition *row = &group->partitions[number];
         CHECK_TEXT(row->topic, "orders");
         CHECK_INT(row->partition, number);
-        CHECK(row->member == (has_member ? group->members : NULL));
+        CHECK(row->member == (has_member ? group->members : nullptr));
         CHECK(row->offset_end >= RECORDS / PARTITIONS);
         CHECK_INT(row->lag, lag);
         CHECK_INT(row->offset, lag < 0 ? -1 : row->offset_end - lag);
@@ -431,7 +431,7 @@ static void check_group(struct fixture *fixture, bool has_member, int64_t lag)
 /* Check that group "audit" lists topic "bills" until the topic is deleted. */
 static void check_topic_deletion(struct fixture *fixture)
 {
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     struct pyr_error error = {0};
     /* The first pass sees both topics, sorted by name. */
     for (size_t topics = 2; topics > 0; topics--) {
@@ -453,8 +453,8 @@ TEST(group, admin_describes_and_resets_offsets)
     enum { EACH = RECORDS / PARTITIONS };
     static struct fixture fixture;
     struct reader reader;
-    struct pyr_groups *groups = NULL;
-    struct pyr_group *group = NULL;
+    struct pyr_groups *groups = nullptr;
+    struct pyr_group *group = nullptr;
     struct pyr_error error = {0};
     fixture_open(&fixture, 1);
     CHECK_INT(pyr_groups_read(fixture.client, &groups, &error), PYR_OK);
@@ -503,7 +503,7 @@ TEST(group, admin_describes_and_resets_offsets)
     CHECK_INT(groups->groups[1].member_count, 0);
     pyr_groups_free(groups);
 
-    CHECK_INT(pyr_topic_create(fixture.client, "bills", NULL, &error), PYR_OK);
+    CHECK_INT(pyr_topic_create(fixture.client, "bills", nullptr, &error), PYR_OK);
     CHECK_INT(pyr_group_reset(fixture.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
               PYR_OK);
     check_topic_deletion(&fixture);
@@ -515,8 +515,8 @@ static void await_replicas(struct fixture *fixture, int32_t first, int32_t secon
 {
     bool is_so = false;
     for (int tries = 0; !is_so && tries < POLLS_MAX; tries++) {
-        struct pyr_replicas *copies = NULL;
-        CHECK_INT(pyr_replicas_read(fixture->client, "few", 0, &copies, NULL), PYR_OK);
+        struct pyr_replicas *copies = nullptr;
+        CHECK_INT(pyr_replicas_read(fixture->client, "few", 0, &copies, nullptr), PYR_OK);
         const struct pyr_replica *rows = copies->replicas;
         is_so = !copies->is_moving && copies->replica_count == 2 && rows[0].node == first &&
                 rows[1].node == second && rows[0].lag == 0 && rows[1].lag == 0 &&
@@ -532,8 +532,8 @@ TEST(copies, move_to_requested_nodes)
 {
     static struct fixture fixture;
     struct pyr_topic_options topic;
-    struct pyr_replicas *copies = NULL;
-    struct pyr_producer *producer = NULL;
+    struct pyr_replicas *copies = nullptr;
+    struct pyr_producer *producer = nullptr;
     struct pyr_receipt receipt;
     struct pyr_error error = {0};
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
@@ -541,7 +541,7 @@ TEST(copies, move_to_requested_nodes)
     pyr_topic_options_init(&topic);
     topic.replicas = 2;
     CHECK_INT(pyr_topic_create(fixture.client, "few", &topic, &error), PYR_OK);
-    CHECK_INT(pyr_producer_open(fixture.client, "few", NULL, &producer, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture.client, "few", nullptr, &producer, &error), PYR_OK);
     CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
 
     CHECK_INT(pyr_replicas_read(fixture.client, "few", 0, &copies, &error), PYR_OK);
@@ -580,7 +580,7 @@ TEST(producer, follows_a_topic_that_grows)
     enum { MORE = PARTITIONS + 2 };
     static struct fixture fixture;
     static struct reader reader;
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     struct pyr_error error = {0};
     struct pyr_receipt receipt = {0};
     const struct pyr_record record = {.value = &fixture.appended, .value_bytes = sizeof(int)};
@@ -620,7 +620,7 @@ TEST(producer, follows_a_topic_that_grows)
 TEST(consumer, reports_deleted_records)
 {
     static struct fixture fixture;
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     struct pyr_batch batch = {0};
     struct pyr_error error = {0};
     fixture_open(&fixture, 1);
@@ -633,7 +633,7 @@ TEST(consumer, reports_deleted_records)
     CHECK_INT(pyr_topic_delete_before(fixture.client, "nothing", 0, 1, &error), PYR_ERR_NOT_FOUND);
     CHECK_INT(pyr_topic_delete_before(fixture.client, "orders", 0, 11, &error), PYR_OK);
 
-    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 1, &error), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_DELETED);
@@ -651,34 +651,35 @@ SLOW_TEST(consumer, prefetch_does_not_block_responses)
     struct fixture fixture;
     struct pyr_topic_options topic;
     struct pyr_consumer_options options;
-    struct pyr_consumer *consumer = NULL;
-    struct pyr_producer *producer = NULL;
+    struct pyr_consumer *consumer = nullptr;
+    struct pyr_producer *producer = nullptr;
     struct pyr_batch batch;
     void *value = calloc(1, LARGE_BYTES);
     const struct pyr_record record = {.value = value, .value_bytes = LARGE_BYTES};
-    CHECK(value != NULL);
+    CHECK(value != nullptr);
     fixture_open(&fixture, 1); /* With one node, all traffic uses one connection. */
     pyr_topic_options_init(&topic);
     topic.partitions = LARGE_PARTITIONS;
-    CHECK_INT(pyr_topic_create(fixture.client, "large", &topic, NULL), PYR_OK);
+    CHECK_INT(pyr_topic_create(fixture.client, "large", &topic, nullptr), PYR_OK);
     check_leader(&fixture, "large", LARGE_PARTITIONS - 1);
-    CHECK_INT(pyr_producer_open(fixture.client, "large", NULL, &producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture.client, "large", nullptr, &producer, nullptr), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS * LARGE_EACH; count++) {
-        CHECK_INT(pyr_producer_append(producer, count % LARGE_PARTITIONS, &record, NULL, NULL),
-                  PYR_OK);
+        CHECK_INT(
+            pyr_producer_append(producer, count % LARGE_PARTITIONS, &record, nullptr, nullptr),
+            PYR_OK);
     }
 
     pyr_consumer_options_init(&options);
     options.fetch_bytes = LARGE_FETCH_BYTES;
-    CHECK_INT(pyr_consumer_open(fixture.client, &options, &consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, &options, &consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, nullptr), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS; count++) {
-        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     }
     (void)usleep(1000000); /* Let the remaining fetch responses arrive. */
     for (int number = 0; number < PARTITIONS; number++) {
         const struct pyr_record small = {.value = "a", .value_bytes = 1};
-        CHECK_INT(pyr_producer_append(fixture.producer, number, &small, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append(fixture.producer, number, &small, nullptr, nullptr), PYR_OK);
     }
 
     pyr_consumer_close(consumer);
@@ -696,20 +697,22 @@ TEST(condition, failure_does_not_block_producer)
     const struct pyr_record records[3] = {{.key = "a", .key_bytes = 1}};
     struct pyr_append append = {.records = records, .record_count = 3, .expected_end = 0};
     fixture_open(&fixture, 3);
-    CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, nullptr), PYR_OK);
 
     for (int turn = 0; turn < 3; turn++) {
         append.expected_end = 0;
-        CHECK_INT(pyr_producer_start(fixture.producer, 0, records, NULL, NULL, NULL), PYR_OK);
-        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, NULL, NULL), PYR_ERR_CONDITION);
-        CHECK_INT(pyr_producer_append(fixture.producer, 0, records, &receipt, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_start(fixture.producer, 0, records, nullptr, nullptr, nullptr),
+                  PYR_OK);
+        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, nullptr, nullptr),
+                  PYR_ERR_CONDITION);
+        CHECK_INT(pyr_producer_append(fixture.producer, 0, records, &receipt, nullptr), PYR_OK);
         append.expected_end = receipt.offset_end;
-        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, nullptr), PYR_OK);
         CHECK_INT(receipt.offset_end - receipt.offset, 3);
     }
 
     /* The failures were already reported, so flush succeeds. */
-    CHECK_INT(pyr_producer_flush(fixture.producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(fixture.producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -725,15 +728,15 @@ TEST(condition, old_token_is_refused)
     pyr_producer_options_init(&options);
     for (int index = 0; index < 2; index++) {
         options.token = 7 + index;
-        CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &writers[index], NULL),
+        CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &writers[index], nullptr),
                   PYR_OK);
         CHECK_INT(pyr_producer_fence(writers[index], 1, &error), PYR_OK);
     }
 
-    CHECK_INT(pyr_producer_append(writers[0], 1, &record, NULL, &error), PYR_ERR_FENCED);
+    CHECK_INT(pyr_producer_append(writers[0], 1, &record, nullptr, &error), PYR_ERR_FENCED);
     CHECK(strncmp(error.message, "orders-1: ", strlen("orders-1: ")) == 0);
-    CHECK_INT(pyr_producer_fence(writers[0], 1, NULL), PYR_ERR_FENCED);
-    CHECK_INT(pyr_producer_append(writers[1], 1, &record, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_fence(writers[0], 1, nullptr), PYR_ERR_FENCED);
+    CHECK_INT(pyr_producer_append(writers[1], 1, &record, nullptr, nullptr), PYR_OK);
 
     pyr_producer_close(writers[0]);
     pyr_producer_close(writers[1]);
@@ -746,16 +749,17 @@ static void append_with(struct fixture *fixture,
                         struct pyr_receipt *receipts,
                         size_t count)
 {
-    struct pyr_producer *producer = NULL;
-    CHECK_INT(pyr_producer_open(fixture->client, "orders", options, &producer, NULL), PYR_OK);
+    struct pyr_producer *producer = nullptr;
+    CHECK_INT(pyr_producer_open(fixture->client, "orders", options, &producer, nullptr), PYR_OK);
     for (size_t index = 0; index < count; index++) {
         const struct pyr_record record = {.timestamp_ms = 1000 * (1 + (int64_t)index),
                                           .key = "key",
                                           .key_bytes = 3,
                                           .value = "",
                                           .value_bytes = 0};
-        CHECK_INT(pyr_producer_append(producer, PYR_PARTITION_ANY, &record, &receipts[index], NULL),
-                  PYR_OK);
+        CHECK_INT(
+            pyr_producer_append(producer, PYR_PARTITION_ANY, &record, &receipts[index], nullptr),
+            PYR_OK);
     }
     pyr_producer_close(producer);
 }
@@ -813,14 +817,15 @@ TEST(producer, honors_acks_setting)
     CHECK_INT(receipts[PYR_ACKS_NONE][1].replicas_in_memory, 0);
     for (int level = PYR_LEVEL_LEADER; level <= PYR_LEVEL_QUORUM; level++) {
         struct pyr_consumer_options wanted;
-        struct pyr_consumer *consumer = NULL;
+        struct pyr_consumer *consumer = nullptr;
         struct pyr_batch batch = {0};
         pyr_consumer_options_init(&wanted);
         wanted.level = (enum pyr_level)level;
-        CHECK_INT(pyr_consumer_open(fixture.client, &wanted, &consumer, NULL), PYR_OK);
-        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_open(fixture.client, &wanted, &consumer, nullptr), PYR_OK);
+        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, nullptr),
+                  PYR_OK);
         for (size_t count = 0; count < 5; count += batch.record_count) {
-            CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, NULL), PYR_OK);
+            CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, nullptr), PYR_OK);
             CHECK(count > 0 || batch.records[0].offset == receipts[PYR_ACKS_ALL][1].offset);
         }
         pyr_consumer_close(consumer);
@@ -834,7 +839,8 @@ static size_t read_to_end(struct pyr_consumer *consumer)
     struct pyr_batch batch = {0};
     size_t count = 0;
     while (!batch.is_end) {
-        CHECK_INT(pyr_consumer_poll(consumer, (int64_t)POLLS_MAX * POLL_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, (int64_t)POLLS_MAX * POLL_MS, &batch, nullptr),
+                  PYR_OK);
         count += batch.record_count;
     }
     return count;
@@ -849,8 +855,8 @@ TEST(consumer, is_end_covers_all_partitions)
     fixture_open(&fixture, 1);
     append(&fixture);
 
-    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, NULL),
+    CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, nullptr),
               PYR_OK);
     CHECK_INT(read_to_end(consumer), RECORDS);
     reader_open(&reader, &fixture);
@@ -869,10 +875,10 @@ TEST(consumer, is_end_ignores_paused_partitions)
     struct pyr_batch batch;
     fixture_open(&fixture, 1);
     append(&fixture);
-    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     CHECK(batch.is_partition_end && !batch.is_end);
 
     pyr_consumer_pause(consumer, "orders", 1 - (int32_t)batch.partition);
@@ -894,15 +900,15 @@ TEST(group, commits_a_chosen_offset)
     struct pyr_consumer *consumer = reader.consumer;
     CHECK_INT(read_to_end(consumer), RECORDS);
 
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 30, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 7, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, -1, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", PARTITIONS, 0, NULL),
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 30, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 7, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, -1, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", PARTITIONS, 0, nullptr),
               PYR_ERR_CONDITION);
     pyr_consumer_close(consumer);
 
     struct pyr_group *group;
-    CHECK_INT(pyr_group_read(fixture.client, "billing", &group, NULL), PYR_OK);
+    CHECK_INT(pyr_group_read(fixture.client, "billing", &group, nullptr), PYR_OK);
     CHECK(group->partition_count > 0);
     for (size_t index = 0; index < group->partition_count; index++) {
         CHECK_INT(group->partitions[index].offset,
@@ -913,7 +919,8 @@ TEST(group, commits_a_chosen_offset)
     fixture.is_manual = false;
     reader_open(&reader, &fixture);
     CHECK_INT(read_to_end(reader.consumer), RECORDS - 7);
-    CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, nullptr),
+              PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
     fixture_close(&fixture);
 }
@@ -930,23 +937,23 @@ TEST(producer_observer, gets_each_batch_and_can_stop_a_partition)
     static const struct pyr_record records[3];
     struct pyr_delivery seen[PARTITIONS] = {0};
     struct pyr_producer_options options;
-    struct pyr_producer *producer = NULL;
+    struct pyr_producer *producer = nullptr;
     struct fixture fixture;
     fixture_open(&fixture, 1);
     pyr_producer_options_init(&options);
     options.linger_ms = 60000;
-    CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &producer, nullptr), PYR_OK);
     pyr_producer_observe(producer, keep_delivery_and_stop, seen);
 
     for (int32_t call = 0; call < 3; call++) {
-        CHECK_INT(pyr_producer_start_many(producer, call % 2, records, 3, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_start_many(producer, call % 2, records, 3, nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
     CHECK(seen[0].record_first == 1 && seen[0].record_last == 9 && seen[0].record_count == 6);
     CHECK(seen[1].record_first == 4 && seen[1].record_last == 6 && seen[1].receipt.offset_end == 3);
 
-    CHECK_INT(pyr_producer_append(producer, 0, records, NULL, NULL), PYR_ERR_CLOSED);
-    CHECK_INT(pyr_producer_append(producer, 2, records, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append(producer, 0, records, nullptr, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_producer_append(producer, 2, records, nullptr, nullptr), PYR_OK);
     pyr_producer_close(producer);
     fixture_close(&fixture);
 }
@@ -957,9 +964,9 @@ TEST(consumer_headers, returns_more_than_a_native_producer_can_write)
     const struct record record = {.timestamp = 1,
                                   .headers = headers,
                                   .header_count = COUNT_OF(headers)};
-    struct client_topic *topic = NULL;
-    struct client_producer *producer = NULL;
-    struct pyr_consumer *consumer = NULL;
+    struct client_topic *topic = nullptr;
+    struct client_producer *producer = nullptr;
+    struct pyr_consumer *consumer = nullptr;
     struct client_batch written;
     struct pyr_batch batch;
     struct fixture fixture;
@@ -968,18 +975,18 @@ TEST(consumer_headers, returns_more_than_a_native_producer_can_write)
     for (size_t index = 0; index < COUNT_OF(headers); index++) {
         headers[index] = (struct record_header){.key = bytes_of_text("name")};
     }
-    CHECK_INT(client_topic_open(client, "orders", 0, &topic, NULL), PYR_OK);
+    CHECK_INT(client_topic_open(client, "orders", 0, &topic, nullptr), PYR_OK);
     const struct client_producer_options options = {.partition =
                                                         client_topic_partition(client, topic, 0)};
-    CHECK_INT(client_producer_open(client, &options, &producer, NULL), PYR_OK);
-    CHECK_INT(client_batch_begin(client, 1 << 16, &written, NULL), PYR_OK);
-    CHECK_INT(builder_add(&written.builder, &record, NULL), PYR_OK);
-    CHECK_INT(client_produce(producer, &written, NULL, NULL), PYR_OK);
+    CHECK_INT(client_producer_open(client, &options, &producer, nullptr), PYR_OK);
+    CHECK_INT(client_batch_begin(client, 1 << 16, &written, nullptr), PYR_OK);
+    CHECK_INT(builder_add(&written.builder, &record, nullptr), PYR_OK);
+    CHECK_INT(client_produce(producer, &written, nullptr, nullptr), PYR_OK);
 
-    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, nullptr), PYR_OK);
     do {
-        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     } while (batch.record_count == 0);
     CHECK(batch.records[0].header_count == COUNT_OF(headers));
     pyr_consumer_close(consumer);

@@ -53,7 +53,7 @@ static void topic_create(struct client *client, const char *name)
                                                        .partition_count = PARTITIONS,
                                                        .timeout_ms = 8000}};
     struct pyr_error error;
-    CHECK_INT(client_call_sync(client, &call, &message, NULL, &error), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, nullptr, &error), PYR_OK);
     client_call_release(client, &call);
 }
 
@@ -68,7 +68,7 @@ static void fixture_open(struct fixture *fixture)
                                                 .failed = failed};
     struct pyr_error error = {0};
     struct io_options io = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&io, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(io_create(&io, &fixture->io, nullptr), PYR_OK);
     if (dev_cluster_start(&options, &fixture->dev_cluster, &error) != PYR_OK) {
         print_message("# %s\n", error.message);
     }
@@ -178,15 +178,15 @@ static enum pyr_err commit_all(struct reader *reader, int64_t offset)
     for (uint32_t index = 0; index < count; index++) {
         rows[index] = (struct client_commit_offset){.assignment = &shares[index], .offset = offset};
     }
-    CHECK_INT(client_group_commit_start(reader->group, rows, count, 0, NULL), PYR_OK);
-    return client_group_commit_wait(reader->group, NULL);
+    CHECK_INT(client_group_commit_start(reader->group, rows, count, 0, nullptr), PYR_OK);
+    return client_group_commit_wait(reader->group, nullptr);
 }
 
 /* Move the group coordinator by transferring leadership of its partition to each node in turn. */
 static void coordinator_move(struct fixture *fixture)
 {
     struct client_coordinator coordinator;
-    CHECK_INT(client_find_coordinator(fixture->client, "billing", false, 0, &coordinator, NULL),
+    CHECK_INT(client_find_coordinator(fixture->client, "billing", false, 0, &coordinator, nullptr),
               PYR_OK);
     for (int32_t node = 1; node <= 3; node++) {
         struct client_call call = {.target = CLIENT_LEADER,
@@ -194,7 +194,7 @@ static void coordinator_move(struct fixture *fixture)
                                    .is_idempotent = true};
         struct wire_message message = {.kind = WIRE_LEADER_MOVE,
                                        .as.leader_move = {.log = coordinator.log, .node = {node}}};
-        CHECK_INT(client_call_sync(fixture->client, &call, &message, NULL, NULL), PYR_OK);
+        CHECK_INT(client_call_sync(fixture->client, &call, &message, nullptr, nullptr), PYR_OK);
         client_call_release(fixture->client, &call);
         (void)usleep(300000); /* Let the transfer finish before requesting the next one. */
     }
@@ -210,13 +210,13 @@ SLOW_TEST(client_group, rebalances_and_survives_coordinator_move)
     struct fixture fixture;
     struct reader readers[MEMBERS] = {0};
     fixture_open(&fixture);
-    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_STICKY, NULL);
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_STICKY, nullptr);
     settle(readers, 1);
     CHECK_INT(readers[0].offsets[0], -1);
     CHECK_INT(commit_all(&readers[0], 7), PYR_OK);
 
-    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_STICKY, NULL);
-    reader_open(&readers[2], &fixture, PYR_ASSIGNOR_RANGE, NULL);
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_STICKY, nullptr);
+    reader_open(&readers[2], &fixture, PYR_ASSIGNOR_RANGE, nullptr);
     settle(readers, MEMBERS);
     for (uint32_t number = 0; number < PARTITIONS; number++) {
         uint32_t owner = 0;
@@ -248,8 +248,8 @@ SLOW_TEST(client_group, evicts_stalled_member)
     struct fixture fixture;
     struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {0}};
     fixture_open(&fixture);
-    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);
-    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, nullptr);
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, nullptr);
     settle(readers, 2);
     CHECK(readers[0].owned != 0);
 
@@ -272,7 +272,7 @@ SLOW_TEST(client_group, static_member_keeps_its_assignment)
     struct reader readers[MEMBERS] = {0};
     fixture_open(&fixture);
     reader_open(&readers[0], &fixture, PYR_ASSIGNOR_RANGE, "first");
-    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_RANGE, NULL);
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_RANGE, nullptr);
     settle(readers, 2);
     uint8_t owned = readers[0].owned;
     int32_t assignment_count = readers[1].assignment_count;
@@ -287,7 +287,7 @@ SLOW_TEST(client_group, static_member_keeps_its_assignment)
     settle(readers + 1, 2);
     enum pyr_err err = PYR_OK;
     for (int32_t steps = 0; steps < STEPS_MAX && err != PYR_ERR_CONDITION; steps++) {
-        err = client_group_step(readers[0].group, 0, NULL);
+        err = client_group_step(readers[0].group, 0, nullptr);
         (void)usleep(STEP_MS * 100);
     }
     CHECK_INT(err, PYR_ERR_CONDITION);

@@ -70,7 +70,7 @@ static struct pyr_receipt put(struct fixture *fixture, const char *key, const ch
 static int64_t expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
-    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry, NULL),
+    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry, nullptr),
               value ? PYR_OK : PYR_ERR_NOT_FOUND);
     if (value) {
         CHECK_INT(entry.value_bytes, strlen(value));
@@ -89,28 +89,28 @@ static void check_conditions(struct fixture *fixture)
     CHECK_INT(expect(fixture, "{c}a", "1"), receipt.offset);
     struct pyr_kv_write writes[] = {write_of("{c}b", ""), write_of("{c}a", "2")};
     writes[1].condition = PYR_KV_IF_ABSENT;
-    CHECK_INT(pyr_kv_write(fixture->kv, writes, 2, NULL, &fixture->error), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_kv_write(fixture->kv, writes, 2, nullptr, &fixture->error), PYR_ERR_CONDITION);
     CHECK(strstr(fixture->error.message, "{c}a"));
-    expect(fixture, "{c}b", NULL);
+    expect(fixture, "{c}b", nullptr);
     writes[1].condition = PYR_KV_IF_VERSION;
     writes[1].version = receipt.offset;
     OK(pyr_kv_write(fixture->kv, writes, 2, &receipt, &fixture->error));
     CHECK_INT(expect(fixture, "{c}b", ""), receipt.offset);
     CHECK_INT(expect(fixture, "{c}a", "2"), receipt.offset_end - 1);
     OK(pyr_kv_delete(fixture->kv, "{c}b", 4, &fixture->error));
-    CHECK_INT(pyr_kv_delete(fixture->kv, "{c}b", 4, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_kv_delete(fixture->kv, "{c}b", 4, nullptr), PYR_ERR_NOT_FOUND);
 
     int64_t sum = 0;
-    writes[0] = write_of("{c}n", NULL);
-    OK(pyr_kv_add(fixture->kv, "{c}n", 4, 5, NULL, &fixture->error));
+    writes[0] = write_of("{c}n", nullptr);
+    OK(pyr_kv_add(fixture->kv, "{c}n", 4, 5, nullptr, &fixture->error));
     OK(pyr_kv_increment(fixture->kv, writes, -7, &sum, &receipt, &fixture->error));
     CHECK_INT(sum, -2);
     CHECK_INT(receipt.offset_end, receipt.offset + 1);
-    CHECK_INT(pyr_kv_add(fixture->kv, "{c}a", 4, 1, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_add(fixture->kv, "{c}a", 4, 1, nullptr, nullptr), PYR_ERR_INVALID);
 
     static const char huge[KV_KEY_BYTES_MAX + 1];
-    CHECK_INT(pyr_kv_put(fixture->kv, huge, sizeof huge, "", 0, NULL), PYR_ERR_TOO_LARGE);
-    CHECK_INT(pyr_kv_write(fixture->kv, writes, 0, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_put(fixture->kv, huge, sizeof huge, "", 0, nullptr), PYR_ERR_TOO_LARGE);
+    CHECK_INT(pyr_kv_write(fixture->kv, writes, 0, nullptr, nullptr), PYR_ERR_INVALID);
 }
 
 /* Write ROWS keys "row/N" whose field "rank" descends, with one write for each partition. */
@@ -127,7 +127,8 @@ static void fill_rows(struct fixture *fixture, struct pyr_kv_key *ret_keys)
         writes[partition][counts[partition]++] = write_of(texts[row][0], texts[row][1]);
     }
     for (int partition = 0; partition < PARTITIONS && counts[partition] > 0; partition++) {
-        OK(pyr_kv_write(fixture->kv, writes[partition], counts[partition], NULL, &fixture->error));
+        OK(pyr_kv_write(fixture->kv, writes[partition], counts[partition], nullptr,
+                        &fixture->error));
     }
 }
 
@@ -152,7 +153,7 @@ static void expect_scan(struct fixture *fixture,
 {
     OK(pyr_kv_scan(fixture->reader, range, &fixture->error));
     expect_rows(fixture, first, step, count, !range->is_keys_only);
-    CHECK(!pyr_kv_next(fixture->reader, NULL));
+    CHECK(!pyr_kv_next(fixture->reader, nullptr));
     OK(pyr_kv_scan_error(fixture->reader, &fixture->error));
 }
 
@@ -169,7 +170,7 @@ static void check_reads(struct fixture *fixture)
         (void)snprintf(value, sizeof value, "{\"rank\":%d}", ROWS - row);
         CHECK_BYTES(entries[row].value, value, strlen(value));
     }
-    OK(pyr_kv_get(fixture->reader, entries[9].key, entries[9].key_bytes, NULL, &fixture->error));
+    OK(pyr_kv_get(fixture->reader, entries[9].key, entries[9].key_bytes, nullptr, &fixture->error));
 
     struct pyr_kv_range range = {.prefix = key_of("row/")};
     expect_scan(fixture, &range, 0, 1, ROWS);
@@ -184,8 +185,8 @@ static void check_reads(struct fixture *fixture)
     range.after = pyr_kv_scan_position(fixture->reader);
     expect_scan(fixture, &range, ROWS - 11, -1, 990);
     range = (struct pyr_kv_range){.index = "none"};
-    CHECK_INT(pyr_kv_scan(fixture->reader, &range, NULL), PYR_ERR_NOT_FOUND);
-    CHECK(!pyr_kv_next(fixture->reader, NULL));
+    CHECK_INT(pyr_kv_scan(fixture->reader, &range, nullptr), PYR_ERR_NOT_FOUND);
+    CHECK(!pyr_kv_next(fixture->reader, nullptr));
 
     uint64_t estimate = 0;
     range = (struct pyr_kv_range){.prefix = key_of("row/00")};
@@ -199,7 +200,7 @@ static void check_reads(struct fixture *fixture)
 static struct pyr_kv_txn *txn_scan(struct fixture *fixture, uint64_t limit, const char *keys)
 {
     const struct pyr_kv_range range = {.prefix = key_of("{t}"), .limit = limit};
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     struct pyr_kv_entry entries[TEXT_BYTES];
     size_t count = 0;
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
@@ -221,14 +222,14 @@ static void check_transactions(struct fixture *fixture)
     put(fixture, "{t}d", "1");
     struct pyr_kv_txn *txn = txn_scan(fixture, 0, "abd");
     put(fixture, "{t}e", "phantom");
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_CONDITION);
     txn = txn_scan(fixture, 0, "abde");
-    put(fixture, "{t}e", NULL);
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_CONDITION);
-    expect(fixture, "{t}b", NULL);
+    put(fixture, "{t}e", nullptr);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_CONDITION);
+    expect(fixture, "{t}b", nullptr);
     txn = txn_scan(fixture, 2, "ab");
     put(fixture, "{t}d", "beyond the part that was read");
-    OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+    OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error));
     expect(fixture, "{t}b", "own");
 
     struct pyr_kv_entry before;
@@ -236,12 +237,12 @@ static void check_transactions(struct fixture *fixture)
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
     CHECK(pyr_kv_txn_get(txn, "{t}a", 4, &before));
     put(fixture, "{t}a", "2");
-    CHECK(!pyr_kv_txn_get(txn, "{t}z", 4, NULL));
+    CHECK(!pyr_kv_txn_get(txn, "{t}z", 4, nullptr));
     CHECK(pyr_kv_txn_get(txn, "{t}a", 4, &after));
     CHECK_BYTES(before.value, "1", 1);
     CHECK_BYTES(after.value, "1", 1);
     pyr_kv_txn_delete(txn, "{t}b", 4);
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, &fixture->error), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, &fixture->error), PYR_ERR_CONDITION);
     CHECK(strstr(fixture->error.message, "{t}a"));
 }
 
@@ -263,7 +264,7 @@ static void check_watches(struct fixture *fixture)
 {
     const struct pyr_kv_range range = {.prefix = key_of("w/")};
     struct pyr_kv_info info;
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
     int64_t versions[PARTITIONS];
     pyr_kv_describe(fixture->kv, &info);
@@ -275,19 +276,20 @@ static void check_watches(struct fixture *fixture)
     CHECK_BYTES(pyr_kv_watch_position(watch), versions, info.partitions * sizeof versions[0]);
     put(fixture, "unwatched", "1");
     put(fixture, "w/a", "1");
-    put(fixture, "w/a", NULL);
+    put(fixture, "w/a", nullptr);
     CHECK(expect_change(fixture, watch, "w/a"));
     memcpy(versions, pyr_kv_watch_position(watch), info.partitions * sizeof versions[0]);
     pyr_kv_watch_close(watch);
 
-    CHECK_INT(pyr_kv_watch_resume(fixture->kv, &range, versions, 2, &watch, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_watch_resume(fixture->kv, &range, versions, 2, &watch, nullptr),
+              PYR_ERR_INVALID);
     OK(pyr_kv_watch_resume(fixture->kv, &range, versions, info.partitions, &watch,
                            &fixture->error));
     CHECK(!expect_change(fixture, watch, "w/a"));
-    CHECK_INT(pyr_kv_watch_next(watch, 10, &change, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(pyr_kv_watch_next(watch, 10, &change, nullptr), PYR_ERR_TIMEOUT);
     struct pyr_kv_write brief = write_of("w/brief", "1");
     brief.ttl_ms = 1;
-    OK(pyr_kv_write(fixture->kv, &brief, 1, NULL, &fixture->error));
+    OK(pyr_kv_write(fixture->kv, &brief, 1, nullptr, &fixture->error));
     CHECK(expect_change(fixture, watch, "w/brief"));
     CHECK(!expect_change(fixture, watch, "w/brief"));
     pyr_kv_watch_close(watch);
@@ -295,14 +297,14 @@ static void check_watches(struct fixture *fixture)
 
 static bool is_served(const struct fixture *fixture)
 {
-    return fixture->kv->served != NULL;
+    return fixture->kv->served != nullptr;
 }
 
 /* Check a pinned read of @key, which had @value and has changed since (TBL-4). */
 static void expect_old(struct fixture *fixture, const char *key, const char *value)
 {
     if (is_served(fixture)) {
-        CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), NULL, &fixture->error),
+        CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), nullptr, &fixture->error),
                   PYR_ERR_CONDITION);
         CHECK(strstr(fixture->error.message, key));
     } else {
@@ -315,15 +317,15 @@ static void expect_old(struct fixture *fixture, const char *key, const char *val
 static void expect_pinned_scan(struct fixture *fixture, struct pyr_kv_range range, const char *keys)
 {
     struct pyr_kv_entry entry;
-    enum pyr_err err = pyr_kv_scan(fixture->reader, &range, NULL);
+    enum pyr_err err = pyr_kv_scan(fixture->reader, &range, nullptr);
     for (; *keys && (*keys != '!' || !is_served(fixture)); keys++) {
         if (*keys != '!') {
             CHECK(pyr_kv_next(fixture->reader, &entry));
             CHECK_INT(((const char *)entry.key)[entry.key_bytes - 1], *keys);
         }
     }
-    CHECK(!pyr_kv_next(fixture->reader, NULL));
-    CHECK_INT(err ? err : pyr_kv_scan_error(fixture->reader, NULL),
+    CHECK(!pyr_kv_next(fixture->reader, nullptr));
+    CHECK_INT(err ? err : pyr_kv_scan_error(fixture->reader, nullptr),
               *keys ? PYR_ERR_CONDITION : PYR_OK);
 }
 
@@ -338,21 +340,21 @@ static void check_pins(struct fixture *fixture)
     }
     int64_t pinned = pyr_kv_pin(fixture->reader);
     put(fixture, "{p}1b", "new");
-    put(fixture, "{p}2b", NULL);
+    put(fixture, "{p}2b", nullptr);
     put(fixture, "{p}5a", "new");
     struct pyr_kv_write brief = write_of("{p}4a", "new");
     brief.ttl_ms = 1;
-    OK(pyr_kv_write(fixture->kv, &brief, 1, NULL, &fixture->error));
+    OK(pyr_kv_write(fixture->kv, &brief, 1, nullptr, &fixture->error));
     (void)usleep(2000); /* The result is the same whether or not the key has expired. */
     expect_old(fixture, "{p}4a", "{\"rank\":-1}");
     OK(pyr_kv_versions(fixture->reader, versions, &fixture->error));
     CHECK_INT(versions[0], pinned);
     CHECK_INT(versions[receipt.partition], receipt.offset_end);
     expect(fixture, "{p}1a", "{\"rank\":-1}");
-    expect(fixture, "{p}never", NULL);
+    expect(fixture, "{p}never", nullptr);
     expect_old(fixture, "{p}1b", "{\"rank\":-1}");
     expect_old(fixture, "{p}2b", "{\"rank\":-1}");
-    expect_old(fixture, "{p}5a", NULL);
+    expect_old(fixture, "{p}5a", nullptr);
     expect_pinned_scan(fixture, (struct pyr_kv_range){.prefix = key_of("{p}1")}, "a!bc");
     expect_pinned_scan(
         fixture, (struct pyr_kv_range){.prefix = key_of("{p}1"), .is_backward = true}, "c!ba");
@@ -366,13 +368,13 @@ static void check_pins(struct fixture *fixture)
     /* More deletions than a node remembers must not hide the first one. */
     static struct pyr_kv_write churn[ROWS];
     for (size_t index = 0; index < ROWS; index++) {
-        churn[index] = write_of("{p}6", index % 2 ? NULL : "");
+        churn[index] = write_of("{p}6", index % 2 ? nullptr : "");
     }
-    OK(pyr_kv_write(fixture->kv, churn, ROWS, NULL, &fixture->error));
+    OK(pyr_kv_write(fixture->kv, churn, ROWS, nullptr, &fixture->error));
     expect_old(fixture, "{p}2b", "{\"rank\":-1}");
     pyr_kv_unpin(fixture->reader);
     expect(fixture, "{p}1b", "new");
-    expect(fixture, "{p}2b", NULL);
+    expect(fixture, "{p}2b", nullptr);
 }
 
 /* Read two keys that always have the same value. On the first attempt, change both in between. */
@@ -384,12 +386,12 @@ static bool read_pair(struct pyr_kv_txn *txn, void *arg)
     struct pyr_kv_entry second;
     CHECK(pyr_kv_txn_get(txn, "{s}a", 4, &first));
     if (fixture->increments++ == 0) {
-        OK(pyr_kv_write(fixture->kv, writes, 2, NULL, &fixture->error));
+        OK(pyr_kv_write(fixture->kv, writes, 2, nullptr, &fixture->error));
     }
     if (pyr_kv_txn_get(txn, "{s}b", 4, &second)) {
         CHECK_BYTES(first.value, second.value, 1);
     } else {
-        CHECK_INT(pyr_kv_txn_error(txn, NULL), PYR_ERR_CONDITION);
+        CHECK_INT(pyr_kv_txn_error(txn, nullptr), PYR_ERR_CONDITION);
     }
     pyr_kv_txn_put(txn, "{s}aborted", 10, "", 0);
     return false;
@@ -401,14 +403,14 @@ static void check_transaction_snapshots(struct fixture *fixture)
     put(fixture, "{s}b", "1");
     OK(pyr_kv_transact(fixture->kv, read_pair, fixture, &fixture->error));
     CHECK_INT(atomic_exchange(&fixture->increments, 0), is_served(fixture) ? 2 : 1);
-    expect(fixture, "{s}aborted", NULL);
+    expect(fixture, "{s}aborted", nullptr);
 
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
-    CHECK(pyr_kv_txn_get(txn, "{s}a", 4, NULL));
-    put(fixture, "{s}a", NULL);
-    CHECK(pyr_kv_txn_get(txn, "{s}b", 4, NULL));
-    OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+    CHECK(pyr_kv_txn_get(txn, "{s}a", 4, nullptr));
+    put(fixture, "{s}a", nullptr);
+    CHECK(pyr_kv_txn_get(txn, "{s}b", 4, nullptr));
+    OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error));
 }
 
 /* Check that @key had @value in the view as of @version. */
@@ -419,25 +421,25 @@ static void expect_as_of(struct fixture *fixture,
 {
     struct fixture view = {0};
     uint32_t partition = pyr_kv_partition(fixture->kv, key, strlen(key));
-    OK(pyr_kv_partition_open_as_of(fixture->kv, partition, version, NULL, &view.kv,
+    OK(pyr_kv_partition_open_as_of(fixture->kv, partition, version, nullptr, &view.kv,
                                    &fixture->error));
     OK(pyr_kv_reader_open(view.kv, &view.reader, &fixture->error));
     expect(&view, key, value);
-    CHECK_INT(pyr_kv_put(view.kv, "", 0, "", 0, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_kv_put(view.kv, "", 0, "", 0, nullptr), PYR_ERR_UNSUPPORTED);
     pyr_kv_reader_close(view.reader);
     pyr_kv_close(view.kv);
 }
 
 static void check_views(struct fixture *fixture)
 {
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
     struct pyr_receipt first = put(fixture, "view", "1");
     struct pyr_receipt second = put(fixture, "view", "2");
-    put(fixture, "view", NULL);
-    expect_as_of(fixture, first.offset, "view", NULL);
+    put(fixture, "view", nullptr);
+    expect_as_of(fixture, first.offset, "view", nullptr);
     expect_as_of(fixture, first.offset_end, "view", "1");
     expect_as_of(fixture, second.offset_end, "view", "2");
-    CHECK_INT(pyr_kv_partition_open_as_of(fixture->kv, 0, INT32_MAX, NULL, &view, NULL),
+    CHECK_INT(pyr_kv_partition_open_as_of(fixture->kv, 0, INT32_MAX, nullptr, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
 }
 
@@ -447,12 +449,12 @@ static enum pyr_err watch_until(struct fixture *fixture,
                                 int64_t last,
                                 int *ret_events)
 {
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change = {.offset = -1};
-    enum pyr_err err = pyr_kv_watch_open(fixture->kv, NULL, version, &watch, NULL);
+    enum pyr_err err = pyr_kv_watch_open(fixture->kv, nullptr, version, &watch, nullptr);
     *ret_events = 0;
     while (err == PYR_OK && change.offset < last) {
-        err = pyr_kv_watch_next(watch, WAIT_MS, &change, NULL);
+        err = pyr_kv_watch_next(watch, WAIT_MS, &change, nullptr);
         *ret_events += err == PYR_OK && !change.key;
     }
     pyr_kv_watch_close(watch);
@@ -482,11 +484,11 @@ static void check_compaction(struct fixture *fixture)
 {
     const struct pyr_kv_write event = {.value = "e", .value_bytes = 1, .is_event = true};
     struct pyr_receipt done;
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
     int events = 0;
     int64_t before = put(fixture, "gone", "1").offset_end;
-    put(fixture, "gone", NULL);
-    CHECK_INT(pyr_kv_delete(fixture->kv, "gone", 4, NULL), PYR_ERR_NOT_FOUND);
+    put(fixture, "gone", nullptr);
+    CHECK_INT(pyr_kv_delete(fixture->kv, "gone", 4, nullptr), PYR_ERR_NOT_FOUND);
     OK(pyr_kv_write(fixture->kv, &event, 1, &done, &fixture->error));
     OK(watch_until(fixture, 0, done.offset, &events));
     /* A node may keep one released record for each control record in the segment of the version. */
@@ -501,11 +503,12 @@ static void check_compaction(struct fixture *fixture)
     }
     CHECK_INT(watch_until(fixture, 0, last, &events), PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(watch_until(fixture, before, last, &events), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, before, NULL, &view, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, before, nullptr, &view, nullptr),
+              PYR_ERR_OUT_OF_RANGE);
     expect_as_of(fixture, put(fixture, "late", "1").offset_end, "kept", "1");
 
     /* A watch from PYR_READ_FIRST fails only if a purge overtakes it. */
-    CHECK_INT(pyr_kv_events_done(fixture->kv, INT32_MAX, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, INT32_MAX, nullptr), PYR_ERR_OUT_OF_RANGE);
     for (int expected = 2; expected > 0; expected--) {
         while (watch_until(fixture, PYR_READ_FIRST, last, &events) != PYR_OK || events > expected) {
             OK(pyr_kv_events_done(fixture->kv, expected == 1 ? done.offset : 0, &fixture->error));
@@ -523,9 +526,9 @@ static int64_t ttl_hours(struct fixture *fixture, struct pyr_kv_txn *txn, const 
 {
     int64_t ttl_ms = -1;
     if (txn) {
-        CHECK(pyr_kv_txn_get_ttl(txn, key, strlen(key), NULL, &ttl_ms));
+        CHECK(pyr_kv_txn_get_ttl(txn, key, strlen(key), nullptr, &ttl_ms));
     } else {
-        OK(pyr_kv_get_ttl(fixture->reader, key, strlen(key), NULL, &ttl_ms, &fixture->error));
+        OK(pyr_kv_get_ttl(fixture->reader, key, strlen(key), nullptr, &ttl_ms, &fixture->error));
     }
     CHECK(ttl_ms >= 0);
     return (ttl_ms + HOUR_MS - 1) / HOUR_MS;
@@ -535,14 +538,14 @@ static void check_ttls(struct fixture *fixture)
 {
     static const char *const keys[] = {"{l}a", "{l}b", "{l}c", "{l}d", "{l}e", "{l}f"};
     static const int64_t hours[] = {1, 2, 0, 3, 0, 0};
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     for (size_t index = 0; index < 5; index++) {
         struct pyr_kv_write write = write_of(keys[index], "old");
         write.ttl_ms = HOUR_MS;
-        OK(pyr_kv_write(fixture->kv, &write, 1, NULL, &fixture->error));
+        OK(pyr_kv_write(fixture->kv, &write, 1, nullptr, &fixture->error));
     }
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
-    CHECK(pyr_kv_txn_get(txn, "{l}b", 4, NULL));
+    CHECK(pyr_kv_txn_get(txn, "{l}b", 4, nullptr));
     CHECK_INT(ttl_hours(fixture, txn, "{l}b"), 1);
     pyr_kv_txn_put_ttl(txn, "{l}a", 4, "new", 3, PYR_KV_KEEP_TTL);
     pyr_kv_txn_put_ttl(txn, "{l}b", 4, "new", 3, 2 * HOUR_MS);
@@ -555,17 +558,17 @@ static void check_ttls(struct fixture *fixture)
     for (size_t index = 0; index < 6; index++) {
         CHECK_INT(ttl_hours(fixture, txn, keys[index]), hours[index]);
     }
-    OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+    OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error));
     for (size_t index = 0; index < 6; index++) {
-        CHECK_INT(ttl_hours(fixture, NULL, keys[index]), hours[index]);
+        CHECK_INT(ttl_hours(fixture, nullptr, keys[index]), hours[index]);
         expect(fixture, keys[index], "new");
-        put(fixture, keys[index], NULL);
+        put(fixture, keys[index], nullptr);
     }
-    CHECK_INT(pyr_kv_get_ttl(fixture->reader, "{l}a", 4, NULL, &(int64_t){0}, NULL),
+    CHECK_INT(pyr_kv_get_ttl(fixture->reader, "{l}a", 4, nullptr, &(int64_t){0}, nullptr),
               PYR_ERR_NOT_FOUND);
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
     pyr_kv_txn_put_ttl(txn, "{l}a", 4, "", 0, -1);
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_INVALID);
 }
 
 /* The rows are in all partitions, and are more than one chunk. */
@@ -575,7 +578,7 @@ static void check_delete_range(struct fixture *fixture)
     uint64_t count = 0;
     OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
     CHECK_INT(count, 10);
-    expect(fixture, "row/1490", NULL);
+    expect(fixture, "row/1490", nullptr);
     range = (struct pyr_kv_range){.first = key_of("row/0001"), .end = key_of("row/1489")};
     OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
     CHECK_INT(count, 1488);
@@ -583,7 +586,7 @@ static void check_delete_range(struct fixture *fixture)
     OK(pyr_kv_delete_range(fixture->kv, &range, &count, &fixture->error));
     CHECK_INT(count, 2);
     range.index = "rank";
-    CHECK_INT(pyr_kv_delete_range(fixture->kv, &range, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_delete_range(fixture->kv, &range, nullptr, nullptr), PYR_ERR_INVALID);
 }
 
 static void check_scenarios(struct fixture *fixture)
@@ -597,13 +600,13 @@ static void check_scenarios(struct fixture *fixture)
     check_pins(fixture);
     /* The tombstone of this expired key must not appear between the writes of later checks. */
     put(fixture, "{p}4a", "kept");
-    put(fixture, "{p}4a", NULL);
+    put(fixture, "{p}4a", nullptr);
     check_transaction_snapshots(fixture);
     check_views(fixture);
     struct pyr_kv_stat stat;
     OK(pyr_kv_partition_stat(fixture->kv, 0, &stat, &fixture->error));
     CHECK(stat.keys > ROWS / (2 * PARTITIONS));
-    CHECK_INT(pyr_kv_partition_stat(fixture->kv, PARTITIONS, &stat, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_partition_stat(fixture->kv, PARTITIONS, &stat, nullptr), PYR_ERR_INVALID);
 }
 
 TEST(table_api, works_on_an_embedded_table)
@@ -612,13 +615,13 @@ TEST(table_api, works_on_an_embedded_table)
                                        .kind = PYR_KV_INDEX_NUMBER,
                                        .field = "rank"};
     struct fixture *fixture = &(struct fixture){0};
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.is_ordered = true;
     options.indexes = &index;
     options.index_count = 1;
-    OK(pyr_store_open(case_dir(), NULL, &store, &fixture->error));
+    OK(pyr_store_open(case_dir(), nullptr, &store, &fixture->error));
     OK(pyr_kv_open(store, "users", &options, &fixture->kv, &fixture->error));
     check_scenarios(fixture);
     check_delete_range(fixture);
@@ -637,36 +640,37 @@ static void check_partition_errors(struct fixture *fixture)
 {
     const struct pyr_kv_write writes[] = {write_of("row/0000", "x"), write_of("{t}a", "x"),
                                           write_of("{c}a", "x"), write_of("w/a", "x")};
-    CHECK_INT(pyr_kv_write(fixture->kv, writes, 4, NULL, &fixture->error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_write(fixture->kv, writes, 4, nullptr, &fixture->error), PYR_ERR_INVALID);
     CHECK(strstr(fixture->error.message, "key 'row/0000' is in partition"));
 
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
-    pyr_kv_txn_scan(txn, NULL);
-    CHECK(!pyr_kv_txn_next(txn, NULL));
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, &fixture->error), PYR_ERR_INVALID);
+    pyr_kv_txn_scan(txn, nullptr);
+    CHECK(!pyr_kv_txn_next(txn, nullptr));
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, &fixture->error), PYR_ERR_INVALID);
     CHECK(strstr(fixture->error.message, "partitions 0 to 2"));
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
     for (size_t index = 0; index < 4; index++) {
-        (void)pyr_kv_txn_get(txn, writes[index].key, writes[index].key_bytes, NULL);
+        (void)pyr_kv_txn_get(txn, writes[index].key, writes[index].key_bytes, nullptr);
     }
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_INVALID);
 
-    struct pyr_kv *other = NULL;
-    CHECK_INT(pyr_kv_connect(fixture->client, "plain", NULL, &other, NULL), PYR_ERR_NOT_FOUND);
-    OK(pyr_topic_create(fixture->client, "plain", NULL, &fixture->error));
-    CHECK_INT(pyr_kv_connect(fixture->client, "plain", NULL, &other, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, NULL, &other, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_snapshot(fixture->kv, NULL), PYR_ERR_UNSUPPORTED);
+    struct pyr_kv *other = nullptr;
+    CHECK_INT(pyr_kv_connect(fixture->client, "plain", nullptr, &other, nullptr),
+              PYR_ERR_NOT_FOUND);
+    OK(pyr_topic_create(fixture->client, "plain", nullptr, &fixture->error));
+    CHECK_INT(pyr_kv_connect(fixture->client, "plain", nullptr, &other, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, nullptr, &other, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_snapshot(fixture->kv, nullptr), PYR_ERR_UNSUPPORTED);
 
     const int64_t future[PARTITIONS] = {0, INT32_MAX, 0};
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
     const struct pyr_kv_range nothing = {.prefix = key_of("nothing")};
     OK(pyr_kv_watch_resume(fixture->kv, &nothing, future, PARTITIONS, &watch, &fixture->error));
-    CHECK_INT(pyr_kv_watch_next(watch, WAIT_MS, &change, NULL), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(pyr_kv_watch_next(watch, WAIT_MS, &change, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_watch_next(watch, WAIT_MS, &change, nullptr), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_watch_next(watch, WAIT_MS, &change, nullptr), PYR_ERR_OUT_OF_RANGE);
     pyr_kv_watch_close(watch);
 }
 
@@ -694,7 +698,7 @@ static uint64_t leader_lookups(struct fixture *fixture, uint32_t partition)
 static void *read_future_write(void *arg)
 {
     expect(arg, "local", "2");
-    return NULL;
+    return nullptr;
 }
 
 /* A follower learns of a commit after the writer does, so these reads have to wait (CLI-5). */
@@ -720,7 +724,7 @@ static void check_local_reads(struct fixture *fixture)
     options.min_versions = &future;
     options.min_version_count = 1;
     pyr_kv_reader_set_options(fixture->reader, &options);
-    CHECK_INT(pthread_create(&thread, NULL, read_future_write, fixture), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, read_future_write, fixture), 0);
     for (int step = 0, has_moved = 0; !has_moved; step++) {
         CHECK(step < WAIT_MS);
         (void)usleep(1000);
@@ -729,7 +733,7 @@ static void check_local_reads(struct fixture *fixture)
         client_unlock(fixture->client->client);
     }
     put(fixture, "local", "2");
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     pyr_kv_reader_set_options(fixture->reader,
                               &(struct pyr_kv_read_options){.level = PYR_LEVEL_QUORUM});
     expect(fixture, "local", "2");
@@ -745,12 +749,12 @@ static void check_local_transactions(const struct fixture *users)
     OK(pyr_kv_connect(fixture->client, "users", &options, &fixture->kv, &fixture->error));
     uint32_t partition = put(fixture, "local", LONG_VALUE).partition;
     for (int round = 0; round < ROUNDS; round++) {
-        struct pyr_kv_txn *txn = NULL;
+        struct pyr_kv_txn *txn = nullptr;
         uint64_t lookups = leader_lookups(fixture, partition);
         (void)prefer_follower(fixture, partition);
         OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
-        CHECK(pyr_kv_txn_get(txn, "local", 5, NULL));
-        OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+        CHECK(pyr_kv_txn_get(txn, "local", 5, nullptr));
+        OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error));
         CHECK(leader_lookups(fixture, partition) != lookups);
     }
     pyr_kv_close(fixture->kv);
@@ -766,7 +770,7 @@ static void check_served_compaction(const struct fixture *users)
     topic.segment_bytes = SEGMENT_BYTES_MIN;
     topic.compaction.delete_retention_ms = 1;
     OK(pyr_topic_create(fixture->client, "small", &topic, &fixture->error));
-    OK(pyr_kv_connect(fixture->client, "small", NULL, &fixture->kv, &fixture->error));
+    OK(pyr_kv_connect(fixture->client, "small", nullptr, &fixture->kv, &fixture->error));
     check_compaction(fixture);
 
     /* The release has also reached the followers, so a new leader drops the same event. */
@@ -784,11 +788,11 @@ static void *increment_until_disrupted(void *arg)
     struct fixture *fixture = arg;
     while (fixture->disruptions < ROUNDS) {
         int64_t sum = 0;
-        fixture->failures += pyr_kv_add(fixture->kv, "count", 5, 1, &sum, NULL) != PYR_OK;
+        fixture->failures += pyr_kv_add(fixture->kv, "count", 5, 1, &sum, nullptr) != PYR_OK;
         fixture->sum_of_sums += sum;
         fixture->increments++;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Make the client give up on the responses to its pending requests, and send them again. Return how
@@ -814,11 +818,11 @@ static void check_increments_count_once(struct fixture *fixture)
 {
     const struct pyr_kv_range range = {.prefix = key_of("count")};
     uint32_t partition = pyr_kv_partition(fixture->kv, "count", 5);
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     pthread_t threads[THREADS];
     OK(pyr_kv_watch_open(fixture->kv, &range, PYR_READ_END, &watch, &fixture->error));
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, increment_until_disrupted, fixture), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, increment_until_disrupted, fixture), 0);
     }
     for (long long seen = 0; fixture->disruptions < ROUNDS; (void)usleep(200)) {
         if (fixture->increments <= seen + THREADS || lose_responses(fixture->client->client) == 0) {
@@ -831,7 +835,7 @@ static void check_increments_count_once(struct fixture *fixture)
         fixture->disruptions++;
     }
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     int64_t count = fixture->increments;
     int64_t sum = 0;
@@ -864,13 +868,13 @@ static void check_oversized_write(struct fixture *fixture)
     for (size_t index = 0; index < ROWS; index++) {
         writes[index] = (struct pyr_kv_write){.key = key, .key_bytes = sizeof key};
     }
-    CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, NULL, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, nullptr, nullptr), PYR_ERR_TOO_LARGE);
 }
 
 /* A copy of a topic's options does not point into the result that it came from. */
 static void check_copied_options(struct fixture *fixture)
 {
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     OK(pyr_cluster_read(fixture->client, "users", &cluster, &fixture->error));
     const struct pyr_topic_options copy = cluster->topics[0].options;
     pyr_cluster_free(cluster);
@@ -894,16 +898,16 @@ static void wait_for_replicas_deleted(const char *dir)
 /* The deletion of the table must not look like the end of a scan, or like a missing key. */
 static void check_deleted_table(struct fixture *fixture, const char *dir)
 {
-    OK(pyr_kv_scan(fixture->reader, NULL, &fixture->error));
+    OK(pyr_kv_scan(fixture->reader, nullptr, &fixture->error));
     OK(pyr_topic_delete(fixture->client, "users", &fixture->error));
     wait_for_replicas_deleted(dir);
-    CHECK_INT(pyr_kv_get(fixture->reader, "row/0000", 8, NULL, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_kv_get(fixture->reader, "row/0000", 8, nullptr, nullptr), PYR_ERR_CLOSED);
     int count = 0;
-    while (pyr_kv_next(fixture->reader, NULL)) {
+    while (pyr_kv_next(fixture->reader, nullptr)) {
         count++;
     }
     CHECK(count < ROWS);
-    CHECK_INT(pyr_kv_scan_error(fixture->reader, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_kv_scan_error(fixture->reader, nullptr), PYR_ERR_NOT_FOUND);
 }
 
 static void failed(void *)
@@ -928,10 +932,10 @@ TEST(table_api, works_on_a_served_table)
     topic.table.is_enabled = true;
     (void)snprintf(topic.table.indexes, sizeof topic.table.indexes, "rank:number");
     OK(dev_cluster_start(&options, &fixture->cluster, &fixture->error));
-    OK(pyr_client_open(dev_cluster_client_address(fixture->cluster, 0), NULL, &fixture->client,
+    OK(pyr_client_open(dev_cluster_client_address(fixture->cluster, 0), nullptr, &fixture->client,
                        &fixture->error));
     OK(pyr_topic_create(fixture->client, "users", &topic, &fixture->error));
-    OK(pyr_kv_connect(fixture->client, "users", NULL, &fixture->kv, &fixture->error));
+    OK(pyr_kv_connect(fixture->client, "users", nullptr, &fixture->kv, &fixture->error));
     check_scenarios(fixture);
     check_partition_errors(fixture);
     check_local_reads(fixture);

@@ -52,19 +52,19 @@ static struct pyr_log *log_open(struct pyr_store *store, int log)
 {
     static const char *const topics[] = {"orders", "keys"};
     struct pyr_log_options options;
-    struct pyr_log *opened = NULL;
+    struct pyr_log *opened = nullptr;
     pyr_log_options_init(&options);
     options.segment_bytes = 8 << 10;
     options.is_compacted = log == 1;
     options.compression = PYR_COMPRESSION_LZ4;
-    assert_int_equal(pyr_store_log(store, topics[log], 0, &options, &opened, NULL), PYR_OK);
+    assert_int_equal(pyr_store_log(store, topics[log], 0, &options, &opened, nullptr), PYR_OK);
     return opened;
 }
 
 static struct pyr_store *store_open(const char *dir)
 {
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error = {0};
     pyr_store_options_init(&options);
     options.wal_file_bytes = 64 << 10;
@@ -88,7 +88,7 @@ static void records_append(struct pyr_log *log, int index, int64_t first, int64_
             make_record(index, number + (int64_t)at, &made[at], &records[at]);
         }
         struct pyr_receipt receipt;
-        assert_int_equal(pyr_log_append_batch(log, records, batch, &receipt, NULL), PYR_OK);
+        assert_int_equal(pyr_log_append_batch(log, records, batch, &receipt, nullptr), PYR_OK);
         assert_int_equal(receipt.offset, number);
     }
 }
@@ -96,13 +96,13 @@ static void records_append(struct pyr_log *log, int index, int64_t first, int64_
 /* Verify every record of log @index, and that the newest record of each key is present. */
 static void records_check(struct pyr_log *log, int index, int64_t end)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     int64_t next = 0;
     int64_t newest[KEYS] = {0};
-    assert_int_equal(pyr_reader_open(log, PYR_READ_FIRST, &reader, NULL), PYR_OK);
-    enum pyr_err err = pyr_reader_next(reader, 0, &record, NULL);
-    for (; err == PYR_OK; err = pyr_reader_next(reader, 0, &record, NULL)) {
+    assert_int_equal(pyr_reader_open(log, PYR_READ_FIRST, &reader, nullptr), PYR_OK);
+    enum pyr_err err = pyr_reader_next(reader, 0, &record, nullptr);
+    for (; err == PYR_OK; err = pyr_reader_next(reader, 0, &record, nullptr)) {
         struct made made;
         struct pyr_record expected;
         make_record(index, record.offset, &made, &expected);
@@ -127,8 +127,8 @@ static void records_check(struct pyr_log *log, int index, int64_t end)
 
 static struct pyr_kv *table_open(struct pyr_store *store)
 {
-    struct pyr_kv *table = NULL;
-    assert_int_equal(pyr_kv_open(store, "users", NULL, &table, NULL), PYR_OK);
+    struct pyr_kv *table = nullptr;
+    assert_int_equal(pyr_kv_open(store, "users", nullptr, &table, nullptr), PYR_OK);
     return table;
 }
 
@@ -139,9 +139,9 @@ static void table_put(struct pyr_kv *table, int64_t first, int64_t end)
         struct made made;
         struct pyr_record record;
         make_record(TABLE_LOG, number, &made, &record);
-        assert_int_equal(
-            pyr_kv_put(table, record.key, record.key_bytes, record.value, record.value_bytes, NULL),
-            PYR_OK);
+        assert_int_equal(pyr_kv_put(table, record.key, record.key_bytes, record.value,
+                                    record.value_bytes, nullptr),
+                         PYR_OK);
     }
 }
 
@@ -149,18 +149,18 @@ static void table_put(struct pyr_kv *table, int64_t first, int64_t end)
 static void table_check_and_extend(struct pyr_store *store, int64_t end)
 {
     struct pyr_kv *table = table_open(store);
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_stat stat;
 
     pyr_kv_stat(table, &stat);
     assert_true(stat.snapshot_version >= TABLE_SNAPSHOT_END);
-    assert_int_equal(pyr_kv_reader_open(table, &reader, NULL), PYR_OK);
+    assert_int_equal(pyr_kv_reader_open(table, &reader, nullptr), PYR_OK);
     for (int64_t number = end - KEYS; number < end; number++) {
         struct made made;
         struct pyr_record expected;
         struct pyr_kv_entry entry;
         make_record(TABLE_LOG, number, &made, &expected);
-        assert_int_equal(pyr_kv_get(reader, expected.key, expected.key_bytes, &entry, NULL),
+        assert_int_equal(pyr_kv_get(reader, expected.key, expected.key_bytes, &entry, nullptr),
                          PYR_OK);
         assert_int_equal(entry.version, number);
         assert_int_equal(entry.value_bytes, expected.value_bytes);
@@ -187,7 +187,7 @@ static void dir_make(const char *dir, bool is_killed)
         struct pyr_kv *table = table_open(store);
         if (half == 0) {
             table_put(table, 0, TABLE_SNAPSHOT_END);
-            assert_int_equal(pyr_kv_snapshot(table, NULL), PYR_OK);
+            assert_int_equal(pyr_kv_snapshot(table, nullptr), PYR_OK);
         } else {
             table_put(table, TABLE_SNAPSHOT_END, TABLE_END);
         }

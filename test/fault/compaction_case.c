@@ -49,15 +49,15 @@ static bool try_put(struct written *keys, int leader, uint8_t key, bool is_delet
     struct bytes_mut space;
     struct builder builder;
     uint8_t value[VALUE_BYTES] = {0};
-    TICK_UNTIL(replica_reserve(replica, BATCH_CAPACITY, &space, NULL) == PYR_OK);
+    TICK_UNTIL(replica_reserve(replica, BATCH_CAPACITY, &space, nullptr) == PYR_OK);
     int64_t offset = node_of(leader)->log->offset_end;
     put_le64(value, (uint64_t)offset);
     struct record record = {.timestamp = offset, .key = {&key, 1}};
     record.value = is_deleted ? (struct bytes){0} : (struct bytes){value, sizeof value};
     builder_init(&builder, space);
-    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
-    enum pyr_err err = replica_append(replica, bytes, 0, &proposal, NULL);
+    enum pyr_err err = replica_append(replica, bytes, 0, &proposal, nullptr);
     if (err == PYR_ERR_BUSY) {
         replica_unreserve(replica);
         return false;
@@ -132,7 +132,7 @@ void check_replicas(const struct written *keys)
         struct batch_header header;
         for (size_t at = 0; at < count; at += header.bytes) {
             struct bytes batch = {data + at, count - at};
-            assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
+            assert_int_equal(batch_header_read(batch, &header, nullptr), PYR_OK);
             replay_batch(newest, &header, batch);
         }
         free(data);

@@ -45,14 +45,14 @@ int64_t repair_case_find_damage(int number)
     int64_t offset = 0;
     enum pyr_err err = PYR_OK;
     struct segment_view view = {0};
-    assert_int_equal(segment_log_view(log, 0, &view, NULL), PYR_OK);
+    assert_int_equal(segment_log_view(log, 0, &view, nullptr), PYR_OK);
     while (err == PYR_OK && offset < view.info.end.offset) {
         struct segment_run run = {0};
         const struct segment_read want = {.offset = offset,
                                           .offset_end = view.info.end.offset,
                                           .bytes_max = 1,
                                           .buffer = {buffer, sizeof buffer}};
-        err = segment_view_read(&view, &want, &run, NULL);
+        err = segment_view_read(&view, &want, &run, nullptr);
         offset = err == PYR_OK ? run.offset_next : offset;
     }
     segment_log_view_release(log, &view);

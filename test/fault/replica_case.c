@@ -84,7 +84,8 @@ void trio_start(int number)
                                               .segment_bytes = trio.segment_bytes};
     assert_int_equal(shard_case_open(&node->fixture), PYR_OK);
     assert_int_equal(
-        shard_partition_open(node->fixture.shard, "replica-0", &options, &node->log, NULL), PYR_OK);
+        shard_partition_open(node->fixture.shard, "replica-0", &options, &node->log, nullptr),
+        PYR_OK);
     const struct replica_options member = {
         .config = &trio.config,
         .self = node->self,
@@ -95,13 +96,13 @@ void trio_start(int number)
         .snapshot_interval_bytes = trio.state_save_bytes,
         .send = node_send,
         .ctx = node,
-        .last_heartbeat_ns = trio.polls_heartbeats ? node_heard_ns : NULL,
-        .confirmed_ns = trio.polls_heartbeats ? node_confirmed_ns : NULL,
+        .last_heartbeat_ns = trio.polls_heartbeats ? node_heard_ns : nullptr,
+        .confirmed_ns = trio.polls_heartbeats ? node_confirmed_ns : nullptr,
         .changed = node_changed};
     memset(node->heard, 0, sizeof node->heard);
     memset(node->confirmed, 0, sizeof node->confirmed);
     memset(node->notified_commit, 0, sizeof node->notified_commit);
-    assert_int_equal(replica_open(node->log, &member, &node->replica, NULL), PYR_OK);
+    assert_int_equal(replica_open(node->log, &member, &node->replica, nullptr), PYR_OK);
     node->is_isolated = false;
 }
 
@@ -118,7 +119,7 @@ void trio_stop(int number, bool is_crash)
         shard_case_tick(&node->fixture);
     }
     replica_close(node->replica);
-    node->replica = NULL;
+    node->replica = nullptr;
     if (is_crash) {
         shard_case_crash(&node->fixture);
         struct sim_disk *image = sim_disk_crash(node->disk, SIM_CRASH_RANDOM, node->starts);
@@ -146,7 +147,7 @@ static void begin(int32_t write_quorum, int32_t read_quorum, uint64_t cache, boo
     trio.state_save_bytes = 0;
     trio.msg_count = 0;
     trio.corrupt_next = 0;
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     trio.runs_in_turns = false;
     trio.config = (struct quorum_config){
         .rules = {.voter_count = REPLICAS,
@@ -232,8 +233,8 @@ static void msg_deliver(void)
     if (!is_lost) {
         struct io_turn turn;
         begin_turn(node, &turn);
-        err = replica_receive(node->replica, &msg.msg, NULL);
-        (void)io_turn_swap(NULL);
+        err = replica_receive(node->replica, &msg.msg, nullptr);
+        (void)io_turn_swap(nullptr);
     }
     if (err == PYR_ERR_BUSY && trio.msg_count < GROUP_MSGS_MAX) {
         trio.msgs[trio.msg_count++] = msg;
@@ -295,7 +296,7 @@ void trio_tick(void)
     struct io_turn turn;
     begin_turn(&trio.nodes[number], &turn);
     shard_replicas_step(trio.nodes[number].fixture.shard);
-    (void)io_turn_swap(NULL);
+    (void)io_turn_swap(nullptr);
     send_heartbeats(number);
     for (uint32_t count = trio.msg_count; count > 0 && trio.msg_count > 0; count--) {
         msg_deliver();
@@ -339,14 +340,14 @@ enum pyr_err trio_append_record(int number,
     struct replica *replica = trio.nodes[number].replica;
     for (int round = 0; round < GROUP_TICKS_MAX; round++) {
         struct bytes_mut space;
-        enum pyr_err err = replica_reserve(replica, record->value.count + 200, &space, NULL);
+        enum pyr_err err = replica_reserve(replica, record->value.count + 200, &space, nullptr);
         if (err == PYR_OK) {
             struct builder builder;
             builder_init(&builder, space);
-            assert_int_equal(builder_add(&builder, record, NULL), PYR_OK);
+            assert_int_equal(builder_add(&builder, record, nullptr), PYR_OK);
             const struct batch_identity stamp = BATCH_IDENTITY_NONE;
             size_t bytes = builder_seal(&builder, &stamp).count;
-            err = replica_append(replica, bytes, 0, ret_proposal, NULL);
+            err = replica_append(replica, bytes, 0, ret_proposal, nullptr);
             replica_unreserve(replica);
         }
         if (err != PYR_ERR_BUSY) {
@@ -422,7 +423,7 @@ uint8_t *trio_read(int number, size_t *ret_count)
     while (offset < log->offset_committed) {
         struct partition_view view;
         struct segment_run run = {0};
-        assert_int_equal(partition_view_acquire(log, offset, &place, &view, NULL), PYR_OK);
+        assert_int_equal(partition_view_acquire(log, offset, &place, &view, nullptr), PYR_OK);
         if (view.kind == PARTITION_VIEW_CACHE) {
             run.data = view.data;
             run.offset_next = view.offset_next;
@@ -431,7 +432,7 @@ uint8_t *trio_read(int number, size_t *ret_count)
                                               .offset_end = view.offset_end,
                                               .bytes_max = sizeof buffer,
                                               .buffer = {buffer, sizeof buffer}};
-            assert_int_equal(segment_view_read(&view.segment, &want, &run, NULL), PYR_OK);
+            assert_int_equal(segment_view_read(&view.segment, &want, &run, nullptr), PYR_OK);
         }
         assert_true(run.offset_next > offset && *ret_count + run.data.count <= LOG_BYTES_MAX);
         if (run.data.count > 0) {
@@ -446,7 +447,7 @@ uint8_t *trio_read(int number, size_t *ret_count)
 
 void trio_check_equal(void)
 {
-    uint8_t *first = NULL;
+    uint8_t *first = nullptr;
     size_t first_count = 0;
     for (int number = 0; number < REPLICAS; number++) {
         if (!trio.nodes[number].replica) {

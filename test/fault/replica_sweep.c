@@ -57,7 +57,7 @@ static bool run_operation(const struct trio_sweep *sweep)
 {
     struct replica *replica = trio.nodes[sweep->number].replica;
 
-    for (int round = 0; replica_health(replica, NULL) == PYR_OK; round++) {
+    for (int round = 0; replica_health(replica, nullptr) == PYR_OK; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         if (sweep->step(sweep->ctx, round == 0)) {
             return true;

@@ -255,7 +255,7 @@ void shard_case_end(struct shard_fixture *fixture)
     io_loop_destroy(fixture->loop);
     fixture->allocations_live = io_testing_allocations_live(fixture->io);
     sim_destroy(fixture->sim);
-    fixture->sim = NULL;
+    fixture->sim = nullptr;
 }
 
 void shard_case_crash(struct shard_fixture *fixture)
@@ -284,7 +284,7 @@ size_t shard_case_build(const struct shard_fixture *fixture,
     for (size_t at = 0; at < count; at++) {
         uint64_t number = (uint64_t)offset + at;
         struct record record = record_make(fixture, index, number, fixture->salt, &key, value);
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     return builder_seal(&builder, &stamp).count;
@@ -631,7 +631,7 @@ struct partition *shard_case_open_replica(struct shard_fixture *fixture)
                                               .is_replicated = true,
                                               .id = {.value = {7, 7}},
                                               .segment_bytes = 16 << 10};
-    struct partition *replica = NULL;
+    struct partition *replica = nullptr;
     assert_int_equal(
         shard_partition_open(fixture->shard, "replica-0", &options, &replica, &fixture->error),
         PYR_OK);
@@ -645,9 +645,9 @@ void shard_case_follow_clock(struct partition *replica, int32_t epoch, int64_t c
     struct bytes_mut batch = control_build((struct bytes_mut){data, sizeof data}, &control, 0);
     size_t taken = 0;
     batch_set_offset_and_epoch(batch, replica->offset_end, epoch);
-    assert_int_equal(partition_promise(replica, epoch, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, epoch, nullptr), PYR_OK);
     assert_int_equal(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
-                                               &taken, NULL),
+                                               &taken, nullptr),
                      PYR_OK);
     assert_int_equal(taken, batch.count);
 }

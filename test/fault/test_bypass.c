@@ -106,7 +106,7 @@ static void append(struct rig *rig, size_t records, size_t batches)
     for (int turn = 0; log->offset_end < offset; turn++) {
         size_t taken = 0;
         enum pyr_err err = log->is_replicated
-                               ? partition_append_follower(log, rest, 0, &taken, NULL)
+                               ? partition_append_follower(log, rest, 0, &taken, nullptr)
                                : shard_case_append(&rig->fixture, 0, records);
         CHECK((err == PYR_OK || err == PYR_ERR_BUSY) && turn < TICKS_MAX);
         rest = (struct bytes){rest.data + taken, rest.count - taken};
@@ -119,7 +119,7 @@ static void append(struct rig *rig, size_t records, size_t batches)
 static void commit(struct rig *rig, int64_t offset)
 {
     if (rig->log->is_replicated) {
-        CHECK_INT(partition_commit_to(rig->log, offset, NULL), PYR_OK);
+        CHECK_INT(partition_commit_to(rig->log, offset, nullptr), PYR_OK);
     }
 }
 
@@ -132,8 +132,8 @@ static void truncate_batches(struct rig *rig, size_t count)
     }
     int64_t offset = rig->ends[rig->count - 1];
     sim_record_mark(rig->fixture.disk, (uint64_t)(offset < rig->floor ? offset : rig->floor));
-    while (partition_promise(rig->log, rig->log->epoch + 1, NULL) == PYR_ERR_BUSY ||
-           partition_truncate(rig->log, offset, NULL) == PYR_ERR_BUSY) {
+    while (partition_promise(rig->log, rig->log->epoch + 1, nullptr) == PYR_ERR_BUSY ||
+           partition_truncate(rig->log, offset, nullptr) == PYR_ERR_BUSY) {
         shard_case_tick(&rig->fixture);
     }
     CHECK_INT(rig->log->offset_end, offset);
@@ -142,7 +142,7 @@ static void truncate_batches(struct rig *rig, size_t count)
 static void save(struct rig *rig)
 {
     commit(rig, rig->log->offset_end);
-    CHECK_INT(shard_save(rig->fixture.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(rig->fixture.shard, nullptr), PYR_OK);
 }
 
 static uint64_t bypassed(const struct rig *rig)
@@ -200,8 +200,8 @@ static int64_t offline_end(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct offline offline;
-    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    const struct offline_log *log = offline_log_find(&offline, "log-0", NULL);
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
+    const struct offline_log *log = offline_log_find(&offline, "log-0", nullptr);
     int64_t end = offline.wals[0].end.is_corrupt || log->has_gap ? -1 : log->offset_end;
     offline_close(&offline);
     sim_destroy(sim);
@@ -312,7 +312,7 @@ TEST(bypass, a_checkpoint_does_not_rely_on_a_deleted_file)
     append(&rig, LARGE, 1);
     CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
     commit(&rig, rig.log->offset_end);
-    CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+    CHECK_INT(flush_now(rig.fixture.shard, rig.log, nullptr), PYR_OK);
     CHECK(rig.log->offset_synced < rig.log->offset_written);
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
@@ -336,7 +336,7 @@ TEST(bypass, new_segment_waits_for_a_checkpoint)
     struct sim_disk *disk = sim_disk_create();
     CHECK_INT(rig_open(&rig, disk, true, 1), PYR_OK);
     for (int round = 0; round < 3; round++) {
-        CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+        CHECK_INT(flush_now(rig.fixture.shard, rig.log, nullptr), PYR_OK);
         append(&rig, LARGE, 1);
         CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
         commit(&rig, rig.log->offset_end);
@@ -546,13 +546,13 @@ TEST(bypass, replica_adopts_no_more_batches_than_a_checkpoint_can_store)
     static uint8_t memory[sizeof value + BLOCK_BYTES];
     static struct rig rig;
     struct builder builder;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     struct sim_disk *disk = sim_disk_create();
     rig_prepare(&rig, disk, true);
     int64_t end = rig.log->offset_end;
     int64_t position = bypass_position(rig.log);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.value = {value, sizeof value}}, NULL),
+    CHECK_INT(builder_add(&builder, &(struct record){.value = {value, sizeof value}}, nullptr),
               PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     int32_t epoch = rig.log->epoch;
@@ -640,7 +640,7 @@ TEST(bypass, flush_does_not_write_the_blocks_that_batches_share)
     commit(&rig, rig.log->offset_end);
     uint64_t writes = sim_count(rig.fixture.sim, SIM_WRITE);
 
-    CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+    CHECK_INT(flush_now(rig.fixture.shard, rig.log, nullptr), PYR_OK);
 
     /* The first block and the .digest file, and then both again for the newest batch. */
     CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 4);
@@ -800,7 +800,7 @@ TEST(bypass, recovery_makes_the_last_blocks_durable)
     CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
     int64_t offset = rig.log->offset_end;
     struct io *io = rig.fixture.io;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint8_t byte = 0;
     CHECK_INT(io_open(io, SEGMENT_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_read_exact(io, file, (struct bytes_mut){&byte, 1}, position), 0);

@@ -58,8 +58,8 @@ static struct kv_table *make_table(struct io *io, uint64_t seed)
                                              .seed = seed,
                                              .bytes_max = TABLE_BYTES,
                                              .is_ordered = seed % 2 == 0};
-    struct kv_table *table = NULL;
-    assert_int_equal(kv_table_create(&options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    assert_int_equal(kv_table_create(&options, &table, nullptr), PYR_OK);
     return table;
 }
 
@@ -77,7 +77,7 @@ static void expect_equal(struct kv_table *table, const struct kv_map *map)
         uint8_t key = (uint8_t)number;
         struct kv_view view;
         const struct kv_entry *entry = kv_table_get(table, seat, (struct bytes){&key, 1});
-        CHECK_INT(entry != NULL, kv_map_get(map, (struct bytes){&key, 1}, &view));
+        CHECK_INT(entry != nullptr, kv_map_get(map, (struct bytes){&key, 1}, &view));
         if (entry) {
             CHECK_INT(kv_entry_version(entry), view.version);
             CHECK(bytes_equal(kv_entry_value(entry), view.value));
@@ -159,7 +159,7 @@ static void save(struct owner *owner)
         assert_int_equal(kv_snapshot_writer_step(&saver, &is_over, &error), PYR_OK);
         assert_int_equal(shard_case_append(&owner->life, KEYS_LOG, 3), PYR_OK);
         assert_int_equal(shard_case_settle(&owner->life), PYR_OK);
-        apply_log(owner, owner->offset, NULL);
+        apply_log(owner, owner->offset, nullptr);
     }
     struct partition *log = owner->life.logs[KEYS_LOG];
     while (shard_case_acked(&owner->life, KEYS_LOG) < owner->offset) {
@@ -184,7 +184,7 @@ static int64_t run_workload(struct owner *owner, struct sim_disk *disk)
     for (uint64_t round = 1; round <= ROUNDS; round++) {
         assert_int_equal(shard_case_append(&owner->life, KEYS_LOG, 1 + round * round % 13), PYR_OK);
         assert_int_equal(shard_case_settle(&owner->life), PYR_OK);
-        apply_log(owner, owner->offset, NULL);
+        apply_log(owner, owner->offset, nullptr);
         if (round % SAVE_EVERY == SAVE_FIRST) {
             save(owner);
         }
@@ -236,7 +236,7 @@ TEST(crash_kv, recovered_table_matches_log)
     sim_record_stop(disk);
 
     const char *text = getenv("CRASH_IMAGES");
-    uint64_t images = text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
+    uint64_t images = text ? strtoull(text, nullptr, 10) : case_scale(IMAGES_DEFAULT);
     size_t events = sim_record_count(disk);
     uint64_t loaded = 0;
     for (uint64_t number = 0; number < images; number++) {

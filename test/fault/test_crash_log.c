@@ -72,7 +72,7 @@ static enum pyr_err replica_open(void)
                                               .segment_bytes = 16 << 10};
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TICKS_MAX; turn++) {
-        err = shard_partition_restore(fixture.shard, "replica-0", NULL, &fixture.error);
+        err = shard_partition_restore(fixture.shard, "replica-0", nullptr, &fixture.error);
         if (err == PYR_ERR_BUSY) {
             shard_case_tick(&fixture);
         }
@@ -101,7 +101,7 @@ static size_t batch_build(uint8_t *data, size_t space, int64_t offset, int32_t e
                             .value = {value, 20 + (size_t)(offset * 37 % 280)}};
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){data, space});
-    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, offset, epoch);
@@ -114,7 +114,7 @@ static bool batches_match(struct bytes run, const struct state *state, int64_t *
     while (run.count > 0) {
         uint8_t expected[1024];
         struct batch_header header;
-        if (batch_header_read(run, &header, NULL) != PYR_OK || *offset >= state->end) {
+        if (batch_header_read(run, &header, nullptr) != PYR_OK || *offset >= state->end) {
             return false;
         }
         size_t bytes = batch_build(expected, sizeof expected, *offset, state->epochs[*offset]);
@@ -300,8 +300,8 @@ static struct inspection inspect_image(struct sim_disk *image, bool reads)
     struct pyr_error error;
     enum pyr_err err = offline_open_in(sim_io(sim), "/data", &offline, &error);
     if (err == PYR_OK) {
-        const struct offline_log *log = offline_log_find(&offline, NULL, &id);
-        inspection.is_there = log != NULL;
+        const struct offline_log *log = offline_log_find(&offline, nullptr, &id);
+        inspection.is_there = log != nullptr;
         if (log) {
             inspection.offset_end = log->offset_end;
             inspection.epoch = log->epoch;
@@ -389,7 +389,7 @@ static uint64_t check_workload(uint64_t seed, uint64_t operations, uint64_t imag
 TEST(crash_log, recovers_at_least_the_durable_state)
 {
     const char *text = getenv("CRASH_IMAGES");
-    uint64_t images = text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
+    uint64_t images = text ? strtoull(text, nullptr, 10) : case_scale(IMAGES_DEFAULT);
     CHECK(check_workload(11, OPERATIONS, images) > 2);
     CHECK(truncations > 10);
     CHECK(deletions > 5);
@@ -421,14 +421,15 @@ static void follow_batch(int count, int32_t epoch)
     builder_init(&builder, (struct bytes_mut){data, sizeof data});
     for (int number = 0; number < count; number++) {
         struct record record = {.timestamp = epoch, .value = {(const uint8_t *)"value", 5}};
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     size_t taken = 0;
     batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, epoch);
     assert_int_equal(
-        partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL), PYR_OK);
+        partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, nullptr),
+        PYR_OK);
 }
 
 /*
@@ -445,10 +446,10 @@ TEST(crash_log, recovers_from_truncation_during_checkpoint)
 {
     struct sim_disk *disk = sim_disk_create();
     assert_int_equal(log_open(disk, 5), PYR_OK);
-    assert_int_equal(partition_promise(replica, 1, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, 1, nullptr), PYR_OK);
     follow_batch(9, 1);
     follow_batch(1, 1);
-    assert_int_equal(partition_commit_to(replica, 9, NULL), PYR_OK);
+    assert_int_equal(partition_commit_to(replica, 9, nullptr), PYR_OK);
     const struct sim_fault slow = {.kind = SIM_WRITE,
                                    .name = "replica-0",
                                    .times = UINT64_MAX,
@@ -463,14 +464,14 @@ TEST(crash_log, recovers_from_truncation_during_checkpoint)
     CHECK_INT(fixture.shard->checkpoint.state, SHARD_CHECKPOINT_FLUSHING);
     CHECK_INT(replica->checkpoint.target, 10);
 
-    assert_int_equal(partition_promise(replica, 2, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, 2, nullptr), PYR_OK);
     follow_batch(5, 2);
     follow_batch(10, 2);
     follow_batch(5, 2);
-    assert_int_equal(partition_promise(replica, 3, NULL), PYR_OK);
-    assert_int_equal(partition_truncate(replica, 10, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, 3, nullptr), PYR_OK);
+    assert_int_equal(partition_truncate(replica, 10, nullptr), PYR_OK);
     follow_batch(10, 1);
-    assert_int_equal(partition_commit_to(replica, 20, NULL), PYR_OK);
+    assert_int_equal(partition_commit_to(replica, 20, nullptr), PYR_OK);
     for (int turn = 0; turn < 1000 && fixture.shard->checkpoint.count == 0; turn++) {
         shard_case_tick(&fixture);
     }
@@ -496,7 +497,7 @@ static enum pyr_err follow_one(int64_t offset, int32_t epoch)
     uint8_t data[1024];
     size_t taken = 0;
     size_t bytes = batch_build(data, sizeof data, offset, epoch);
-    return partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL);
+    return partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, nullptr);
 }
 
 TEST(crash_log, is_unchanged_by_refused_operations)
@@ -504,26 +505,26 @@ TEST(crash_log, is_unchanged_by_refused_operations)
     const struct partition_reset_point head = {.offset = 20, .epoch = 2};
     struct bytes_mut space;
     assert_int_equal(log_open(sim_disk_create(), 5), PYR_OK);
-    assert_int_equal(partition_promise(replica, 3, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, 3, nullptr), PYR_OK);
     follow_batch(5, 2);
     uint64_t entry_number = replica->entry_number;
 
-    CHECK_INT(partition_promise(replica, 2, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(partition_promise(replica, 2, nullptr), PYR_ERR_CONDITION);
     CHECK_INT(follow_one(4, 2), PYR_ERR_CONDITION);
     CHECK_INT(follow_one(6, 2), PYR_ERR_CONDITION);
     CHECK_INT(follow_one(5, 1), PYR_ERR_CONDITION); /* PAR-8 */
     CHECK_INT(follow_one(5, 4), PYR_ERR_CONDITION);
-    CHECK_INT(partition_truncate(replica, 6, NULL), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(partition_truncate(replica, 3, NULL), PYR_ERR_INVALID);
-    CHECK_INT(partition_commit_to(replica, 6, NULL), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(partition_delete_before(replica, 0, NULL), PYR_ERR_UNSUPPORTED);
-    CHECK_INT(partition_reserve(replica, BATCH_BYTES_MAX + 1, &space, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(partition_truncate(replica, 6, nullptr), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(partition_truncate(replica, 3, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(partition_commit_to(replica, 6, nullptr), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(partition_delete_before(replica, 0, nullptr), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(partition_reserve(replica, BATCH_BYTES_MAX + 1, &space, nullptr), PYR_ERR_TOO_LARGE);
     CHECK_INT(replica->entry_number, entry_number);
 
-    CHECK_INT(partition_reserve(replica, 100, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(replica, 100, &space, nullptr), PYR_OK);
     int64_t offset_end = replica->offset_end; /* The reservation may add a clock record. */
-    CHECK_INT(partition_truncate(replica, 0, NULL), PYR_ERR_BUSY);
-    CHECK_INT(partition_reset(replica, &head, NULL), PYR_ERR_BUSY);
+    CHECK_INT(partition_truncate(replica, 0, nullptr), PYR_ERR_BUSY);
+    CHECK_INT(partition_reset(replica, &head, nullptr), PYR_ERR_BUSY);
     partition_unreserve(replica);
 
     CHECK_INT(replica->offset_end, offset_end);
@@ -545,21 +546,21 @@ TEST(crash_log, offline_replay_follows_a_reset)
     struct sim_disk *disk = sim_disk_create();
     struct offline offline;
     assert_int_equal(log_open(disk, 5), PYR_OK);
-    assert_int_equal(partition_promise(replica, 3, NULL), PYR_OK);
+    assert_int_equal(partition_promise(replica, 3, nullptr), PYR_OK);
     follow_batch(5, 1);
-    CHECK_INT(partition_reset(replica, &head, NULL), PYR_OK);
+    CHECK_INT(partition_reset(replica, &head, nullptr), PYR_OK);
     fixture.shard->checkpoint.is_requested = false;
     follow_batch(4, 2);
     follow_batch(2, 3);
-    CHECK_INT(partition_truncate(replica, 24, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 24, nullptr), PYR_OK);
     shard_case_run(&fixture, 50);
     CHECK_INT(fixture.shard->checkpoint.count, 0);
     shard_case_crash(&fixture);
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
 
-    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
 
-    const struct offline_log *log = offline_log_find(&offline, "replica-0", NULL);
+    const struct offline_log *log = offline_log_find(&offline, "replica-0", nullptr);
     CHECK(!log->has_gap);
     CHECK_INT(log->offset_start, 20);
     CHECK_INT(log->record_start, 17);
@@ -603,7 +604,7 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
         assert_int_equal(
             shard_partition_open(fixture.shard, names[log], &options, &replica, &fixture.error),
             PYR_OK);
-        assert_int_equal(partition_promise(replica, 1, NULL), PYR_OK);
+        assert_int_equal(partition_promise(replica, 1, nullptr), PYR_OK);
         while (replica->cached.bytes_unwritten < TAIL) {
             follow_batch(50, 1);
         }
@@ -611,7 +612,7 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
         shard_partition_release(replica);
         for (int turn = 0; turn < TICKS_MAX && shard_partition_find(fixture.shard, names[log]);
              turn++) {
-            (void)!shard_partition_delete(fixture.shard, names[log], NULL);
+            (void)!shard_partition_delete(fixture.shard, names[log], nullptr);
             shard_case_tick(&fixture);
         }
     }
@@ -619,7 +620,7 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
     for (int log = 0; log < LOGS; log++) {
         enum pyr_err err = PYR_ERR_BUSY;
         for (int turn = 0; err == PYR_ERR_BUSY && turn < TICKS_MAX; turn++) {
-            err = shard_partition_restore(fixture.shard, names[log], NULL, NULL);
+            err = shard_partition_restore(fixture.shard, names[log], nullptr, nullptr);
             shard_case_tick(&fixture);
         }
         CHECK_INT(err, PYR_OK);
@@ -628,6 +629,6 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
 
     CHECK(fixture.shard->cache.bytes > CACHE);
     CHECK(fixture.shard->cache.bytes_max >= fixture.shard->cache.bytes + CACHE / 2);
-    CHECK_INT(clock_append_record(logs_find_by_name(fixture.shard, names[0]), NULL), PYR_OK);
+    CHECK_INT(clock_append_record(logs_find_by_name(fixture.shard, names[0]), nullptr), PYR_OK);
     shard_case_destroy(&fixture);
 }

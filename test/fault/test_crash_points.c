@@ -122,13 +122,13 @@ static bool check_image(struct sim_disk *image,
 static uint64_t images_wanted(void)
 {
     const char *text = getenv("CRASH_IMAGES");
-    return text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
+    return text ? strtoull(text, nullptr, 10) : case_scale(IMAGES_DEFAULT);
 }
 
 static uint64_t first_image_wanted(void)
 {
     const char *text = getenv("CRASH_FIRST");
-    return text ? strtoull(text, NULL, 10) : 0;
+    return text ? strtoull(text, nullptr, 10) : 0;
 }
 
 static void image_report(const struct sim_disk *disk,

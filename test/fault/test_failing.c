@@ -163,7 +163,8 @@ static bool check_reads(const struct trial *trial, struct shard_fixture *fixture
  * failed fsync (docs/reference/durability.md). EMFILE must never fail a shard. */
 static bool failure_is_legal(const struct trial *trial, const struct shard_fixture *fixture)
 {
-    if (trial->fault.nth == 0 || !fixture->shard || shard_health(fixture->shard, NULL) == PYR_OK) {
+    if (trial->fault.nth == 0 || !fixture->shard ||
+        shard_health(fixture->shard, nullptr) == PYR_OK) {
         return true;
     }
     if (trial->fault.error != ENOSPC) {

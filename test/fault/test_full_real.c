@@ -49,11 +49,11 @@ static enum pyr_err fill(struct pyr_log *log, int64_t *total, struct pyr_error *
 
 static void read_all(struct pyr_log *log, int64_t total)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     int64_t count = 0;
-    assert_int_equal(pyr_reader_open(log, PYR_READ_FIRST, &reader, NULL), PYR_OK);
-    while (pyr_reader_next(reader, 0, &record, NULL) == PYR_OK) {
+    assert_int_equal(pyr_reader_open(log, PYR_READ_FIRST, &reader, nullptr), PYR_OK);
+    while (pyr_reader_next(reader, 0, &record, nullptr) == PYR_OK) {
         assert_int_equal(record.offset, count);
         assert_memory_equal(record.value, &count, sizeof count);
         count++;
@@ -66,7 +66,7 @@ static struct pyr_log *log_open(const char *path)
 {
     struct pyr_store_options store;
     struct pyr_log_options options;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error = {0};
     pyr_store_options_init(&store);
     pyr_log_options_init(&options);
@@ -105,7 +105,7 @@ static void fill_and_recover(const char *dir)
     int64_t before = total;
     for (int tries = 0; total == before && tries < RESUME_TRIES; tries++) {
         const struct timespec pause = {.tv_nsec = 20000000};
-        (void)nanosleep(&pause, NULL);
+        (void)nanosleep(&pause, nullptr);
         err = fill(log, &total, &error);
         /* Still full, or full again after a few records. */
         assert_int_equal(err, PYR_ERR_DISK_FULL);

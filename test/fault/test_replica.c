@@ -157,13 +157,13 @@ TEST(replica, truncates_unreported_clock_record)
     struct peer_msg msg = build_newer_epoch_append((leader + 1) % REPLICAS, leader, offset_end,
                                                    (struct bytes_mut){data, sizeof data});
 
-    assert_int_equal(replica_reserve(node->replica, 100, &space, NULL), PYR_OK);
+    assert_int_equal(replica_reserve(node->replica, 100, &space, nullptr), PYR_OK);
     replica_unreserve(node->replica);
     CHECK_INT(node->log->offset_end, offset_end + 1);
-    enum pyr_err err = replica_receive(node->replica, &msg, NULL);
+    enum pyr_err err = replica_receive(node->replica, &msg, nullptr);
 
     CHECK_INT(err, PYR_OK);
-    CHECK_INT(replica_health(node->replica, NULL), PYR_OK);
+    CHECK_INT(replica_health(node->replica, nullptr), PYR_OK);
     CHECK_INT(replica_counts(node->replica)->truncations, 1);
     CHECK_INT(node->log->offset_end, offset_end + 1);
     CHECK_INT(node->log->epoch_last, msg.message.epoch);
@@ -181,7 +181,7 @@ static const char *overwrite_committed(int number, int64_t offset)
                                                          (struct bytes_mut){data, sizeof data});
 
     CHECK(offset < node->log->offset_committed);
-    (void)!replica_receive(node->replica, &msg, NULL);
+    (void)!replica_receive(node->replica, &msg, nullptr);
     CHECK(replica_health(node->replica, &error) != PYR_OK);
     CHECK_INT(node->log->offset_end, offset_end); /* RPL-4 */
     return error.message;
@@ -363,16 +363,18 @@ TEST(replica, leadership_loss_cancels_reservation)
     struct replica_proposal proposal = {0};
     trio.nodes[old].is_isolated = true;
     assert_int_equal(trio_append(old, 1, &proposal), PYR_OK);
-    assert_int_equal(replica_reserve(trio.nodes[old].replica, 100, &space, NULL), PYR_OK);
+    assert_int_equal(replica_reserve(trio.nodes[old].replica, 100, &space, nullptr), PYR_OK);
     (void)trio_await_leader();
 
     trio.nodes[old].is_isolated = false;
     trio_await_sync();
 
-    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, NULL), PYR_ERR_NOT_LEADER);
+    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, nullptr),
+              PYR_ERR_NOT_LEADER);
     for (int leader = trio_leader(); leader != old; leader = trio_elect_next(leader)) {
     }
-    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, NULL), PYR_ERR_NOT_LEADER);
+    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, nullptr),
+              PYR_ERR_NOT_LEADER);
     trio_check_equal();
     trio_deinit();
 }
@@ -419,8 +421,8 @@ TEST(log_reader, grows_its_buffer_for_a_larger_batch)
                                           .offset_end = INT64_MAX,
                                           .bytes_max = 1};
         struct segment_view view;
-        assert_int_equal(segment_log_view(log->segments, first.offset, &view, NULL), PYR_OK);
-        CHECK_INT(log_reader_read(&reader, &view, want, NULL), PYR_OK);
+        assert_int_equal(segment_log_view(log->segments, first.offset, &view, nullptr), PYR_OK);
+        CHECK_INT(log_reader_read(&reader, &view, want, nullptr), PYR_OK);
         CHECK(reader.run.data.count > sizeof data);
         CHECK_INT(reader.run.offset_next, first.offset_end);
         log_reader_deinit(&reader);
@@ -504,7 +506,7 @@ TEST(replica, refuses_a_quorum_read_if_the_quorums_do_not_overlap)
     trio_init_unclean();
     struct replica *replica = trio.nodes[trio_await_leader()].replica;
 
-    CHECK_INT(replica_read_start(replica, &read, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(replica_read_start(replica, &read, nullptr), PYR_ERR_UNSUPPORTED);
 
     trio_deinit();
 }
@@ -523,7 +525,7 @@ TEST(replica, resumes_after_cache_is_full)
 
     for (int number = 0; number < REPLICAS; number++) {
         waits += replica_counts(trio.nodes[number].replica)->deferrals;
-        CHECK_INT(replica_health(trio.nodes[number].replica, NULL), PYR_OK);
+        CHECK_INT(replica_health(trio.nodes[number].replica, nullptr), PYR_OK);
     }
     (void)printf("# waited %" PRIu64 " times\n", waits);
     CHECK_INT(replica_commit_status(trio.nodes[leader].replica, &proposal),
@@ -546,7 +548,7 @@ TEST(replica, reads_by_quorum_at_a_follower)
         trio_tick();
     }
 
-    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, NULL), PYR_OK);
+    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, nullptr), PYR_OK);
     CHECK_INT(replica_read_step(trio.nodes[other].replica, &read), QUORUM_READ_ASKING);
     while (replica_read_step(trio.nodes[other].replica, &read) != QUORUM_READ_DONE) {
         trio_tick();
@@ -556,7 +558,7 @@ TEST(replica, reads_by_quorum_at_a_follower)
     CHECK(trio.nodes[other].log->offset_committed >= proposal.offset_end);
     trio.nodes[leader].is_isolated = true;
     trio.nodes[(leader + 2) % REPLICAS].is_isolated = true;
-    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, NULL), PYR_OK);
+    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, nullptr), PYR_OK);
     for (int turn = 0; turn < 200; turn++) {
         trio_tick();
         CHECK_INT(replica_read_step(trio.nodes[other].replica, &read), QUORUM_READ_ASKING);
@@ -570,7 +572,7 @@ static int read_by_quorum(struct replica *replica)
 {
     struct replica_read read;
     int responses = 0;
-    assert_int_equal(replica_read_start(replica, &read, NULL), PYR_OK);
+    assert_int_equal(replica_read_start(replica, &read, nullptr), PYR_OK);
     for (int turn = 0; replica_read_step(replica, &read) != QUORUM_READ_DONE; turn++) {
         CHECK(turn < 10000);
         trio_tick();
@@ -626,7 +628,7 @@ TEST(replica, no_stale_read_while_cache_is_full)
     for (int count = 0; count < 20; count++) {
         struct replica *replica = trio.nodes[late].replica;
         struct replica_read read;
-        assert_int_equal(replica_read_start(replica, &read, NULL), PYR_OK);
+        assert_int_equal(replica_read_start(replica, &read, nullptr), PYR_OK);
         while (replica_read_step(replica, &read) != QUORUM_READ_DONE) {
             trio_tick();
         }
@@ -822,7 +824,7 @@ TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
     CHECK(consensus->leader_contact_ns < small->heard[leader].time_ns);
 
     const struct peer_msg prevote = {.message = {.kind = CONSENSUS_PREVOTE, .epoch = epoch + 1}};
-    enum pyr_err err = replica_receive(small->replica, &prevote, NULL);
+    enum pyr_err err = replica_receive(small->replica, &prevote, nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(consensus->leader_contact_ns, small->heard[leader].time_ns);
@@ -852,7 +854,7 @@ TEST(replica, fails_on_message_after_store_failure)
     replica_step(trio.nodes[leader].replica);
     for (uint32_t index = 0; index < trio.msg_count; index++) {
         if (trio.msgs[index].to == node->number) {
-            enum pyr_err err = replica_receive(node->replica, &trio.msgs[index].msg, NULL);
+            enum pyr_err err = replica_receive(node->replica, &trio.msgs[index].msg, nullptr);
             CHECK(err == PYR_OK || err == PYR_ERR_FAILED);
         }
     }
@@ -904,7 +906,7 @@ TEST(replica, open_survives_allocation_failure)
     while (err == PYR_ERR_NO_MEMORY) {
         CHECK_INT(io_testing_allocations_live(node->fixture.io), live);
         io_testing_fail_allocation(node->fixture.io, ++failures);
-        err = replica_open(node->log, &options, &node->replica, NULL);
+        err = replica_open(node->log, &options, &node->replica, nullptr);
     }
     io_testing_fail_allocation(node->fixture.io, 0);
 
@@ -923,19 +925,22 @@ TEST(replica, rejects_incompatible_open_options)
     trio_stop(0, false);
     struct shard_fixture *fixture = &trio.nodes[0].fixture;
     shard_case_open_logs(fixture, trio.nodes[0].disk, 5, 0);
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     struct partition_options options = {.is_cached = true};
 
-    enum pyr_err alone = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err alone = shard_partition_open(fixture->shard, "replica-0", &options, &log, nullptr);
     options.is_replicated = true;
-    enum pyr_err foreign = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err foreign =
+        shard_partition_open(fixture->shard, "replica-0", &options, &log, nullptr);
     options.id.value[0] = 7;
     options.id.value[1] = 7;
     options.policy = PARTITION_POLICY_OS;
-    enum pyr_err unsynced = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err unsynced =
+        shard_partition_open(fixture->shard, "replica-0", &options, &log, nullptr);
     options.policy = PARTITION_POLICY_ALWAYS;
     options.is_cached = false;
-    enum pyr_err uncached = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err uncached =
+        shard_partition_open(fixture->shard, "replica-0", &options, &log, nullptr);
 
     CHECK_INT(alone, PYR_ERR_INVALID);
     CHECK_INT(foreign, PYR_ERR_FOREIGN);
@@ -960,24 +965,24 @@ TEST(replica, restore_keeps_uncommitted_batches)
     for (uint64_t value = 0; value < 10; value++) {
         assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
-    CHECK_INT(shard_partition_delete(shard, "replica-0", NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_partition_delete(shard, "replica-0", nullptr), PYR_ERR_BUSY);
     replica_stop(node->replica);
     while (!replica_is_idle(node->replica)) {
         shard_case_tick(&node->fixture);
     }
     replica_close(node->replica);
-    node->replica = NULL;
+    node->replica = nullptr;
     shard_partition_release(node->log);
 
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < GROUP_TICKS_MAX; turn++) {
-        err = shard_partition_delete(shard, "replica-0", NULL);
+        err = shard_partition_delete(shard, "replica-0", nullptr);
         shard_case_tick(&node->fixture);
     }
     CHECK_INT(err, PYR_OK);
     err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < GROUP_TICKS_MAX; turn++) {
-        err = shard_partition_restore(shard, "replica-0", NULL, NULL);
+        err = shard_partition_restore(shard, "replica-0", nullptr, nullptr);
         shard_case_tick(&node->fixture);
     }
     CHECK_INT(err, PYR_OK);

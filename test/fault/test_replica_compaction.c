@@ -34,7 +34,7 @@ static int64_t batches_below(int number, int64_t offset)
     uint8_t *data = trio_read(number, &count);
     struct batch_header header;
     for (size_t at = 0; at < count; at += header.bytes) {
-        assert_int_equal(batch_header_read((struct bytes){data + at, count - at}, &header, NULL),
+        assert_int_equal(batch_header_read((struct bytes){data + at, count - at}, &header, nullptr),
                          PYR_OK);
         batches += header.base_offset < offset;
     }
@@ -50,7 +50,8 @@ TEST(replica_compaction, removes_internal_entries_and_keeps_record_offsets)
     int leader = begin(&keys);
     struct partition *log = node_of(leader)->log;
     for (int64_t token = 0; token < 500; token++) {
-        TICK_UNTIL(replica_raise_token(node_of(leader)->replica, token, &response, NULL) == PYR_OK);
+        TICK_UNTIL(replica_raise_token(node_of(leader)->replica, token, &response, nullptr) ==
+                   PYR_OK);
         put(&keys, leader, (uint8_t)(token % KEYS_HOT), false);
         tick();
     }
@@ -204,12 +205,12 @@ static int64_t first_internal_count(struct partition *log)
     struct partition_view view;
     struct segment_run run;
     CHECK_INT(
-        partition_view_acquire(log, log->offset_start, &(struct cache_cursor){0}, &view, NULL),
+        partition_view_acquire(log, log->offset_start, &(struct cache_cursor){0}, &view, nullptr),
         PYR_OK);
     const struct segment_read want = {.offset = log->offset_start,
                                       .offset_end = view.offset_end,
                                       .buffer = {buffer, sizeof buffer}};
-    CHECK_INT(segment_view_read(&view.segment, &want, &run, NULL), PYR_OK);
+    CHECK_INT(segment_view_read(&view.segment, &want, &run, nullptr), PYR_OK);
     int64_t count = run.internal_count;
     count += run.data.count > 0 ? batch_internal_count(run.data.data) : 0;
     segment_handle_release(run.handle);
@@ -225,7 +226,7 @@ TEST(replica_compaction, install_keeps_record_offsets)
     int leader = begin(&keys);
     int away = leave_follower_behind(&keys, leader);
     struct partition *log = node_of(leader)->log;
-    TICK_UNTIL(replica_delete_before(node_of(leader)->replica, 3, &proposal, NULL) == PYR_OK);
+    TICK_UNTIL(replica_delete_before(node_of(leader)->replica, 3, &proposal, nullptr) == PYR_OK);
     TICK_UNTIL(log->offset_start == 3);
 
     trio_start(away);
@@ -351,14 +352,14 @@ static void check_fill_needs_memory(struct replica *replica)
     uint8_t memory[2 * BATCH_HEADER_BYTES];
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     const struct fill_part part = {
         .batches = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},
         .compacted_end = replica_loss_compacted_end(replica)};
 
     io_testing_fail_allocation(replica->partition->shard->io, 1);
-    CHECK_INT(replica_fill_loss(replica, &part, NULL), PYR_ERR_NO_MEMORY);
-    CHECK_INT(replica_check_loss(replica, NULL), PYR_OK);
+    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_NO_MEMORY);
+    CHECK_INT(replica_check_loss(replica, nullptr), PYR_OK);
 }
 
 /* Each replica has lost one record that all have lost, and another one that the others have. */
@@ -385,11 +386,11 @@ static void check_own_and_shared_damage(int shared_key, int own_key, bool is_rew
     }
 
     struct replica *replica = node_of(leader)->replica;
-    TICK_UNTIL(replica_check_loss(replica, NULL) == PYR_OK);
+    TICK_UNTIL(replica_check_loss(replica, nullptr) == PYR_OK);
     CHECK_INT(replica_damage(replica).loss.record_count, 1);
     check_fill_needs_memory(replica);
-    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
-    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){0}, NULL), PYR_ERR_BUSY);
+    CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
+    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){0}, nullptr), PYR_ERR_BUSY);
 
     for (int number = 0; number < REPLICAS; number++) {
         TICK_UNTIL(node_of(number)->replica->damage < 0);

@@ -135,7 +135,7 @@ SLOW_TEST(replica_copy, install_survives_any_failure)
     for (size_t scenario = 0; scenario < COUNT_OF(scenarios); scenario++) {
         struct copy copy;
         scenarios[scenario](&copy);
-        CHECK(sweep_copy(&copy, NULL).fault_count > 0);
+        CHECK(sweep_copy(&copy, nullptr).fault_count > 0);
         for (size_t index = 0; index < COUNT_OF(kinds); index += case_step()) {
             const struct sim_fault fault = {.kind = kinds[index], .name = "replica-0"};
             CHECK(sweep_copy(&copy, &fault).fault_count > 0);
@@ -170,9 +170,9 @@ TEST(replica_copy, repair_skips_the_records_that_are_deleted_during_its_copy)
     TICK_UNTIL(dropped_count > 0);
 
     int64_t start = copy.keys.newest[KEYS_HOT + 70];
-    TICK_UNTIL(replica_delete_before(leader, start, &proposal, NULL) == PYR_OK);
+    TICK_UNTIL(replica_delete_before(leader, start, &proposal, nullptr) == PYR_OK);
     TICK_UNTIL(node->log->offset_start == start);
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
 
     TICK_UNTIL(node->replica->damage < 0);
     CHECK_INT(node->replica->counts.installs_abandoned, 0);
@@ -195,11 +195,11 @@ TEST(replica_copy, follower_starts_over_if_the_leader_deletes_what_it_copies)
     TICK_UNTIL(dropped_count > 0);
 
     struct replica *leader = node_of(trio_leader())->replica;
-    TICK_UNTIL(replica_delete_before(leader, 50, &proposal, NULL) == PYR_OK);
+    TICK_UNTIL(replica_delete_before(leader, 50, &proposal, nullptr) == PYR_OK);
 
     TICK_UNTIL(node->replica->counts.installs_abandoned > 0);
     CHECK(dropped_count <= REPLICAS); /* It has not waited until all requests have failed. */
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     trio_await_sync();
     CHECK_INT(node->log->offset_start, 50);
     trio_deinit();
@@ -221,14 +221,15 @@ TEST(replica_copy, learner_copies_segments_at_its_rate)
     replica_set_copy_rates(node->replica, &(struct copy_rates){.rows = {{node->self.node, 1}}});
 
     for (int round = 0; round < 2000; round++) {
-        CHECK_INT(replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        CHECK_INT(replica_reconfigure(node_of(leader)->replica, &wanted, -1, nullptr),
+                  PYR_ERR_BUSY);
         trio_tick();
     }
     CHECK(install_is_copying(node->replica));
     CHECK_INT(node->replica->counts.installs_abandoned, 0);
     replica_set_copy_rates(node->replica, &(struct copy_rates){0});
 
-    TICK_UNTIL(replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL) == PYR_OK);
+    TICK_UNTIL(replica_reconfigure(node_of(leader)->replica, &wanted, -1, nullptr) == PYR_OK);
     check_replicas(&copy.keys);
     trio_deinit();
 }
@@ -312,7 +313,7 @@ static struct replica *await_response(const struct copy *copy)
 
 static void finish_copy(struct copy *copy)
 {
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     TICK_UNTIL(step_copy(copy, false));
     check_copy(copy);
     trio_deinit();
@@ -321,7 +322,7 @@ static void finish_copy(struct copy *copy)
 /* Deliver the response @msg, and return whether @replica has begun to write it. */
 static bool is_taken(struct replica *replica, const struct peer_msg *msg)
 {
-    CHECK_INT(replica_receive(replica, msg, NULL), PYR_OK);
+    CHECK_INT(replica_receive(replica, msg, nullptr), PYR_OK);
     return install_due_ns(replica) == UINT64_MAX;
 }
 
@@ -368,7 +369,7 @@ TEST(replica_copy, ignores_an_offer_without_a_sender)
     struct replica *replica = await_response(&copy);
     held_offer.msg.envelope.from.node.value = 0;
 
-    CHECK_INT(replica_receive(replica, &held_offer.msg, NULL), PYR_OK);
+    CHECK_INT(replica_receive(replica, &held_offer.msg, nullptr), PYR_OK);
 
     held_response.msg.message.as.repair.checksum++;
     for (int source = 0; source <= REPLICAS; source++) {
@@ -385,7 +386,7 @@ TEST(replica_copy, takes_only_the_response_that_it_has_asked_for)
     struct peer_msg *msg = &held_response.msg;
     struct consensus_repair *response = &msg->message.as.repair;
 
-    CHECK_WITH(replica->install, NULL, replica_receive(replica, msg, NULL) == PYR_OK);
+    CHECK_WITH(replica->install, nullptr, replica_receive(replica, msg, nullptr) == PYR_OK);
     CHECK_WITH(response->offset, response->offset + 1, !is_taken(replica, msg));
     CHECK_WITH(response->offset_end, INT64_MAX, !is_taken(replica, msg));
     CHECK_WITH(response->marker_span, -1, !is_taken(replica, msg));
@@ -445,7 +446,7 @@ TEST(replica_copy, refuses_compacted_batches_after_transactions_of_two_sources)
 
 static bool is_offer_valid(const struct replica *replica)
 {
-    return install_snapshot_check(replica, &held_offer.msg, NULL) == PYR_OK;
+    return install_snapshot_check(replica, &held_offer.msg, nullptr) == PYR_OK;
 }
 
 TEST(replica_copy, refuses_an_offer_that_disagrees_with_its_payload)
@@ -548,7 +549,7 @@ static bool is_reset_busy(struct replica *replica, struct bytes payload)
 {
     const struct consensus_install_snapshot *head = &held_offer.msg.message.as.install_snapshot;
 
-    return install_snapshot_apply(replica, head, payload, NULL) == PYR_ERR_BUSY;
+    return install_snapshot_apply(replica, head, payload, nullptr) == PYR_ERR_BUSY;
 }
 
 /* The replica stops while the job that records the switch is running. */
@@ -566,7 +567,7 @@ TEST(replica_copy, switches_only_while_nothing_else_uses_the_log)
     CHECK_WITH(replica->partition->epoch_durable, EPOCH_NONE,
                is_reset_busy(replica, offer->batches) && !install_is_committing(replica));
     io_testing_fail_allocation(replica->partition->shard->io, 1);
-    CHECK_INT(replica_receive(replica, offer, NULL), PYR_OK);
+    CHECK_INT(replica_receive(replica, offer, nullptr), PYR_OK);
     CHECK(!install_is_committing(replica));
     effects_resume(replica);
     CHECK(install_is_committing(replica));

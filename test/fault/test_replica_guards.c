@@ -57,9 +57,9 @@ static struct bytes build_batch(int64_t producer_id, int32_t sequence)
     struct bytes_mut space;
     struct builder builder;
 
-    CHECK_INT(replica_reserve(leader, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(leader, 200, &space, nullptr), PYR_OK);
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     return (struct bytes){space.data, builder_seal(&builder, &identity).count};
 }
 
@@ -67,7 +67,7 @@ static enum pyr_err append_if(struct bytes batch, int64_t token, int64_t expecte
 {
     const struct replica_request request = {.token = token, .expected_end = expected_end};
 
-    return replica_append_if(leader, batch, &request, &(struct replica_response){0}, NULL);
+    return replica_append_if(leader, batch, &request, &(struct replica_response){0}, nullptr);
 }
 
 TEST(replica_guards, keep_a_batch_whose_refusal_cannot_be_logged)
@@ -80,7 +80,7 @@ TEST(replica_guards, keep_a_batch_whose_refusal_cannot_be_logged)
     CHECK_INT(append_if(batch, NO - 1, NO), PYR_ERR_INVALID);
     CHECK_INT(append_if(batch, NO, NO - 1), PYR_ERR_INVALID);
     CHECK(override_restore(fill_wal(leader) && append_if(batch, NO, 0) == PYR_ERR_BUSY));
-    CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+    CHECK_INT(batch_read_verified(batch, &header, nullptr), PYR_OK);
     CHECK_INT(header.producer_id, PRODUCER);
     CHECK(!replica_can_propose(leader));
     CHECK_WITH(leader->state.is_known, false,
@@ -88,7 +88,7 @@ TEST(replica_guards, keep_a_batch_whose_refusal_cannot_be_logged)
 
     const struct control control = {.type = CONTROL_TOKEN};
     CHECK_WITH(leader->is_stopping, true,
-               propose_control(leader, &control, &(struct replica_proposal){0}, NULL) ==
+               propose_control(leader, &control, &(struct replica_proposal){0}, nullptr) ==
                    PYR_ERR_NOT_LEADER);
     CHECK_INT(append_if(batch, NO, NO), PYR_ERR_NOT_LEADER); /* The reservation is gone. */
     CHECK_INT(node->log->offset_end, end);
@@ -98,7 +98,7 @@ TEST(replica_guards, keep_a_batch_whose_refusal_cannot_be_logged)
 static enum pyr_err append_marker(struct marker marker)
 {
     marker.producer_id = PRODUCER;
-    return replica_append_marker(leader, &marker, 0, &(struct replica_response){0}, NULL);
+    return replica_append_marker(leader, &marker, 0, &(struct replica_response){0}, nullptr);
 }
 
 /* LOS-3. LOS-5 does not apply, because the lost records are no longer known. */
@@ -108,12 +108,12 @@ TEST(replica_guards, refuse_a_producer_whose_marker_may_be_lost)
     struct bytes_mut space;
     struct builder builder;
     begin(1);
-    CHECK_INT(replica_reserve(leader, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(leader, 200, &space, nullptr), PYR_OK);
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     const struct batch_identity identity = {.producer_id = PRODUCER, .is_transactional = true};
     struct replica_proposal first;
-    CHECK_INT(replica_append(leader, builder_seal(&builder, &identity).count, 0, &first, NULL),
+    CHECK_INT(replica_append(leader, builder_seal(&builder, &identity).count, 0, &first, nullptr),
               PYR_OK);
     trio_await_sync();
     /* A loaded snapshot can be ahead of the commit offset. */
@@ -124,7 +124,7 @@ TEST(replica_guards, refuse_a_producer_whose_marker_may_be_lost)
     CHECK_INT(append_marker((struct marker){.is_commit = true}), PYR_ERR_CORRUPT);
     CHECK_INT(append_marker((struct marker){.is_commit = false}), PYR_ERR_CORRUPT);
     CHECK_INT(replica_check_producer(leader, &(struct batch_sequence){.id = PRODUCER},
-                                     &(struct replica_response){0}, NULL),
+                                     &(struct replica_response){0}, nullptr),
               PYR_ERR_CORRUPT);
     CHECK_INT(node->log->offset_end, first.offset_end);
     trio_deinit();
@@ -150,12 +150,12 @@ TEST(replica_guards, confirm_nothing_after_a_failure)
     replica_fail(leader, &(struct pyr_error){.code = PYR_ERR_IO});
     replica_fail(leader, &(struct pyr_error){.code = PYR_ERR_FAILED});
 
-    CHECK_INT(replica_health(leader, NULL), PYR_ERR_IO);
+    CHECK_INT(replica_health(leader, nullptr), PYR_ERR_IO);
     CHECK_INT(replica_response_status(leader, &gap), COMMIT_STATUS_LOST);
-    CHECK_INT(replica_receipt(leader, &first, &receipt, NULL), PYR_ERR_NOT_LEADER);
+    CHECK_INT(replica_receipt(leader, &first, &receipt, nullptr), PYR_ERR_NOT_LEADER);
     CHECK(!replica_barrier_holds(leader, 1));
     CHECK_INT(replica_force_reconfigure(leader, &(struct consensus_force_request){0}, &(int64_t){0},
-                                        NULL),
+                                        nullptr),
               PYR_ERR_IO);
     leader->configured--;
     replica_sync_core(leader);
@@ -176,7 +176,7 @@ TEST(replica_guards, admit_a_producer_again_once_its_refusal_is_old)
 
     int64_t end = node->log->offset_end;
     CHECK_WITH(leader->state.is_known, false,
-               replica_set_producer_account(leader, PRODUCER, 5, NULL) == PYR_OK);
+               replica_set_producer_account(leader, PRODUCER, 5, nullptr) == PYR_OK);
     CHECK_INT(node->log->offset_end, end);
     trio_deinit();
 }
@@ -186,7 +186,7 @@ TEST(replica_guards, keep_a_producer_from_growing_beyond_its_account)
     struct batch_sequence next = {.id = PRODUCER};
     begin(1);
     struct io *io = node->fixture.io;
-    CHECK_INT(replica_set_producer_account(leader, PRODUCER, 5, NULL), PYR_OK);
+    CHECK_INT(replica_set_producer_account(leader, PRODUCER, 5, nullptr), PYR_OK);
     CHECK_INT(append_if(build_batch(PRODUCER + 1, 0), NO, NO), PYR_OK);
     CHECK_INT(append_if(build_batch(PRODUCER, 0), NO, NO), PYR_OK);
     CHECK(replica_admit_batch(leader, &next));
@@ -230,7 +230,7 @@ TEST(replica_guards, hold_a_quorum_read_that_cannot_be_served)
     struct replica_read read;
     begin(1);
     struct consensus *consensus = &follower->consensus;
-    CHECK_INT(replica_read_start(follower, &read, NULL), PYR_OK);
+    CHECK_INT(replica_read_start(follower, &read, nullptr), PYR_OK);
     const struct peer_msg stray = {
         .envelope.from = node->self,
         .message = {.kind = CONSENSUS_GET_LOG_END_RESPONSE,
@@ -402,7 +402,7 @@ TEST(replica_guards, do_not_repeat_a_read_that_had_enough_space)
 static enum pyr_err delete_segments(int64_t offset, int64_t record_offset)
 {
     return replica_delete_segments(leader, offset, (struct record_offset){record_offset},
-                                   &(int64_t){0}, NULL);
+                                   &(int64_t){0}, nullptr);
 }
 
 TEST(replica_guards, delete_nothing_out_of_range_or_without_space)
@@ -461,7 +461,7 @@ TEST(replica_guards, change_a_tiered_log_only_while_its_mark_is_settled)
 
     CHECK_WITH(leader->state.is_known, false, !replica_tier_is_settled(leader));
     CHECK_WITH(follower->partition->options.is_tiered, true,
-               replica_trim(follower, one, &proposal, NULL) == PYR_ERR_NOT_LEADER);
+               replica_trim(follower, one, &proposal, nullptr) == PYR_ERR_NOT_LEADER);
     CHECK(
         override_restore(fill_wal(leader) && replica_tier_start_phase(leader, 1) == PYR_ERR_BUSY));
     CHECK_WITH(marks->committed.start, 1, replica_tier_start_phase(leader, 1) == PYR_ERR_BUSY);
@@ -483,7 +483,7 @@ static bool starts_save(void)
     leader->state.bytes_since_snapshot = INT64_MAX;
     replica_state_step(leader);
     (void)replica_snapshot_covers(leader, leader->state.conditions.committed);
-    return leader->saving != NULL;
+    return leader->saving != nullptr;
 }
 
 TEST(replica_guards, write_no_snapshot_of_a_deleted_log_or_a_failed_shard)
@@ -511,7 +511,7 @@ TEST(replica_guards, write_no_snapshot_of_a_deleted_log_or_a_failed_shard)
 static void trim_and_drop_state(void)
 {
     CHECK_INT(append_if(build_batch(PRODUCER, 0), NO, NO), PYR_OK);
-    CHECK_INT(replica_delete_before(leader, 2, &(struct replica_proposal){0}, NULL), PYR_OK);
+    CHECK_INT(replica_delete_before(leader, 2, &(struct replica_proposal){0}, nullptr), PYR_OK);
     for (int round = 0; follower->partition->offset_start == 0; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
@@ -550,7 +550,7 @@ static bool build_in_background(void)
 
     io_turn_begin(&turn, host->fixture.loop);
     bool is_done = replica_state_build(follower);
-    (void)io_turn_swap(NULL);
+    (void)io_turn_swap(nullptr);
     while (follower->reads > 0) {
         shard_case_tick(&host->fixture);
     }
@@ -650,7 +650,7 @@ TEST(replica_guards, check_no_files_of_a_deleted_log_or_without_a_configuration)
     CHECK(OVERRIDE(node->log->is_deleting, true));
     mirror_step(leader);
 
-    CHECK(override_restore(leader->mirror.check == NULL));
+    CHECK(override_restore(leader->mirror.check == nullptr));
     trio_deinit();
 }
 
@@ -679,15 +679,15 @@ TEST(replica_guards, open_only_with_a_valid_configuration_and_enough_memory)
     struct shard *shard = node->fixture.shard;
     replica_close(node->replica);
     io_free(shard->io, shard->effects);
-    shard->effects = NULL;
+    shard->effects = nullptr;
 
     CHECK_WITH(trio.config.rules.write_quorum, 0,
-               replica_open(node->log, &options, &node->replica, NULL) == PYR_ERR_INVALID);
+               replica_open(node->log, &options, &node->replica, nullptr) == PYR_ERR_INVALID);
     io_testing_fail_allocation(shard->io, 5);
-    CHECK_INT(replica_open(node->log, &options, &node->replica, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(replica_open(node->log, &options, &node->replica, nullptr), PYR_ERR_NO_MEMORY);
     CHECK(!shard->effects);
 
-    CHECK_INT(replica_open(node->log, &options, &node->replica, NULL), PYR_OK);
+    CHECK_INT(replica_open(node->log, &options, &node->replica, nullptr), PYR_OK);
     trio_deinit();
 }
 
@@ -701,14 +701,14 @@ TEST(replica_guards, copy_segments_only_if_there_is_one_to_replace)
     io_testing_fail_allocation(log->shard->io, 1);
     CHECK(OVERRIDE(log->has_install_file, true));
     install_step(follower);
-    CHECK(override_restore(follower->install == NULL));
+    CHECK(override_restore(follower->install == nullptr));
 
     CHECK(install_start_repair(follower, QUORUM_NO_MEMBER));
     CHECK(OVERRIDE(follower->damage, INT64_MAX));
     log->compaction.job = (void *)follower;
     install_step(follower);
     CHECK_INT(follower->counts.installs_abandoned, 0);
-    log->compaction.job = NULL;
+    log->compaction.job = nullptr;
     install_step(follower);
 
     CHECK(override_restore(follower->counts.installs_abandoned == 1));
@@ -808,7 +808,7 @@ TEST(replica_guards, remember_a_lost_tail_if_a_forced_election_changes_nothing)
     consensus->forced.excluded[consensus->forced.excluded_count++] = node->self;
     consensus->rollback.previous_log_end = follower->partition->previous_log_end = lost_end;
 
-    CHECK_INT(replica_force_reconfigure(follower, &order, &(int64_t){0}, NULL), PYR_OK);
+    CHECK_INT(replica_force_reconfigure(follower, &order, &(int64_t){0}, nullptr), PYR_OK);
 
     CHECK_INT(follower->partition->previous_log_end.end, lost_end.end);
     trio_deinit();
@@ -842,7 +842,7 @@ TEST(replica_guards, compact_again_only_to_drop_enough_keyless_records)
 {
     begin(RECORDS);
     struct partition *log = node->log;
-    CHECK_INT(shard_save(log->shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(log->shard, nullptr), PYR_OK);
     log->options.is_compacted = true;
     log->options.compaction.delete_retention_ms = PYR_FOREVER;
     log->cleaned.end = leader->snapshot_offset = log->checkpoint.durable.segment;
@@ -856,7 +856,7 @@ TEST(replica_guards, compact_again_only_to_drop_enough_keyless_records)
 
         shard_compaction_step(log->shard, false);
 
-        CHECK_INT(log->compaction.job != NULL, has_keyless);
+        CHECK_INT(log->compaction.job != nullptr, has_keyless);
     }
     trio_deinit();
 }

@@ -80,7 +80,7 @@ static void check_healed(int number)
     trio_append_many(trio_await_leader(), 1000, 1);
     trio_await_sync();
     trio_run(SETTLE_TICKS);
-    CHECK_INT(replica_health(trio.nodes[number].replica, NULL), PYR_OK);
+    CHECK_INT(replica_health(trio.nodes[number].replica, nullptr), PYR_OK);
     CHECK(!lost_tail_is_unknown(trio.nodes[number].log));
     trio_check_equal();
 }

@@ -33,7 +33,8 @@ static int begin(uint64_t records)
     trio_stop_snapshots();
     trio_await_sync();
     struct replica_response response;
-    assert_int_equal(replica_raise_token(node_of(leader)->replica, TOKEN, &response, NULL), PYR_OK);
+    assert_int_equal(replica_raise_token(node_of(leader)->replica, TOKEN, &response, nullptr),
+                     PYR_OK);
     trio_append_many(leader, 0, records);
     trio_await_sync();
     return leader;
@@ -77,7 +78,7 @@ static void segments_wait(void)
              round++) {
             trio_tick();
         }
-        bool is_up = node_of(number)->replica != NULL;
+        bool is_up = node_of(number)->replica != nullptr;
         CHECK(!is_up ||
               segment_log_base(log->segments, 0).offset == replica_first_position(log).end);
     }
@@ -122,7 +123,7 @@ TEST(replica_log_start, advances_everywhere_and_keeps_state)
 
     struct cache_cursor place = {0};
     struct partition_view view;
-    CHECK_INT(partition_view_acquire(node_of(leader)->log, start - 1, &place, &view, NULL),
+    CHECK_INT(partition_view_acquire(node_of(leader)->log, start - 1, &place, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
     check_replicas(leader);
     for (int number = 0; number < REPLICAS; number++) {
@@ -146,11 +147,12 @@ TEST(replica_log_start, is_advanced_once_and_only_if_both_offsets_agree)
     int64_t offset = node_of(leader)->log->offset_committed - 1;
     int64_t count = -1;
 
-    CHECK_INT(replica_delete_segments(replica, offset, (struct record_offset){3}, &count, NULL),
+    CHECK_INT(replica_delete_segments(replica, offset, (struct record_offset){3}, &count, nullptr),
               PYR_ERR_OUT_OF_RANGE);
     for (int round = 0; round < 2; round++) {
-        CHECK_INT(replica_delete_segments(replica, offset, (struct record_offset){4}, &count, NULL),
-                  PYR_OK);
+        CHECK_INT(
+            replica_delete_segments(replica, offset, (struct record_offset){4}, &count, nullptr),
+            PYR_OK);
         CHECK_INT(count, round == 0 ? 4 : 0);
     }
     trio_deinit();
@@ -164,10 +166,12 @@ TEST(replica_log_start, is_advanced_only_by_the_leader)
     struct replica *replica = node_of(leader)->replica;
     int64_t committed = node_of(leader)->log->offset_committed;
 
-    CHECK_INT(replica_delete_before(node_of((leader + 1) % REPLICAS)->replica, 1, &proposal, NULL),
-              PYR_ERR_NOT_LEADER);
-    CHECK_INT(replica_delete_before(replica, committed + 1, &proposal, NULL), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(replica_delete_before(replica, 0, &proposal, NULL), PYR_OK);
+    CHECK_INT(
+        replica_delete_before(node_of((leader + 1) % REPLICAS)->replica, 1, &proposal, nullptr),
+        PYR_ERR_NOT_LEADER);
+    CHECK_INT(replica_delete_before(replica, committed + 1, &proposal, nullptr),
+              PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(replica_delete_before(replica, 0, &proposal, nullptr), PYR_OK);
     CHECK_INT(proposal.offset_end, 0);
     CHECK_INT(node_of(leader)->log->offset_end, committed);
     trio_deinit();
@@ -181,12 +185,12 @@ TEST(replica_log_start, trims_a_tiered_log_only_forward)
     CHECK_INT(replica_tier_start_phase(replica, TIER_FIRST_PHASE), PYR_OK);
     trio_await_sync();
 
-    CHECK_INT(replica_trim(replica, (struct record_offset){10}, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_trim(replica, (struct record_offset){10}, &proposal, nullptr), PYR_OK);
     CHECK(replica_has_pending_trim(replica));
     trio_await_sync();
     CHECK(!replica_has_pending_trim(replica));
 
-    CHECK_INT(replica_trim(replica, (struct record_offset){5}, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_trim(replica, (struct record_offset){5}, &proposal, nullptr), PYR_OK);
     CHECK_INT(proposal.offset_end, 0);
     CHECK_INT(partition_state_newest_mark(&replica->state)->start, 10);
     trio_deinit();
@@ -370,7 +374,7 @@ static void change_config(int leader)
     wanted.rules.read_quorum = REPLICAS;
     enum pyr_err err = PYR_ERR_BUSY;
     for (int round = 0; err == PYR_ERR_BUSY && round < GROUP_TICKS_MAX; round++) {
-        err = replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL);
+        err = replica_reconfigure(node_of(leader)->replica, &wanted, -1, nullptr);
         trio_tick();
     }
     CHECK_INT(err, PYR_OK);
@@ -460,7 +464,7 @@ TEST(replica_log_start, checkpoint_holds_the_newest_configuration)
     /* Open the replica as if its state had been built without the configuration batches. */
     replica->membership.count = 0;
     replica->membership.is_known = false;
-    CHECK_INT(config_open(replica, NULL), PYR_OK);
+    CHECK_INT(config_open(replica, nullptr), PYR_OK);
 
     struct replica_config config;
     replica_config(replica, &config);
@@ -522,7 +526,8 @@ TEST(replica_log_start, counts_internal_entries_without_a_snapshot_after_a_trim)
     int64_t count = 0;
     int leader = begin(RECORDS);
     struct replica *replica = node_of(leader)->replica;
-    CHECK_INT(replica_delete_segments(replica, 5, (struct record_offset){5}, &count, NULL), PYR_OK);
+    CHECK_INT(replica_delete_segments(replica, 5, (struct record_offset){5}, &count, nullptr),
+              PYR_OK);
     trio_run(1000);
     int64_t internal_count = replica->state.conditions.internal_count;
     flip(leader, "replica-0/replica.state");
@@ -662,7 +667,7 @@ SLOW_TEST(replica_log_start, reset_survives_a_restart_after_any_failure)
     int away = leave_behind(begin_reconfigured());
     trio_stop_all();
 
-    CHECK_INT(sweep_catch_up(away, NULL).stop_count, 1);
+    CHECK_INT(sweep_catch_up(away, nullptr).stop_count, 1);
     const struct sim_fault fault = {.kind = SIM_WRITE, .name = "replica.state"};
     CHECK(sweep_catch_up(away, &fault).stop_count > 0);
     trio_deinit();
@@ -711,7 +716,7 @@ TEST(replica_log_start, fails_if_it_cannot_read_the_repaired_config)
     sim_faults_clear(node->fixture.sim);
     sim_fault_add(node->fixture.sim, &fault);
 
-    for (int tick = 0; replica_health(replica, NULL) == PYR_OK; tick++) {
+    for (int tick = 0; replica_health(replica, nullptr) == PYR_OK; tick++) {
         CHECK(tick < GROUP_TICKS_MAX);
         trio_tick();
     }
@@ -722,7 +727,7 @@ TEST(replica_log_start, fails_if_it_cannot_read_the_repaired_config)
 
 SLOW_TEST(replica_log_start, recovers_config_whichever_allocation_fails)
 {
-    CHECK_INT(sweep_catch_up(damage_config(), NULL).stop_count, 0);
+    CHECK_INT(sweep_catch_up(damage_config(), nullptr).stop_count, 0);
     trio_deinit();
 }
 
@@ -737,7 +742,7 @@ TEST(replica_log_start, recovers_config_from_a_snapshot_if_its_segment_cannot_be
                   &(struct sim_fault){.kind = SIM_WRITE, .name = "00000000000000000000.log"});
     CHECK(is_config_unknown(one));
     const struct consensus_force_request order = {0};
-    CHECK_INT(replica_force_reconfigure(node_of(one)->replica, &order, &(int64_t){0}, NULL),
+    CHECK_INT(replica_force_reconfigure(node_of(one)->replica, &order, &(int64_t){0}, nullptr),
               PYR_ERR_BUSY);
 
     await_config(one);
@@ -782,7 +787,7 @@ TEST(replica_log_start, close_and_reset_cancel_a_rebuild_of_the_state)
 
     start_with_waiting_build(away);
     replica_close(node->replica);
-    node->replica = NULL;
+    node->replica = nullptr;
     CHECK(list_is_empty(&node->fixture.shard->read_queue.waiting));
     shard_case_crash(&node->fixture);
     CHECK_INT(node->fixture.allocations_live, 0);

@@ -45,7 +45,7 @@ static struct replica *begin_with_loss(void)
     struct replica *replica = trio.nodes[trio_await_leader()].replica;
     trio_await_sync();
     partition_report_damage(replica->partition, 0);
-    for (int round = 0; replica_check_loss(replica, NULL) != PYR_OK; round++) {
+    for (int round = 0; replica_check_loss(replica, nullptr) != PYR_OK; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         CHECK(!loss_is_busy(replica) || !replica_loss(replica));
         trio_tick();
@@ -57,7 +57,7 @@ static enum pyr_err fill_with(struct replica *replica, struct bytes_mut batches)
 {
     const struct fill_part part = {.batches = {batches.data, batches.count}};
 
-    return replica_fill_loss(replica, &part, NULL);
+    return replica_fill_loss(replica, &part, nullptr);
 }
 
 TEST(replica_loss, is_filled_only_with_intact_records_in_order)
@@ -67,7 +67,7 @@ TEST(replica_loss, is_filled_only_with_intact_records_in_order)
     struct builder builder;
     struct replica *replica = begin_with_loss();
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
     memcpy(memory + bytes, memory, bytes);
 
@@ -76,10 +76,10 @@ TEST(replica_loss, is_filled_only_with_intact_records_in_order)
     CHECK_INT(fill_with(replica, marker_build(space, &(struct marker){0}, 0)), PYR_ERR_INVALID);
     batch_build_lost(&(struct batch_lost){.offset_count = 1}, memory);
     CHECK_INT(fill_with(replica, (struct bytes_mut){memory, BATCH_HEADER_BYTES}), PYR_ERR_INVALID);
-    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){.position = -1}, NULL),
+    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){.position = -1}, nullptr),
               PYR_ERR_INVALID);
     CHECK_WITH(replica->damage, -1, fill_with(replica, space) == PYR_ERR_NOT_FOUND);
-    CHECK_WITH(replica->damage, -1, replica_accept_loss(replica, NULL) == PYR_ERR_NOT_FOUND);
+    CHECK_WITH(replica->damage, -1, replica_accept_loss(replica, nullptr) == PYR_ERR_NOT_FOUND);
 
     CHECK(!loss_is_busy(replica) && !loss_is_accepted(replica));
     trio_deinit();
@@ -120,11 +120,11 @@ TEST(replica_loss, is_not_filled_if_it_may_hold_a_needed_abort_marker)
     const struct fill_part part = {.position = 1,
                                    .compacted_end = replica_loss_compacted_end(replica)};
 
-    CHECK_INT(replica_fill_loss(replica, &part, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_INVALID);
     loss_of(replica)->abort_count = 1;
-    CHECK_INT(replica_fill_loss(replica, &part, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_INVALID);
     CHECK_WITH(replica->state.producers.header.txns.is_used, true,
-               replica_fill_loss(replica, &part, NULL) == PYR_ERR_UNSUPPORTED);
+               replica_fill_loss(replica, &part, nullptr) == PYR_ERR_UNSUPPORTED);
 
     replica->partition->cleaned.end = 0;
     trio_deinit();
@@ -173,7 +173,7 @@ TEST(replica_loss, is_counted_again_if_its_count_is_out_of_date)
           OVERRIDE(replica->state.producers.header.txns.is_used, true) &&
           OVERRIDE(marks->loss.record_count, 1));
     loss_step(replica);
-    CHECK(override_restore(replica_loss(replica) != NULL));
+    CHECK(override_restore(replica_loss(replica) != nullptr));
     trio_deinit();
 }
 
@@ -205,7 +205,7 @@ static bool waits_to_drop(struct replica *replica)
 TEST(replica_loss, is_dropped_only_once_its_segment_is_committed)
 {
     struct replica *replica = begin_with_loss();
-    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
 
     CHECK_WITH(replica->state.conditions.committed, 1, waits_to_drop(replica));
     CHECK_WITH(replica->has_reserved, true, waits_to_drop(replica));
@@ -214,7 +214,7 @@ TEST(replica_loss, is_dropped_only_once_its_segment_is_committed)
     CHECK(OVERRIDE(replica->consensus.role, CONSENSUS_FOLLOWER) &&
           OVERRIDE(replica->repair, (void *)replica));
     loss_step(replica);
-    CHECK(override_restore(replica->loss == NULL));
+    CHECK(override_restore(replica->loss == nullptr));
     trio_deinit();
 }
 
@@ -229,7 +229,7 @@ static struct loss_drop *intercept_drop(struct replica *replica)
         trio_tick();
     }
     struct loss_drop *drop = log->cleaned.drop;
-    loss_request_drop(log, NULL);
+    loss_request_drop(log, nullptr);
     return drop;
 }
 
@@ -238,7 +238,7 @@ TEST(replica_loss, fails_to_drop_if_a_later_segment_has_known_gaps)
 {
     struct replica *replica = begin_with_loss();
     struct partition *log = replica->partition;
-    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
     struct loss_drop *drop = intercept_drop(replica);
     drop->report.offset_damaged = log->offset_written - 1;
     drop->error.code = PYR_ERR_CORRUPT;

@@ -101,7 +101,7 @@ TEST(replica_lost_tail, recovers_newest_segment_from_leader)
     await_repair(one);
     trio_await_sync();
     checkpoint(one);
-    CHECK_INT(replica_health(trio.nodes[one].replica, NULL), PYR_OK);
+    CHECK_INT(replica_health(trio.nodes[one].replica, nullptr), PYR_OK);
     CHECK_INT(checksum_records(one), checksum_records(leader));
 
     trio_stop(one, true);
@@ -213,14 +213,14 @@ TEST(replica_lost_tail, appends_a_lost_batch_once_there_is_space)
     node->replica->consensus.loss.skip_end.offset = end + 10;
 
     shard->cache.bytes += 2 * shard->cache.bytes_max;
-    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_ERR_BUSY);
+    CHECK_INT(lost_batch_append(node->replica, nullptr), PYR_ERR_BUSY);
     shard->cache.bytes -= 2 * shard->cache.bytes_max;
     shard->pending_count += SHARD_PENDING_MAX;
-    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_ERR_BUSY);
+    CHECK_INT(lost_batch_append(node->replica, nullptr), PYR_ERR_BUSY);
     shard->pending_count -= SHARD_PENDING_MAX;
     CHECK_INT(node->log->offset_end, end);
 
-    CHECK_INT(lost_batch_append(node->replica, NULL), PYR_OK);
+    CHECK_INT(lost_batch_append(node->replica, nullptr), PYR_OK);
     CHECK_INT(node->log->offset_end, end + 10);
     trio_deinit();
 }

@@ -40,7 +40,7 @@ static const struct peer_msg *exchange(int number, const struct peer_msg *reques
 {
     uint32_t count = trio.msg_count;
 
-    CHECK_INT(replica_receive(trio.nodes[number].replica, request, NULL), PYR_OK);
+    CHECK_INT(replica_receive(trio.nodes[number].replica, request, nullptr), PYR_OK);
     CHECK_INT(trio.msg_count, count + 1);
     return &trio.msgs[count].msg;
 }
@@ -52,7 +52,7 @@ TEST(replica_messages, refuses_batches_in_a_vote_request)
     struct peer_msg msg = message_from((leader + 1) % REPLICAS, CONSENSUS_VOTE);
     msg.batches = bytes_of_text("batch");
 
-    CHECK_INT(replica_receive(replica, &msg, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_receive(replica, &msg, nullptr), PYR_ERR_INVALID);
 
     CHECK_INT(replica_counts(replica)->msgs_bad, 1);
     trio_deinit();
@@ -65,7 +65,7 @@ static struct bytes_mut batch_of(struct bytes_mut memory, int count)
 
     builder_init(&builder, memory);
     for (int index = 0; index < count; index++) {
-        CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     }
     return builder_seal(&builder, &BATCH_IDENTITY_NONE);
 }
@@ -80,7 +80,7 @@ static void receive_batch(int number, struct peer_msg msg, struct consensus_batc
     batch_set_offset_and_epoch(batch, declared.before.end, declared.epoch);
     msg.batches = (struct bytes){batch.data, batch.count};
     msg.message.as.batches = declared;
-    CHECK_INT(replica_receive(trio.nodes[number].replica, &msg, NULL), PYR_OK);
+    CHECK_INT(replica_receive(trio.nodes[number].replica, &msg, nullptr), PYR_OK);
 }
 
 /* RPL-13. The followers have a batch that the leader forgot when it was reverted to a snapshot.
@@ -104,11 +104,11 @@ TEST(replica_messages, exposes_a_leader_whose_batch_spans_the_log_end)
         trio_start(follower);
     }
 
-    CHECK_INT(replica_reserve(reverted, 200, &space, NULL), PYR_OK);
-    CHECK_INT(replica_append(reverted, batch_of(space, 2).count, 0, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(reverted, 200, &space, nullptr), PYR_OK);
+    CHECK_INT(replica_append(reverted, batch_of(space, 2).count, 0, &proposal, nullptr), PYR_OK);
     replica_unreserve(reverted);
     CHECK_INT(proposal.offset, end);
-    for (int tick = 0; replica_health(reverted, NULL) == PYR_OK; tick++) {
+    for (int tick = 0; replica_health(reverted, nullptr) == PYR_OK; tick++) {
         CHECK(tick < GROUP_TICKS_MAX);
         trio_tick();
     }
@@ -116,7 +116,7 @@ TEST(replica_messages, exposes_a_leader_whose_batch_spans_the_log_end)
     CHECK(strstr(reverted->failure.message, "gone on without this one's 2 records"));
     for (int step = 1; step < REPLICAS; step++) {
         const struct test_replica *node = &trio.nodes[(leader + step) % REPLICAS];
-        CHECK_INT(replica_health(node->replica, NULL), PYR_OK);
+        CHECK_INT(replica_health(node->replica, nullptr), PYR_OK);
         CHECK_INT(node->log->offset_end, end + 1);
     }
     trio_deinit();
@@ -158,7 +158,7 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     request.message.as.repair =
         (struct consensus_repair){.offset = first.offset, .offset_end = second.offset_end};
     uint32_t count = trio.msg_count;
-    CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, NULL), PYR_OK);
+    CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, nullptr), PYR_OK);
     CHECK_INT(trio.msg_count, count);
 
     request.message.config_end = QUORUM_END_UNKNOWN;
@@ -239,7 +239,7 @@ TEST(replica_messages, stops_a_differing_follower_whose_older_hashes_are_unknown
         trio.tamper = spoil_hashes;
 
         trio_append_many(leader, 0, 1);
-        for (int tick = 0; replica_health(node->replica, NULL) == PYR_OK; tick++) {
+        for (int tick = 0; replica_health(node->replica, nullptr) == PYR_OK; tick++) {
             CHECK(tick < GROUP_TICKS_MAX);
             trio_tick();
         }
@@ -280,7 +280,7 @@ static struct peer_read *await_read(int number, const struct peer_msg *request)
 {
     struct replica *replica = trio.nodes[number].replica;
 
-    CHECK_INT(replica_receive(replica, request, NULL), PYR_OK);
+    CHECK_INT(replica_receive(replica, request, nullptr), PYR_OK);
     while (!replica->repair_sources->is_done) {
         shard_case_tick(&trio.nodes[number].fixture);
     }
@@ -353,8 +353,8 @@ TEST(replica_messages, sends_no_part_of_an_uncommitted_batch)
     struct bytes_mut space;
     int leader = begin(1);
     struct replica *replica = trio.nodes[leader].replica;
-    CHECK_INT(replica_reserve(replica, 200, &space, NULL), PYR_OK);
-    CHECK_INT(replica_append(replica, batch_of(space, 2).count, 0, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(replica, 200, &space, nullptr), PYR_OK);
+    CHECK_INT(replica_append(replica, batch_of(space, 2).count, 0, &proposal, nullptr), PYR_OK);
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
     request.message.config_end = QUORUM_END_UNKNOWN;
 
@@ -375,7 +375,7 @@ TEST(replica_messages, limits_what_it_does_for_repair_requests)
     CHECK_INT(response_count(leader, &request), 1); /* It is a snapshot. */
     CHECK_WITH(replica->is_stopping, true, response_count(leader, &request) == 0);
     CHECK_WITH(replica->is_stopping, true,
-               replica_receive(replica, &request, NULL) == PYR_ERR_BUSY);
+               replica_receive(replica, &request, nullptr) == PYR_ERR_BUSY);
     io_testing_fail_allocation(trio.nodes[leader].fixture.io, 1);
     CHECK_INT(response_count(leader, &request), 0);
 
@@ -434,7 +434,7 @@ static struct test_replica *diverge(int count)
     trio_await_sync();
 
     old->is_isolated = true;
-    CHECK_INT(replica_raise_token(old->replica, 1, &response, NULL), PYR_OK);
+    CHECK_INT(replica_raise_token(old->replica, 1, &response, nullptr), PYR_OK);
     trio_append_many(old->number, 0, (uint64_t)count);
     trio_append_many(trio_await_leader(), 0, 1);
     old->is_isolated = false;
@@ -467,7 +467,7 @@ TEST(replica_messages, counts_a_quarantine_file_once)
     uint64_t records = 0;
 
     for (int round = 0; round < 2; round++) {
-        CHECK_INT(quarantine_tail(node->replica, node->log->offset_committed, &records, NULL),
+        CHECK_INT(quarantine_tail(node->replica, node->log->offset_committed, &records, nullptr),
                   PYR_OK);
         node->replica->quarantined_end = 0;
     }

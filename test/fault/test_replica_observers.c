@@ -31,12 +31,12 @@ static struct replica *begin(struct peer_msg *ret_msg)
     int leader = trio_init_small(4096);
     struct replica *replica = trio.nodes[leader].replica;
     trio_append_many(leader, 0, 10);
-    CHECK_INT(replica_reserve(replica, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(replica, 200, &space, nullptr), PYR_OK);
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
-    CHECK_INT(replica_append(replica, bytes, 0, &(struct replica_proposal){0}, NULL), PYR_OK);
+    CHECK_INT(replica_append(replica, bytes, 0, &(struct replica_proposal){0}, nullptr), PYR_OK);
     trio_await_flush();
 
     replica->options.has_observers = true;
@@ -58,7 +58,7 @@ static void await_read(struct replica *replica)
 static int64_t offset_sent(struct replica *replica, const struct peer_msg *msg)
 {
     sent = (struct consensus_message){0};
-    CHECK_INT(replica_receive(replica, msg, NULL), PYR_OK);
+    CHECK_INT(replica_receive(replica, msg, nullptr), PYR_OK);
     if (replica->repair_sources) {
         await_read(replica);
         repair_source_step(replica);
@@ -143,7 +143,7 @@ TEST(replica_observers, are_served_only_by_a_working_leader)
     /* The observer may have promised the newer epoch as a voter. */
     replica_on_heartbeat_rejected(replica, id,
                                   epoch_of(epoch_round(msg.message.epoch) + 1, id->node));
-    CHECK(!replica_leads(replica, NULL));
+    CHECK(!replica_leads(replica, nullptr));
     trio_deinit();
 }
 
@@ -161,7 +161,7 @@ TEST(replica_observers, get_no_read_that_is_out_of_date)
     /* The leader has forgotten its first epochs, so only the segments tell them. */
     CHECK(OVERRIDE(replica->consensus.epochs.rows[0].offset_start, 5));
     observer_send(replica, &msg.envelope.from, 2);
-    CHECK(override_restore(replica->repair_sources != NULL));
+    CHECK(override_restore(replica->repair_sources != nullptr));
     await_read(replica);
     struct peer_read *read = replica->repair_sources;
 

@@ -98,7 +98,7 @@ static void remove_leader(int leader, int one, int other)
     struct replica_config config = {0};
     while (config.is_changing || config.config.rules.voter_count != 2 ||
            trio.nodes[one].log->offset_durable < config.offset_end) {
-        enum pyr_err err = replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL);
+        enum pyr_err err = replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, nullptr);
         CHECK(err == PYR_OK || err == PYR_ERR_BUSY);
         trio_tick();
         replica_config(trio.nodes[one].replica, &config);

@@ -20,7 +20,7 @@ static void change_wait(const struct quorum_config *wanted)
     for (int round = 0; round < GROUP_TICKS_MAX && err != PYR_OK; round++) {
         int leader = trio_leader();
         if (leader >= 0) {
-            err = replica_reconfigure(trio.nodes[leader].replica, wanted, -1, NULL);
+            err = replica_reconfigure(trio.nodes[leader].replica, wanted, -1, nullptr);
         }
         trio_tick();
     }
@@ -93,7 +93,7 @@ TEST(config, does_not_promote_absent_learner)
     for (int round = 0; round < 500; round++) {
         int leader = trio_leader();
         if (leader >= 0) {
-            CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL),
+            CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, nullptr),
                       PYR_ERR_BUSY);
         }
         trio_tick();
@@ -129,7 +129,7 @@ TEST(config, removes_a_learner_during_a_segment_read)
     shard->read_queue.bytes += REPLICA_READS_BYTES_MAX;
     const struct quorum_config wanted = replaced(late);
     for (int round = 0; round < GROUP_TICKS_MAX && replica->reads == 0; round++) {
-        CHECK_INT(replica_reconfigure(replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        CHECK_INT(replica_reconfigure(replica, &wanted, -1, nullptr), PYR_ERR_BUSY);
         trio_tick();
     }
 
@@ -161,7 +161,7 @@ TEST(config, waits_for_an_append_that_is_under_way)
     struct replica *replica = trio.nodes[leader].replica;
     struct quorum_config wanted = trio.config;
     wanted.rules.write_quorum = 3;
-    CHECK_INT(replica_reserve(replica, 100, &space, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(replica, 100, &space, nullptr), PYR_OK);
 
     for (int round = 0; round < 500 && !strstr(error.message, "append is under way"); round++) {
         trio_tick();
@@ -186,7 +186,8 @@ TEST(config, reverts_on_truncation)
 
     for (int round = 0; round < 500 && !config_of(leader).is_changing; round++) {
         trio_tick();
-        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, nullptr),
+                  PYR_ERR_BUSY);
     }
     trio.nodes[leader].is_isolated = true; /* The record has not been replicated yet. */
 
@@ -267,7 +268,8 @@ static bool step_replacement(void *ctx, bool)
     int leader = trio_leader();
 
     trio_tick();
-    return leader >= 0 && replica_reconfigure(trio.nodes[leader].replica, ctx, -1, NULL) == PYR_OK;
+    return leader >= 0 &&
+           replica_reconfigure(trio.nodes[leader].replica, ctx, -1, nullptr) == PYR_OK;
 }
 
 static void check_replacement(void *ctx)
@@ -308,7 +310,8 @@ static int add_learner(const struct copy_rates *rates)
     for (int round = 0; config_of(leader).config.learner_count == 0; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
-        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, nullptr),
+                  PYR_ERR_BUSY);
     }
     return leader;
 }
@@ -347,7 +350,7 @@ TEST(config, is_loaded_whichever_allocation_fails)
     enum pyr_err err = PYR_ERR_NO_MEMORY;
     for (uint64_t nth = 1; err == PYR_ERR_NO_MEMORY; nth++) {
         io_testing_fail_allocation(node->fixture.io, nth);
-        err = replica_open(node->log, &options, &node->replica, NULL);
+        err = replica_open(node->log, &options, &node->replica, nullptr);
     }
     io_testing_fail_allocation(node->fixture.io, 0);
 
@@ -368,7 +371,7 @@ TEST(config, waits_while_too_many_appends_are_unsynced)
     wanted.rules.write_quorum = 3;
 
     shard->pending_count += SHARD_PENDING_MAX;
-    CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+    CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, nullptr), PYR_ERR_BUSY);
     shard->pending_count -= SHARD_PENDING_MAX;
 
     CHECK(!config_of(leader).is_changing && !cache_is_reserved(&trio.nodes[leader].log->cached));
@@ -399,7 +402,7 @@ TEST(config, lends_a_new_voter_the_slot_of_a_permanent_learner)
     wanted.voters[3] = wanted.learners[--wanted.learner_count];
     wanted.voters[4] = absent_member(20);
     wanted.rules = (struct quorum_rules){5, 3, 3, false};
-    CHECK_INT(replica_reconfigure(replica, &wanted, config_of(leader).offset_end, NULL),
+    CHECK_INT(replica_reconfigure(replica, &wanted, config_of(leader).offset_end, nullptr),
               PYR_ERR_BUSY);
 
     const struct quorum_config now = config_of(leader).config;
@@ -432,9 +435,9 @@ TEST(config, is_taken_from_the_checkpoint_during_a_change)
     for (int round = 0; !config_of(leader).is_changing; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
-        CHECK_INT(replica_reconfigure(replica, &wanted, -1, NULL), PYR_ERR_BUSY);
+        CHECK_INT(replica_reconfigure(replica, &wanted, -1, nullptr), PYR_ERR_BUSY);
     }
-    CHECK_INT(replica_reserve(replica, 100, &(struct bytes_mut){0}, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(replica, 100, &(struct bytes_mut){0}, nullptr), PYR_OK);
     await_synced_config(replica->partition);
 
     repair.replica = replica;

@@ -84,7 +84,8 @@ static uint32_t records_checksum(int number)
     uint8_t *data = trio_read(number, &count);
     struct batch_header header;
     for (size_t at = 0; at < count; at += header.bytes) {
-        CHECK_INT(batch_header_read((struct bytes){data + at, count - at}, &header, NULL), PYR_OK);
+        CHECK_INT(batch_header_read((struct bytes){data + at, count - at}, &header, nullptr),
+                  PYR_OK);
         if (batch_internal_count(data + at) == 0) {
             checksum = checksum_crc32c(checksum, (struct bytes){data + at, header.bytes});
         }
@@ -221,7 +222,7 @@ static void save_segments(int number)
     for (int tick = 0; tick < GROUP_TICKS_MAX && shard->checkpoint.count < count; tick++) {
         shard_checkpoint_request(shard);
         trio_tick();
-        CHECK_INT(shard_health(shard, NULL), PYR_OK);
+        CHECK_INT(shard_health(shard, nullptr), PYR_OK);
     }
     CHECK(shard->checkpoint.count >= count);
 }
@@ -230,7 +231,7 @@ static int64_t active_file_bytes(int number, enum segment_kind kind)
 {
     struct segment_log *log = trio.nodes[number].log->segments;
     struct segment_view view = {0};
-    CHECK_INT(segment_log_view(log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(log, 0, &view, nullptr), PYR_OK);
     int64_t bytes = segment_file_bytes(&view.info, kind);
     segment_log_view_release(log, &view);
     return bytes;
@@ -246,7 +247,7 @@ static void check_indexes(int number)
     segment_scrub_start(&scrub, log, 0);
     while (segment_scrub_plan(&scrub, log, READ_BYTES)) {
         segment_scrub_run(&scrub);
-        CHECK_INT(segment_scrub_apply(&scrub, log, NULL), PYR_OK);
+        CHECK_INT(segment_scrub_apply(&scrub, log, nullptr), PYR_OK);
     }
     segment_scrub_deinit(&scrub, io);
 }
@@ -376,7 +377,7 @@ static void expect_no_salvage(struct io *io)
 {
     bool is_replaced = true;
 
-    CHECK_INT(segment_salvage(io, "/data/replica-0", 0, &is_replaced, NULL), PYR_OK);
+    CHECK_INT(segment_salvage(io, "/data/replica-0", 0, &is_replaced, nullptr), PYR_OK);
     CHECK(!is_replaced);
 }
 
@@ -682,14 +683,14 @@ TEST(replica_repair, ends_if_its_segment_is_deleted)
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
     }
-    CHECK_INT(replica_delete_before(leader, RECORDS / 2, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_delete_before(leader, RECORDS / 2, &proposal, nullptr), PYR_OK);
     for (int round = 0; segment_log_base(node->log->segments, 0).offset == 0; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         trio_tick();
     }
 
     CHECK(node->replica->repair);
-    CHECK_INT(replica_receive(node->replica, &held, NULL), PYR_OK);
+    CHECK_INT(replica_receive(node->replica, &held, nullptr), PYR_OK);
 
     CHECK(!node->replica->repair && !node->replica->loss);
     node->replica->repair_ns = 0;
@@ -728,9 +729,9 @@ TEST(replica_repair, rewrites_partition_metadata)
     const struct segment_metadata intact[] = {metadata, {{{9}}, {{9}}, 5}};
     for (size_t index = 0; index < COUNT_OF(intact); index++) {
         bool is_repaired = true;
-        CHECK_INT(
-            segment_log_repair_metadata(node->fixture.io, dir, &intact[index], &is_repaired, NULL),
-            PYR_OK);
+        CHECK_INT(segment_log_repair_metadata(node->fixture.io, dir, &intact[index], &is_repaired,
+                                              nullptr),
+                  PYR_OK);
         CHECK(!is_repaired);
     }
     trio_deinit();
@@ -811,7 +812,7 @@ TEST(replica_repair, ignores_a_late_snapshot_while_it_saves_its_own)
 
     CHECK(!is_snapshot_taken(replica, 0));
 
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     repair_case_await_repair(0);
     trio_deinit();
 }
@@ -840,7 +841,7 @@ TEST(replica_repair, takes_only_a_response_that_fits_its_request)
     /* The repair has asked for a snapshot, but the state has been built since. */
     repair->place.after.offset = repair->next;
     CHECK(!is_snapshot_taken(replica, 0) && !replica->repair);
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     repair_case_await_repair(0);
     trio_deinit();
 }
@@ -858,7 +859,7 @@ static bool is_replaced_after(struct replica_repair *repair,
     repair->err = err;
     repair_step(replica);
     CHECK(!replica->repair);
-    return replica->install != NULL;
+    return replica->install != nullptr;
 }
 
 /* Leave @repair without open files, as if its job had been unable to open them. */
@@ -884,7 +885,7 @@ TEST(replica_repair, replaces_a_segment_only_for_a_lasting_fault_and_with_a_peer
     release_files(repair);
     CHECK(is_replaced_after(repair, REPAIR_FINDING, PYR_ERR_NOT_FOUND));
 
-    trio.tamper = NULL;
+    trio.tamper = nullptr;
     repair_case_await_repair(0);
     check_same_records();
     trio_deinit();
@@ -905,7 +906,7 @@ static void give_up_during_append(struct replica *replica)
     }
     CHECK(OVERRIDE(replica->partition->works[WORK_APPEND], true));
     repair_give_up(replica);
-    CHECK(override_restore(replica->repair == NULL));
+    CHECK(override_restore(replica->repair == nullptr));
 }
 
 TEST(replica_repair, leaves_the_last_block_alone_while_it_may_be_written)

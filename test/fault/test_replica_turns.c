@@ -34,15 +34,16 @@ static struct replica *open_replica(struct shard_fixture *fixture, int index, vo
                                             .seed = (uint64_t)index,
                                             .send = drop_message,
                                             .ctx = has_sent};
-    struct partition *log = NULL;
-    struct replica *replica = NULL;
+    struct partition *log = nullptr;
+    struct replica *replica = nullptr;
     char name[LOG_NAME_BYTES_MAX];
 
     (void)snprintf(name, sizeof name, "replica-%d", index);
-    while (shard_partition_open(fixture->shard, name, &log_options, &log, NULL) == PYR_ERR_BUSY) {
+    while (shard_partition_open(fixture->shard, name, &log_options, &log, nullptr) ==
+           PYR_ERR_BUSY) {
         shard_case_tick(fixture);
     }
-    CHECK_INT(replica_open(log, &options, &replica, NULL), PYR_OK);
+    CHECK_INT(replica_open(log, &options, &replica, nullptr), PYR_OK);
     return replica;
 }
 

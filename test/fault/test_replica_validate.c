@@ -42,7 +42,7 @@ static enum pyr_err try_append(int number,
     struct replica *replica = trio.nodes[number].replica;
     struct bytes_mut space;
     size_t space_bytes = (size_t)ask->count * (VALUE_BYTES + 20) + 100;
-    enum pyr_err err = replica_reserve(replica, space_bytes, &space, NULL);
+    enum pyr_err err = replica_reserve(replica, space_bytes, &space, nullptr);
     if (err != PYR_OK) {
         return err;
     }
@@ -51,7 +51,7 @@ static enum pyr_err try_append(int number,
     const struct record record = {.timestamp = 5, .value = {data, sizeof data}};
     builder_init(&builder, space);
     for (int32_t index = 0; index < ask->count; index++) {
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     if (ask->id != PRODUCER_NO_ID) {
         stamp.producer_id = ask->id;
@@ -62,8 +62,8 @@ static enum pyr_err try_append(int number,
     const struct replica_request request = {.token = ask->token,
                                             .expected_end = ask->expected_end,
                                             .is_strict = true};
-    err =
-        replica_append_if(replica, (struct bytes){space.data, bytes}, &request, ret_response, NULL);
+    err = replica_append_if(replica, (struct bytes){space.data, bytes}, &request, ret_response,
+                            nullptr);
     replica_unreserve(replica);
     return err;
 }
@@ -86,7 +86,7 @@ static struct replica_response raise_token(int number, int64_t token)
     struct replica_response response = {0};
     enum pyr_err err = PYR_ERR_BUSY;
     for (int round = 0; err == PYR_ERR_BUSY && round < GROUP_TICKS_MAX; round++) {
-        err = replica_raise_token(trio.nodes[number].replica, token, &response, NULL);
+        err = replica_raise_token(trio.nodes[number].replica, token, &response, nullptr);
         trio_tick();
     }
     CHECK_INT(err, PYR_OK);
@@ -128,7 +128,7 @@ static void check_state_machines(void)
         for (size_t at = 0; at < count;) {
             struct batch_header header;
             struct bytes rest = {data + at, count - at};
-            assert_int_equal(batch_header_read(rest, &header, NULL), PYR_OK);
+            assert_int_equal(batch_header_read(rest, &header, nullptr), PYR_OK);
             partition_state_append(&plain, rest, &header);
             at += header.bytes;
         }
@@ -362,7 +362,7 @@ TEST(replica_validate, waits_for_epoch_start_commit)
     CHECK(trio.nodes[leader].log->offset_committed <=
           replica_consensus(replica)->leadership.epoch_start);
     CHECK_INT(try_append(leader, &wanted, &response), PYR_ERR_BUSY);
-    CHECK_INT(replica_raise_token(replica, 1, &response, NULL), PYR_ERR_BUSY);
+    CHECK_INT(replica_raise_token(replica, 1, &response, nullptr), PYR_ERR_BUSY);
     trio_await_sync();
 
     CHECK_INT(try_append((leader + 1) % REPLICAS, &wanted, &response), PYR_ERR_NOT_LEADER);
@@ -371,14 +371,14 @@ TEST(replica_validate, waits_for_epoch_start_commit)
     CHECK_INT(try_append(leader, &bad, &response), PYR_ERR_INVALID);
     bad = make_request(7, -1, 1);
     CHECK_INT(try_append(leader, &bad, &response), PYR_ERR_INVALID);
-    CHECK_INT(replica_raise_token(replica, -1, &response, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_raise_token(replica, -1, &response, nullptr), PYR_ERR_INVALID);
     struct bytes_mut space;
-    assert_int_equal(replica_reserve(replica, 100, &space, NULL), PYR_OK);
+    assert_int_equal(replica_reserve(replica, 100, &space, nullptr), PYR_OK);
     memset(space.data, 0, 100);
     const struct replica_request any = {.token = NO, .expected_end = NO};
-    CHECK(replica_append_if(replica, (struct bytes){space.data, 100}, &any, &response, NULL) !=
+    CHECK(replica_append_if(replica, (struct bytes){space.data, 100}, &any, &response, nullptr) !=
           PYR_OK);
-    CHECK_INT(replica_raise_token(replica, 1, &response, NULL), PYR_ERR_BUSY);
+    CHECK_INT(replica_raise_token(replica, 1, &response, nullptr), PYR_ERR_BUSY);
     replica_unreserve(replica);
     check_state_machines();
     trio_deinit();
@@ -394,28 +394,28 @@ TEST(replica_validate, gives_receipts)
     struct replica_response response = ask(leader, make_request(7, 0, 1));
     struct replica *replica = trio.nodes[leader].replica;
     struct replica_receipt receipt;
-    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
+    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, nullptr), PYR_OK);
     CHECK_INT(receipt.copies, 0); /* Not yet synced, even on the leader. */
     await_status(leader, &response, COMMIT_STATUS_COMMITTED);
-    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
+    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, nullptr), PYR_OK);
     CHECK(receipt.copies >= 2);
     CHECK_INT(receipt.replicas_durable, receipt.copies);
     trio_await_sync();
     trio_run(50);
 
-    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
+    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, nullptr), PYR_OK);
     CHECK_INT(receipt.copies, REPLICAS);
     CHECK_INT(receipt.epoch, response.proposal.epoch);
     CHECK_INT(receipt.offset, response.proposal.offset);
     trio.nodes[leader].log->options.policy = PARTITION_POLICY_BATCH;
-    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
+    CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, nullptr), PYR_OK);
     CHECK_INT(receipt.copies, REPLICAS);
     CHECK_INT(receipt.replicas_durable, REPLICAS);
     struct replica_proposal other = response.proposal;
     other.epoch++;
-    CHECK_INT(replica_receipt(replica, &other, &receipt, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(replica_receipt(replica, &other, &receipt, nullptr), PYR_ERR_NOT_FOUND);
     CHECK_INT(replica_receipt(trio.nodes[(leader + 1) % REPLICAS].replica, &response.proposal,
-                              &receipt, NULL),
+                              &receipt, nullptr),
               PYR_ERR_NOT_LEADER);
     trio_deinit();
 }
@@ -486,7 +486,7 @@ static void path_of(int number, const char *name, char *path)
 static void corrupt_snapshot(int number, const char *name)
 {
     struct io *io = trio.nodes[number].fixture.io;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     char path[PATH_BYTES_MAX];
     uint8_t byte = 0;
     size_t count = 0;
@@ -664,14 +664,14 @@ TEST(replica_validate, refuses_a_batch_of_another_size_than_its_header_says)
     trio_init(2, 0);
     struct replica *replica = trio.nodes[trio_await_leader()].replica;
     trio_await_sync();
-    CHECK_INT(replica_reserve(replica, 200, &space, NULL), PYR_OK);
+    CHECK_INT(replica_reserve(replica, 200, &space, nullptr), PYR_OK);
     int64_t end = replica->partition->offset_end;
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     const struct bytes longer = {space.data,
                                  builder_seal(&builder, &BATCH_IDENTITY_NONE).count + 1};
 
-    CHECK_INT(replica_append_if(replica, longer, &request, &response, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_append_if(replica, longer, &request, &response, nullptr), PYR_ERR_INVALID);
 
     replica_unreserve(replica);
     CHECK_INT(replica->partition->offset_end, end);

@@ -93,13 +93,13 @@ static struct sim_disk *base_make(int64_t *acked)
     static struct shard_fixture fixture;
     struct sim_disk *disk = sim_disk_create();
     assert_int_equal(open_with_shards(&fixture, disk, 1, 3), PYR_OK);
-    run_workload(&fixture, BASE_ROUNDS, NULL);
+    run_workload(&fixture, BASE_ROUNDS, nullptr);
     struct partition *log = fixture.logs[2];
     assert_int_equal(partition_delete_before(log, log->offset_committed / 2, &fixture.error),
                      PYR_OK);
     shard_case_end(&fixture);
     assert_int_equal(open_with_shards(&fixture, disk, 0, 4), PYR_OK);
-    run_workload(&fixture, BASE_ROUNDS, NULL);
+    run_workload(&fixture, BASE_ROUNDS, nullptr);
     shard_case_save_acked(&fixture, acked);
     shard_case_crash(&fixture);
     return disk;

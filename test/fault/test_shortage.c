@@ -143,7 +143,7 @@ static void sweep_offline(struct sim_disk *disk, uint64_t file_step)
     char found[SUMMARY_BYTES];
     struct offline offline;
 
-    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
     summarize_offline(&offline, expected);
     offline_close(&offline);
     for (struct sim_sweep sweep = {.file_step = file_step}; sim_sweep_next(&sweep);) {
@@ -237,11 +237,11 @@ static void follow_config(struct partition *replica)
         control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
 
     batch_set_offset_and_epoch(batch, replica->offset_end, EPOCH);
-    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, nullptr), PYR_OK);
     CHECK_INT(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
-                                        &(size_t){0}, NULL),
+                                        &(size_t){0}, nullptr),
               PYR_OK);
-    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, nullptr), PYR_OK);
 }
 
 /* The checkpoint has the configuration and the first clock record, and the WAL the second one. */
@@ -252,7 +252,7 @@ TEST(shortage, while_uncommitted_batches_are_loaded)
     struct partition *replica = shard_case_open_replica(&life);
     follow_config(replica);
     shard_case_follow_clock(replica, EPOCH, 1);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     shard_case_follow_clock(replica, EPOCH + 1, 2);
     shard_case_run(&life, 20);
     life_crash();
@@ -267,9 +267,9 @@ TEST(shortage, while_the_last_block_is_compared_with_the_checkpoint)
     struct sim_disk *disk = life_begin(&settings, 0);
     struct partition *replica = shard_case_open_replica(&life);
     follow_config(replica);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     replica->flush.tail[replica->flush.tail_bytes - 1] ^= 1;
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     life_crash();
 
     sweep_recovery(disk, &settings);
@@ -295,10 +295,10 @@ TEST(shortage, while_deleted_and_restored_logs_are_found)
         append(index, 5);
         CHECK_INT(shard_case_delete(&life, shard_case_name(index)), PYR_OK);
         shard_partition_release(life.logs[index]);
-        life.logs[index] = NULL;
+        life.logs[index] = nullptr;
     }
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
-    CHECK_INT(shard_case_restore(&life, shard_case_name(0), NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(0), nullptr), PYR_OK);
     life_crash();
 
     sweep_recovery(disk, &settings);
@@ -351,8 +351,8 @@ TEST(shortage, while_a_truncated_wal_with_an_inline_log_is_renewed)
     struct partition *replica = shard_case_open_replica(&life);
     segment_log_set_only_copy(replica->segments, true);
     shard_case_follow_clock(replica, EPOCH, 1);
-    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, nullptr), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     shard_case_follow_clock(replica, EPOCH, 2);
     shard_case_run(&life, 30);
     CHECK(replica->is_inline);
@@ -387,7 +387,7 @@ static struct sim_disk *bypass_begin(const struct settings *settings, int64_t *r
     partition_update_options(life.logs[0], &options);
     for (int round = 0; round < 2; round++) {
         append(0, LARGE);
-        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     }
     *ret_position = bypass_position(life.logs[0]);
     append(0, LARGE);
@@ -442,7 +442,7 @@ TEST(shortage, while_a_lost_directory_is_synced)
     const struct settings settings = {0};
     struct sim_disk *disk = life_begin(&settings, 0);
     follow_config(shard_case_open_replica(&life));
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     life_crash();
     sim_damage_delete_tree(disk, "/data/replica-0");
 
@@ -469,7 +469,7 @@ TEST(shortage, while_the_segments_are_listed)
     life_init(disk, &(struct settings){0});
     sim_fault_add(life.sim, &(struct sim_fault){SIM_STAT, SEGMENT_PATH ".log", .error = ENOMEM});
 
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_ERR_NO_MEMORY);
 
     shard_case_destroy(&life);
     CHECK_INT(life.allocations_live, 0);
@@ -489,7 +489,7 @@ TEST(shortage, while_a_shard_is_saved_is_transient)
         if (err != PYR_OK) {
             check_shortage(&sweep, err, life.error.message);
             (void)shard_case_idle(&life, 2);
-            CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+            CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
         }
         CHECK_INT(life.logs[0]->offset_synced, 3 * LARGE);
         life_crash();
@@ -505,9 +505,9 @@ TEST(shortage, while_a_segment_is_scanned_is_no_loss)
         struct loss_scan scan;
         append(0, 8);
         append(0, 8);
-        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
         CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 100, 3));
-        CHECK_INT(loss_scan_begin(life.logs[0], 0, &scan, NULL), PYR_OK);
+        CHECK_INT(loss_scan_begin(life.logs[0], 0, &scan, nullptr), PYR_OK);
 
         sim_sweep_arm(&sweep, life.sim);
         enum pyr_err err = loss_scan_run(&scan, MIB, &life.error);
@@ -515,7 +515,7 @@ TEST(shortage, while_a_segment_is_scanned_is_no_loss)
 
         if (err != PYR_OK) {
             check_shortage(&sweep, err, life.error.message);
-            CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
+            CHECK_INT(loss_scan_run(&scan, MIB, nullptr), PYR_OK);
         }
         CHECK_INT(scan.found.record_count, 0);
         CHECK(scan.has_restored);
@@ -532,11 +532,11 @@ TEST(shortage, only_delays_the_drop_of_lost_records)
     struct loss_scan scan;
     append(0, 8);
     append(0, 8);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     CHECK(sim_disk_flip(disk, SEGMENT_PATH ".log", 100, 3));
-    CHECK_INT(loss_scan_begin(log, 0, &scan, NULL), PYR_OK);
+    CHECK_INT(loss_scan_begin(log, 0, &scan, nullptr), PYR_OK);
     scan.wal_offset = INT64_MAX;
-    CHECK_INT(loss_scan_run(&scan, MIB, NULL), PYR_OK);
+    CHECK_INT(loss_scan_run(&scan, MIB, nullptr), PYR_OK);
     loss_scan_end(log, &scan);
     for (int turn = 0; !loss_prepare_drop(log, scan.offset_end); turn++) {
         CHECK(turn < 1000);

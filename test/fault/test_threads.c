@@ -68,24 +68,24 @@ static void *append_body(void *arg)
         enum pyr_err err = PYR_OK;
         switch (number % 4) {
         case 0:
-            err = pyr_log_append_start(log, &record, 1, &receipt, NULL);
+            err = pyr_log_append_start(log, &record, 1, &receipt, nullptr);
             expect(shared, err == PYR_OK);
-            err = pyr_log_wait(log, receipt.offset_end, 1, NULL);
+            err = pyr_log_wait(log, receipt.offset_end, 1, nullptr);
             atomic_fetch_add(&shared->timeouts, err == PYR_ERR_TIMEOUT);
             err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
             break;
         case 1:
-            err = pyr_log_append_batch(log, pair, 2, &receipt, NULL);
+            err = pyr_log_append_batch(log, pair, 2, &receipt, nullptr);
             break;
         default:
-            err = pyr_log_append(log, &record, &receipt, NULL);
+            err = pyr_log_append(log, &record, &receipt, nullptr);
             break;
         }
         expect(shared, err == PYR_OK && receipt.offset > last);
         last = receipt.offset;
         atomic_fetch_add(&shared->appended, 1);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Follow a log with short timeouts. Seek to the log start if records were deleted first. */
@@ -94,18 +94,18 @@ static void *read_body(void *arg)
     struct worker *worker = arg;
     struct shared *shared = worker->shared;
     struct pyr_log *log = shared->logs[worker->number % LOGS];
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     int64_t next = -1;
-    expect(shared, pyr_reader_open(log, PYR_READ_FIRST, &reader, NULL) == PYR_OK);
+    expect(shared, pyr_reader_open(log, PYR_READ_FIRST, &reader, nullptr) == PYR_OK);
     while (reader && !atomic_load(&shared->is_over)) {
-        enum pyr_err err = pyr_reader_next(reader, 3, &record, NULL);
+        enum pyr_err err = pyr_reader_next(reader, 3, &record, nullptr);
         if (err == PYR_OK) {
             expect(shared, record.value_bytes == 23 && (next < 0 || record.offset == next));
             next = record.offset + 1;
             atomic_fetch_add(&shared->read, 1);
         } else if (err == PYR_ERR_OUT_OF_RANGE) {
-            expect(shared, pyr_reader_seek(reader, PYR_READ_FIRST, NULL) == PYR_OK);
+            expect(shared, pyr_reader_seek(reader, PYR_READ_FIRST, nullptr) == PYR_OK);
             next = -1;
         } else {
             expect(shared, err == PYR_ERR_TIMEOUT);
@@ -113,7 +113,7 @@ static void *read_body(void *arg)
         }
     }
     pyr_reader_close(reader);
-    return NULL;
+    return nullptr;
 }
 
 /* Periodically sync, delete old records, read statistics and look up timestamps. */
@@ -125,21 +125,21 @@ static void *admin_body(void *arg)
         struct pyr_log *log = shared->logs[turn % LOGS];
         struct pyr_log_stat stat;
         struct pyr_position position;
-        expect(shared, pyr_log_sync(log, NULL) == PYR_OK);
+        expect(shared, pyr_log_sync(log, nullptr) == PYR_OK);
         pyr_log_stat(log, &stat);
         expect(shared, stat.offset_first <= stat.offset_committed);
         expect(shared, stat.offset_committed <= stat.offset_end);
         if (turn % 5 == 0 && stat.offset_committed > 2000) {
             int64_t offset = stat.offset_committed - 2000;
-            enum pyr_err err = pyr_log_delete_before(log, offset, NULL);
+            enum pyr_err err = pyr_log_delete_before(log, offset, nullptr);
             expect(shared, err == PYR_OK);
         }
-        enum pyr_err err = pyr_log_find_time(log, 1, &position, NULL);
+        enum pyr_err err = pyr_log_find_time(log, 1, &position, nullptr);
         expect(shared, err == PYR_OK || err == PYR_ERR_OUT_OF_RANGE);
         const struct timespec pause = {.tv_nsec = 2000000};
-        (void)nanosleep(&pause, NULL);
+        (void)nanosleep(&pause, nullptr);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void shared_open(struct shared *shared)
@@ -153,7 +153,7 @@ static void shared_open(struct shared *shared)
     options.wal_file_bytes = 1 << 20;
     options.cache_max_size = 4 << 20;
     options.max_buffer_time_ms = 50;
-    assert_int_equal(pyr_store_open(case_dir(), &options, &shared->store, NULL), PYR_OK);
+    assert_int_equal(pyr_store_open(case_dir(), &options, &shared->store, nullptr), PYR_OK);
     for (int index = 0; index < LOGS; index++) {
         struct pyr_log_options log_options;
         pyr_log_options_init(&log_options);
@@ -161,7 +161,7 @@ static void shared_open(struct shared *shared)
         log_options.write_through = index == 3;
         log_options.segment_bytes = 128 << 10;
         assert_int_equal(pyr_store_log(shared->store, topics[index], 0, &log_options,
-                                       &shared->logs[index], NULL),
+                                       &shared->logs[index], nullptr),
                          PYR_OK);
     }
 }
@@ -177,13 +177,13 @@ TEST(threads, of_all_kinds_share_one_store)
                                 : index < APPENDERS + READERS ? read_body
                                                               : admin_body;
         workers[index] = (struct worker){.shared = &shared, .number = index};
-        assert_int_equal(pthread_create(&workers[index].thread, NULL, body, &workers[index]), 0);
+        assert_int_equal(pthread_create(&workers[index].thread, nullptr, body, &workers[index]), 0);
     }
     const struct timespec run = {.tv_sec = SECONDS};
-    (void)nanosleep(&run, NULL);
+    (void)nanosleep(&run, nullptr);
     atomic_store(&shared.is_over, true);
     for (int index = 0; index < count; index++) {
-        assert_int_equal(pthread_join(workers[index].thread, NULL), 0);
+        assert_int_equal(pthread_join(workers[index].thread, nullptr), 0);
     }
 
     (void)printf("# %lu appends, %lu records read, %lu timeouts\n", atomic_load(&shared.appended),
@@ -193,7 +193,7 @@ TEST(threads, of_all_kinds_share_one_store)
     for (int index = 0; index < LOGS; index++) {
         struct pyr_log_stat stat;
         pyr_log_stat(shared.logs[index], &stat);
-        assert_int_equal(pyr_log_wait(shared.logs[index], stat.offset_end, DRAINED_MS, NULL),
+        assert_int_equal(pyr_log_wait(shared.logs[index], stat.offset_end, DRAINED_MS, nullptr),
                          PYR_OK);
         pyr_log_close(shared.logs[index]);
     }

@@ -52,7 +52,7 @@ static struct store store_make(bool has_checkpoint, bool is_flushed)
     CHECK_INT(open_store(store.disk, is_flushed ? 0 : UINT64_C(3600000000000)), PYR_OK);
     if (has_checkpoint) {
         append_rounds();
-        CHECK_INT(shard_save(fixture.shard, NULL), PYR_OK);
+        CHECK_INT(shard_save(fixture.shard, nullptr), PYR_OK);
     }
     append_rounds();
     shard_case_save_acked(&fixture, store.acked);
@@ -251,7 +251,7 @@ static void replica_begin(bool is_only_copy, uint64_t buffer_time_ns)
     CHECK_INT(open_store(sim_disk_create(), buffer_time_ns), PYR_OK);
     replica = shard_case_open_replica(&fixture);
     segment_log_set_only_copy(replica->segments, is_only_copy);
-    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, nullptr), PYR_OK);
 }
 
 /* Finish the current WAL write, and return where the next one starts in FIRST_FILE. */
@@ -269,14 +269,14 @@ static void follow_record(void)
     size_t bytes = shard_case_build(&fixture, 0, 0, 1, (struct bytes_mut){data, sizeof data});
 
     batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, EPOCH);
-    CHECK_INT(partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL),
+    CHECK_INT(partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, nullptr),
               PYR_OK);
 }
 
 static void follow_committed_record(void)
 {
     follow_record();
-    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, nullptr), PYR_OK);
 }
 
 /* Crash, zero FIRST_FILE from @first up to @end, and recover. */
@@ -303,11 +303,11 @@ TEST(wal_holes, before_a_truncation_cost_a_replica_its_uncommitted_batches)
     follow_committed_record();
     follow_record();
     int64_t first = next_write();
-    CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 1, nullptr), PYR_OK);
     shard_case_follow_clock(replica, EPOCH + 1, 1);
     shard_case_follow_clock(replica, EPOCH + 1, 2);
     int64_t end = next_write();
-    CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 2, nullptr), PYR_OK);
     (void)next_write();
 
     recover_with_hole(first, end);
@@ -323,7 +323,7 @@ TEST(wal_holes, never_lower_the_bound_of_an_earlier_loss)
 {
     replica_begin(false, 0);
     lost_tail_set_unknown(replica, (struct consensus_lost_end){.offset = 1000, .is_margin = true});
-    CHECK_INT(shard_save(fixture.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(fixture.shard, nullptr), PYR_OK);
     follow_committed_record();
     int64_t first = next_write();
     follow_record();

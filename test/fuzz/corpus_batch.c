@@ -33,18 +33,18 @@ static void records_add(struct builder *builder)
 {
     struct record_header headers[] = {
         {.key = bytes_of_text("pyr.ttl"), .value = bytes_of_text("60000")},
-        {.key = bytes_of_text(""), .value = {.data = NULL}},
+        {.key = bytes_of_text(""), .value = {.data = nullptr}},
     };
     for (int64_t number = 0; number < RECORD_COUNT; number++) {
         struct record record = {
             .timestamp = GOLDEN_TIMESTAMP + (number % 3 - 1) * 1000000,
-            .key = number % 4 == 0 ? (struct bytes){.data = NULL} : bytes_of_text("key-key-key"),
-            .value = number % 5 == 0 ? (struct bytes){.data = NULL}
+            .key = number % 4 == 0 ? (struct bytes){.data = nullptr} : bytes_of_text("key-key-key"),
+            .value = number % 5 == 0 ? (struct bytes){.data = nullptr}
                                      : bytes_of_text("a value that repeats, a value that repeats"),
             .headers = headers,
             .header_count = (size_t)(number % 3),
         };
-        CHECK_INT(builder_add(builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(builder, &record, nullptr), PYR_OK);
     }
 }
 

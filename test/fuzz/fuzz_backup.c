@@ -60,7 +60,7 @@ static void store_files(const cJSON *owner, struct bytes *rest)
 /* Store @manifest, which must have a field, as the last run and as run 1. */
 static void store_backup(const cJSON *manifest, struct bytes files)
 {
-    char *text = NULL;
+    char *text = nullptr;
 
     store_files(manifest_get(manifest, "access"), &files);
     for (const cJSON *topic = manifest_first(manifest, "topics"); topic; topic = topic->next) {
@@ -81,15 +81,15 @@ static void store_backup(const cJSON *manifest, struct bytes files)
 static void try_update(struct backup *backup)
 {
     struct pyr_error error = {.code = PYR_OK};
-    cJSON *again = NULL;
+    cJSON *again = nullptr;
 
     enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &backup->manifest, &error);
     fuzz_check_error(err, &error);
     if (err != PYR_OK) {
         return;
     }
-    ASSERT(manifest_save(backup, BACKUP_MANIFEST, false, NULL) == PYR_OK);
-    ASSERT(manifest_load(backup, BACKUP_MANIFEST, &again, NULL) == PYR_OK);
+    ASSERT(manifest_save(backup, BACKUP_MANIFEST, false, nullptr) == PYR_OK);
+    ASSERT(manifest_load(backup, BACKUP_MANIFEST, &again, nullptr) == PYR_OK);
     ASSERT(manifest_number(again, "next_file") == manifest_number(backup->manifest, "next_file"));
     fuzz_check_error(backup_remove_unused(backup, &error), &error);
     cJSON_Delete(again);

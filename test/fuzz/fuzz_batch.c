@@ -64,16 +64,16 @@ static void walk_and_build(const struct batch_header *header, struct bytes recor
         assert_within(view.value, view.encoded);
         headers_visit(&view);
         enum pyr_err err =
-            builder_add_encoded(&builder, view.encoded, view.offset_delta, view.timestamp, NULL);
+            builder_add_encoded(&builder, view.encoded, view.offset_delta, view.timestamp, nullptr);
         ASSERT(err == PYR_OK);
     }
-    if (record_iter_end(&walk, NULL) == PYR_OK) {
+    if (record_iter_end(&walk, nullptr) == PYR_OK) {
         ASSERT(bytes_equal(builder_records(&builder), records));
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct bytes data = {.data = batch.data, .count = batch.count};
         struct batch_header again;
-        ASSERT(batch_header_read(data, &again, NULL) == PYR_OK);
-        ASSERT(batch_verify(data, &again, NULL) == PYR_OK);
+        ASSERT(batch_header_read(data, &again, nullptr) == PYR_OK);
+        ASSERT(batch_verify(data, &again, nullptr) == PYR_OK);
         ASSERT(again.record_count == header->record_count);
         ASSERT(again.last_offset_delta == header->last_offset_delta);
     }
@@ -84,7 +84,7 @@ static void decompress_and_walk(const struct batch_header *header, struct bytes 
 {
     enum batch_codec codec = batch_codec(header);
     size_t space = 0;
-    if (compress_decoded_bytes_max(codec, compressed, &space, NULL) != PYR_OK) {
+    if (compress_decoded_bytes_max(codec, compressed, &space, nullptr) != PYR_OK) {
         return;
     }
     bool is_whole = space <= DECOMPRESSED_BYTES_MAX;
@@ -95,7 +95,7 @@ static void decompress_and_walk(const struct batch_header *header, struct bytes 
     ASSERT(out.data);
     ASSERT(workspace.data);
     size_t bytes = 0;
-    enum pyr_err err = compress_decode(codec, compressed, workspace, out, &bytes, NULL);
+    enum pyr_err err = compress_decode(codec, compressed, workspace, out, &bytes, nullptr);
     if (err == PYR_OK) {
         walk_and_build(header, (struct bytes){.data = out.data, .count = bytes});
     }
@@ -106,11 +106,11 @@ static void decompress_and_walk(const struct batch_header *header, struct bytes 
 static void batch_visit(struct bytes data)
 {
     struct batch_header header;
-    if (batch_header_read(data, &header, NULL) != PYR_OK ||
-        batch_verify(data, &header, NULL) != PYR_OK) {
+    if (batch_header_read(data, &header, nullptr) != PYR_OK ||
+        batch_verify(data, &header, nullptr) != PYR_OK) {
         return;
     }
-    if (batch_check_produced(&header, NULL) == PYR_OK) {
+    if (batch_check_produced(&header, nullptr) == PYR_OK) {
         ASSERT(header.record_count - 1 == header.last_offset_delta);
     }
     struct bytes records = batch_records(data, &header);
@@ -126,7 +126,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct bytes input = {.data = data, .count = count};
     batch_visit(input);
     struct batch_header header;
-    if (batch_header_read(input, &header, NULL) != PYR_OK) {
+    if (batch_header_read(input, &header, nullptr) != PYR_OK) {
         return 0;
     }
     uint8_t *copy = malloc(header.bytes);

@@ -53,7 +53,7 @@ static void apply_last_line(struct config_target *target,
     }
     line[sizeof prefix - 1 + count] = '\0';
     config_override(target, line + sizeof prefix - 1, problems);
-    const char *const environment[] = {line, NULL};
+    const char *const environment[] = {line, nullptr};
     config_apply_environment(target, environment, problems);
     free(line);
 }

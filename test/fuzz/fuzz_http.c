@@ -62,7 +62,7 @@ static enum pyr_err handle(struct http_request *request, struct pyr_error *reter
 
 static void check_response(struct bytes body)
 {
-    cJSON *object = cJSON_ParseWithOpts((const char *)body.data, NULL, true);
+    cJSON *object = cJSON_ParseWithOpts((const char *)body.data, nullptr, true);
 
     ASSERT(cJSON_IsObject(object));
     ASSERT(strbuf_is_utf8(body));
@@ -72,7 +72,7 @@ static void check_response(struct bytes body)
 static void serve(struct http_request *request)
 {
     struct pyr_error error = {.code = PYR_OK};
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
 
     request->out = open_memstream(&text, &bytes);

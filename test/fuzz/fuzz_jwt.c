@@ -47,10 +47,10 @@ static void put_base64url(struct strbuf *text, struct bytes data)
 static void put_signature(struct strbuf *token)
 {
     uint8_t signature[2 * SCALAR_BYTES];
-    BIGNUM *r = NULL;
-    BIGNUM *order = NULL;
+    BIGNUM *r = nullptr;
+    BIGNUM *order = nullptr;
     BIGNUM *s = BN_bin2bn(SHA256((const uint8_t *)token->data, token->count, signature),
-                          SCALAR_BYTES, NULL);
+                          SCALAR_BYTES, nullptr);
     bool is_signed = s && BN_hex2bn(&r, GENERATOR_X) && BN_hex2bn(&order, CURVE_ORDER) &&
                      BN_mod_add_quick(s, s, r, order) &&
                      BN_bn2binpad(r, signature, SCALAR_BYTES) > 0 &&
@@ -114,7 +114,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct bytes rest = {data, count};
     const struct bytes key_set = fuzz_take_until(&rest, '\n');
     const struct bytes second = fuzz_take_until(&rest, '\n');
-    struct jwt_keys *keys = NULL;
+    struct jwt_keys *keys = nullptr;
     struct pyr_error error = {.code = PYR_OK};
 
     enum pyr_err err =

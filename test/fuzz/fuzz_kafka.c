@@ -35,18 +35,18 @@ static struct bytes recode(struct bytes input,
     union kafka_response response;
     struct kafka_header header;
     struct kafka_frame frame = {0};
-    enum pyr_err err = answered ? kafka_decode_response(input, answered, region, &response, NULL)
-                                : kafka_decode_request(input, region, &request, NULL);
+    enum pyr_err err = answered ? kafka_decode_response(input, answered, region, &response, nullptr)
+                                : kafka_decode_request(input, region, &request, nullptr);
     ASSERT(err != PYR_ERR_NO_MEMORY);
     if (err != PYR_OK) {
         return (struct bytes){0};
     }
     if (answered) {
-        err = kafka_encode_response(answered, &response, region, &frame, NULL);
+        err = kafka_encode_response(answered, &response, region, &frame, nullptr);
     } else {
-        err = kafka_decode_header(input, &header, NULL);
+        err = kafka_decode_header(input, &header, nullptr);
         ASSERT(err == PYR_OK);
-        err = kafka_encode_request(&header, &request, region, &frame, NULL);
+        err = kafka_encode_request(&header, &request, region, &frame, nullptr);
     }
     ASSERT(err == PYR_OK && frame.bytes <= input.count);
     return join(&frame, region);
@@ -67,13 +67,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     }
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     struct region region = {.bytes_max = count * BYTES_PER_INPUT_BYTE + BYTES_FOR_ANY_INPUT};
-    enum pyr_err err = io_create(&options, &region.io, NULL);
+    enum pyr_err err = io_create(&options, &region.io, nullptr);
     ASSERT(err == PYR_OK);
 
     struct bytes frame =
-        recode((struct bytes){data, count}, is_response ? &answered : NULL, &region);
+        recode((struct bytes){data, count}, is_response ? &answered : nullptr, &region);
     ASSERT(!frame.data ||
-           bytes_equal(recode(frame, is_response ? &answered : NULL, &region), frame));
+           bytes_equal(recode(frame, is_response ? &answered : nullptr, &region), frame));
 
     struct bytes_mut head = {io_alloc(region.io, count + !count, 1), count};
     size_t skip_bytes = 0;
@@ -82,7 +82,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         memcpy(head.data, data, count);
     }
     ASSERT(count < KAFKA_PREFIX_BYTES ||
-           kafka_shorten_produce(&head, &skip_bytes, NULL) != PYR_OK || head.count <= count);
+           kafka_shorten_produce(&head, &skip_bytes, nullptr) != PYR_OK || head.count <= count);
     io_free(region.io, head.data);
 
     region_clear(&region);

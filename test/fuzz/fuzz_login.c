@@ -85,7 +85,7 @@ static void try_record(struct bytes key, struct bytes value)
 {
     struct metadata_record record;
     struct metadata_encoded_record again;
-    if (metadata_record_decode(key, value, &record, NULL) == PYR_OK &&
+    if (metadata_record_decode(key, value, &record, nullptr) == PYR_OK &&
         record.kind == METADATA_RECORD_ACCESS) {
         metadata_record_encode(&record, &again);
         ASSERT(bytes_equal(key, (struct bytes){again.key, again.key_bytes}));
@@ -95,7 +95,7 @@ static void try_record(struct bytes key, struct bytes value)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
-    const uint8_t *end = count > 0 ? memchr(data, '\n', count) : NULL;
+    const uint8_t *end = count > 0 ? memchr(data, '\n', count) : nullptr;
     if (end) {
         const struct bytes first = {data, (size_t)(end - data)};
         const struct bytes second = {end + 1, count - first.count - 1};

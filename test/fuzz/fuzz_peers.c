@@ -109,9 +109,9 @@ static struct log_id log_named(const struct world *world, struct bytes name, uin
         const struct metadata_view *view =
             cluster_sim_is_up(cluster, node)
                 ? service_metadata(cluster_sim_broker(cluster, node, 0))
-                : NULL;
+                : nullptr;
         const struct view_partition *partition =
-            view ? view_partition(view_topic_by_name(view, name), number) : NULL;
+            view ? view_partition(view_topic_by_name(view, name), number) : nullptr;
         if (partition) {
             *ret_key = partition->shard_key;
             return partition->log;
@@ -125,7 +125,7 @@ static struct log_id log_named(const struct world *world, struct bytes name, uin
 /* Return whether @sent is one of the messages that @step selects. */
 static bool is_selected(const struct world *world, struct script_step *step, struct sent *sent)
 {
-    const struct script_setting *name = script_find(step, NULL, "log");
+    const struct script_setting *name = script_find(step, nullptr, "log");
     const struct log_id *log = log_of(sent);
     uint32_t key = 0;
     struct log_id wanted = name ? log_named(world, name->values, &key) : (struct log_id){0};
@@ -189,13 +189,13 @@ static void edit_rows(struct world *world,
 static void edit_fields(struct world *world, struct script_step *step, struct wire_message *message)
 {
     struct wire_walk walk;
-    const char *place = NULL;
-    const struct wire_field *field = NULL;
+    const char *place = nullptr;
+    const struct wire_field *field = nullptr;
     wire_walk_begin(&walk, wire_kind_row(message->kind)->body, &message->as, WIRE_VERSION);
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         const struct wire_field *parent = walk.levels[walk.depth].from;
         struct script_setting *setting =
-            script_find(step, parent ? parent->name : NULL, field->name);
+            script_find(step, parent ? parent->name : nullptr, field->name);
         if (field->type == WIRE_TYPE_ROWS) {
             edit_rows(world, setting, &walk, field, bytes_unconst(place));
         } else if (setting) {
@@ -232,7 +232,7 @@ static void edit_payload(struct world *world,
         identity.base_offset = MAX(message->as.append.before.end, 0) & INT64_MAX / 2;
         identity.epoch = MAX(message->as.append.batches_epoch, -1);
     }
-    if (script_find(step, NULL, "batch.count")) {
+    if (script_find(step, nullptr, "batch.count")) {
         struct bytes_mut batch = script_cluster_batch(step, identity, &world->region);
         message->payload = (struct bytes){batch.data, batch.count};
     } else {
@@ -250,7 +250,7 @@ static struct bytes encode(struct world *world, const struct wire_message *messa
     }
     size_t bytes = wire_head_bytes(message);
     uint8_t *data = allocate(world, bytes + message->payload.count, 1);
-    if (wire_encode(message, (struct bytes_mut){data, bytes}, &bytes, NULL) != PYR_OK) {
+    if (wire_encode(message, (struct bytes_mut){data, bytes}, &bytes, nullptr) != PYR_OK) {
         return (struct bytes){0};
     }
     if (message->payload.count > 0) {
@@ -263,7 +263,7 @@ static struct bytes encode(struct world *world, const struct wire_message *messa
 static void forge(struct world *world, struct script_step *step, struct sent sent)
 {
     struct wire_message *outer = sent.call.kind != WIRE_NO_KIND ? &sent.call : &sent.message;
-    struct script_setting *log = script_find(step, NULL, "log");
+    struct script_setting *log = script_find(step, nullptr, "log");
     if (log && outer->kind != WIRE_LEADER_CALL_RESPONSE) {
         (void)log_named(world, log->values, &outer->shard);
         sent.message.shard = outer->shard;
@@ -339,7 +339,7 @@ static struct wire_message decode(struct world *world, struct bytes frame)
     struct wire_arena arena = {.bytes = frame.count * WIRE_ARENA_FACTOR};
     struct wire_message message;
     arena.data = allocate(world, arena.bytes, 1);
-    enum pyr_err err = wire_decode(region_copy(&world->region, frame), &arena, &message, NULL);
+    enum pyr_err err = wire_decode(region_copy(&world->region, frame), &arena, &message, nullptr);
     ASSERT(err == PYR_OK);
     return message;
 }
@@ -443,7 +443,7 @@ static void *create_world(void)
     struct world *world = calloc(1, sizeof *world);
     ASSERT(world);
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    enum pyr_err err = io_create(&options, &world->region.io, NULL);
+    enum pyr_err err = io_create(&options, &world->region.io, nullptr);
     ASSERT(err == PYR_OK);
     world->region.bytes_max = SIZE_MAX;
     world->script.fuzzer.has_lying_peers = true;

@@ -22,9 +22,9 @@ static void compare_with_backtracking(struct bytes pattern, struct bytes name, b
     pcre2_code *code = pcre2_compile(pattern.data, pattern.count,
                                      PCRE2_ANCHORED | PCRE2_ENDANCHORED | PCRE2_NO_AUTO_POSSESS |
                                          PCRE2_NO_START_OPTIMIZE,
-                                     &error, &position, NULL);
-    pcre2_match_data *match = pcre2_match_data_create(1, NULL);
-    pcre2_match_context *limits = pcre2_match_context_create(NULL);
+                                     &error, &position, nullptr);
+    pcre2_match_data *match = pcre2_match_data_create(1, nullptr);
+    pcre2_match_context *limits = pcre2_match_context_create(nullptr);
     ASSERT(code && match && limits);
 
     (void)pcre2_set_match_limit(limits, BACKTRACKS_MAX);
@@ -60,7 +60,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct bytes rest = {data, count};
     struct bytes pattern = fuzz_take_until(&rest, '\n');
     struct region region = {.io = io, .bytes_max = REGION_BYTES_MAX};
-    struct topic_regex *regex = NULL;
+    struct topic_regex *regex = nullptr;
     struct pyr_error error = {.code = PYR_OK};
 
     enum pyr_err err = topic_regex_compile(pattern, &region, &regex, &error);

@@ -48,12 +48,12 @@ static bool is_kind(const struct fake_row *row, const char *kind)
 static void check_schema(const struct fake_row *row, struct region *region)
 {
     int32_t id = key_number(row->key);
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
 
     ASSERT(!row->was_replaced);
     ASSERT(id < key_number(fake_table_find(bytes_of_text("next-id"))->value));
     ASSERT(find_row(key_of_id("layout", id)));
-    ASSERT(json_tree_parse(row->value, region, &schema, NULL) == PYR_OK);
+    ASSERT(json_tree_parse(row->value, region, &schema, nullptr) == PYR_OK);
     JSON_FOREACH (reference, json_get(schema, "references")) {
         const struct bytes subject = json_text(json_get(reference, "subject"));
         int64_t version = json_get_int(reference, "version", 0);
@@ -128,8 +128,8 @@ static enum pyr_err handle(struct http_request *request, struct pyr_error *reter
 static void serve(struct http_request *request, struct region *region)
 {
     struct pyr_error error = {.code = PYR_OK};
-    struct json_node *response = NULL;
-    char *text = NULL;
+    struct json_node *response = nullptr;
+    char *text = nullptr;
     size_t bytes = 0;
 
     request->out = open_memstream(&text, &bytes);

@@ -78,10 +78,10 @@ static void world_open(struct world *world)
     world->sim = sim_create(&(struct sim_options){.disk = world->disk, .seed = 1});
     world->io = sim_io(world->sim);
     ASSERT(io_loop_create(world->io, &(struct io_loop_options){.ops_max = 64}, &world->loop) == 0);
-    ASSERT(dir_open(world->loop, &dir, &world->dir, NULL) == PYR_OK);
-    ASSERT(shard_open(world->loop, &options, &world->shard, &report, NULL) == PYR_OK);
-    ASSERT(dir_set_ready(&world->dir, NULL) == PYR_OK);
-    ASSERT(shard_partition_open(world->shard, "replica-0", &log, &world->log, NULL) == PYR_OK);
+    ASSERT(dir_open(world->loop, &dir, &world->dir, nullptr) == PYR_OK);
+    ASSERT(shard_open(world->loop, &options, &world->shard, &report, nullptr) == PYR_OK);
+    ASSERT(dir_set_ready(&world->dir, nullptr) == PYR_OK);
+    ASSERT(shard_partition_open(world->shard, "replica-0", &log, &world->log, nullptr) == PYR_OK);
     world->config = (struct quorum_config){
         .rules = {.voter_count = MEMBERS, .write_quorum = 2, .read_quorum = 2}};
     for (int number = 0; number < MEMBERS; number++) {
@@ -95,7 +95,7 @@ static void world_open(struct world *world)
                                            .timeout_ns = TIMEOUT_NS,
                                            .seed = 1,
                                            .send = send_nowhere};
-    ASSERT(replica_open(world->log, &member, &world->replica, NULL) == PYR_OK);
+    ASSERT(replica_open(world->log, &member, &world->replica, nullptr) == PYR_OK);
 }
 
 static void world_tick(struct world *world)
@@ -202,7 +202,7 @@ static int64_t batches_build(uint8_t *data,
         builder_init(&builder, space);
         for (int number = 0; number <= (byte >> (2 + 2 * batch)) % 4; number++) {
             const struct record record = {.timestamp = 1, .value = {data, 10}};
-            ASSERT(builder_add(&builder, &record, NULL) == PYR_OK);
+            ASSERT(builder_add(&builder, &record, nullptr) == PYR_OK);
             offset++;
         }
         int64_t first = offset - (byte >> (2 + 2 * batch)) % 4 - 1;
@@ -265,7 +265,7 @@ static void deliver_message(struct world *world, const uint8_t *bytes)
     } else {
         message->as.vote_response.is_granted = bytes[6] % 4 != 0;
     }
-    enum pyr_err err = replica_receive(world->replica, &msg, NULL);
+    enum pyr_err err = replica_receive(world->replica, &msg, nullptr);
     (void)err;
 }
 
@@ -273,14 +273,14 @@ static void propose_append(struct world *world, const uint8_t *bytes)
 {
     struct bytes_mut space;
     struct replica_proposal proposal;
-    if (replica_reserve(world->replica, 256, &space, NULL) != PYR_OK) {
+    if (replica_reserve(world->replica, 256, &space, nullptr) != PYR_OK) {
         return;
     }
     size_t count = 0;
     uint8_t data[BATCHES_BYTES_MAX] = {0};
     (void)batches_build(data, &count, 0, 0, (uint8_t)(bytes[1] / 4 * 4 + 1));
     memcpy(space.data, data, count);
-    enum pyr_err err = replica_append(world->replica, count, 0, &proposal, NULL);
+    enum pyr_err err = replica_append(world->replica, count, 0, &proposal, nullptr);
     ASSERT(err != PYR_OK ||
            replica_commit_status(world->replica, &proposal) <= COMMIT_STATUS_UNKNOWN);
     replica_unreserve(world->replica);
@@ -292,7 +292,7 @@ static void poll_read(struct world *world)
     ASSERT(world->replica);
 
     if (!world->is_reading) {
-        world->is_reading = replica_read_start(world->replica, &world->read, NULL) == PYR_OK;
+        world->is_reading = replica_read_start(world->replica, &world->read, nullptr) == PYR_OK;
     } else if (replica_read_step(world->replica, &world->read) == QUORUM_READ_DONE) {
         replica_read_end(world->replica, &world->read);
         world->is_reading = false;

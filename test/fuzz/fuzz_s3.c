@@ -109,17 +109,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     static struct io *io;
     if (!io) {
         io = sim_io(sim_create(&(struct sim_options){.disk = sim_disk_create()}));
-        ASSERT(io_path_replace(io, TOKEN_FILE, "/new", bytes_of_text("t\n"), false, NULL) ==
+        ASSERT(io_path_replace(io, TOKEN_FILE, "/new", bytes_of_text("t\n"), false, nullptr) ==
                PYR_OK);
     }
     responses = (struct bytes){data, count};
     const struct bytes initials = fuzz_take_until(&responses, '\n');
     const struct object_store_options options = {.url = "s3://bucket/prod"};
-    struct object_store *store = NULL;
+    struct object_store *store = nullptr;
 
     if (initials.count >= 2) {
         choose_source(initials.data[0]);
-        ASSERT(object_store_open(io, &options, &store, NULL) == PYR_OK);
+        ASSERT(object_store_open(io, &options, &store, nullptr) == PYR_OK);
         try_request(container_of(store, struct store_client, base), initials.data[1]);
         object_store_close(store);
     }

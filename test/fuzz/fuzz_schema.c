@@ -42,7 +42,7 @@ static struct json_node *check_pair(struct region *region,
     struct outbuf job = {.io = region->io, .bytes_max = MEMORY_BYTES};
     struct outbuf out = job;
     struct pyr_error error = {.code = PYR_OK};
-    struct json_node *result = NULL;
+    struct json_node *result = nullptr;
 
     outbuf_format(
         &job, "{\"backward\":true,\"forward\":true,\"normalize\":%s,\"was_text\":%s,\"schema\":",
@@ -56,12 +56,12 @@ static struct json_node *check_pair(struct region *region,
     enum pyr_err err = schema_check(&options, outbuf_bytes(&job), &out, &error);
     fuzz_check_error(err, &error);
     if (err == PYR_OK) {
-        err = json_tree_parse(region_copy(region, outbuf_bytes(&out)), region, &result, NULL);
+        err = json_tree_parse(region_copy(region, outbuf_bytes(&out)), region, &result, nullptr);
         ASSERT(err == PYR_OK || region->has_failed);
     }
     outbuf_free(&out);
     outbuf_free(&job);
-    return err == PYR_OK ? result : NULL;
+    return err == PYR_OK ? result : nullptr;
 }
 
 static void build_rows(const struct layout *layout,
@@ -72,7 +72,7 @@ static void build_rows(const struct layout *layout,
     struct ArrowArray batch;
     struct pyr_error error = {.code = PYR_OK};
 
-    ASSERT(arrow_builder_init(&builder, columns->region.io, columns, NULL) == PYR_OK);
+    ASSERT(arrow_builder_init(&builder, columns->region.io, columns, nullptr) == PYR_OK);
     for (int row = 0; row < 3; row++) {
         arrow_builder_add_row(&builder);
         enum pyr_err err = codec_read(layout, data, &(struct codec_steps){CODEC_STEPS_BASE},
@@ -80,10 +80,10 @@ static void build_rows(const struct layout *layout,
         fuzz_check_error(err, &error);
         ASSERT(!strstr(error.message, "has no column"));
         if (err != PYR_OK || row == 1) {
-            ASSERT(arrow_builder_clear_row(&builder, NULL) == PYR_OK);
+            ASSERT(arrow_builder_clear_row(&builder, nullptr) == PYR_OK);
         }
     }
-    ASSERT(export_batch(&builder, &batch, NULL) == PYR_OK);
+    ASSERT(export_batch(&builder, &batch, nullptr) == PYR_OK);
     batch.release(&batch);
     arrow_builder_free(&builder);
 }
@@ -101,12 +101,12 @@ static void try_arrow(const struct layout *layout, struct io *io, struct bytes d
     for (uint32_t index = 0; err == PYR_OK && index < (is_avro ? 1 : layout->root->member_count);
          index++) {
         err = columns_add_type(&columns, value,
-                               is_avro ? layout->root : layout->root->members[index].type, NULL);
+                               is_avro ? layout->root : layout->root->members[index].type, nullptr);
     }
     learner_init(&learner, &columns, value);
-    ASSERT(codec_read(layout, data, &(struct codec_steps){CODEC_STEPS_BASE}, &learner.sink, NULL) ==
-           PYR_OK);
-    if (err == PYR_OK && columns_freeze(&columns, value, NULL) == PYR_OK) {
+    ASSERT(codec_read(layout, data, &(struct codec_steps){CODEC_STEPS_BASE}, &learner.sink,
+                      nullptr) == PYR_OK);
+    if (err == PYR_OK && columns_freeze(&columns, value, nullptr) == PYR_OK) {
         build_rows(layout, &columns, data);
     }
     region_clear(&columns.region);
@@ -120,7 +120,7 @@ static void try_decoding(const struct layout *layout,
 {
     struct outbuf out = {.io = region->io, .bytes_max = OUTPUT_BYTES};
     struct pyr_error error = {.code = PYR_OK};
-    struct json_node *tree = NULL;
+    struct json_node *tree = nullptr;
     enum pyr_err err =
         codec_decode(layout, data, &(struct codec_steps){CODEC_STEPS_BASE}, &out, &error);
 
@@ -144,7 +144,7 @@ static void try_layout(struct region *region,
     struct pyr_error error = {.code = PYR_OK};
     struct layout layout;
 
-    if (layout_get(stored, region, &layout, NULL) != PYR_OK) {
+    if (layout_get(stored, region, &layout, nullptr) != PYR_OK) {
         ASSERT(!is_trusted || region->has_failed);
         return;
     }

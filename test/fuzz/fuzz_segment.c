@@ -37,9 +37,9 @@ static struct segment_log *open_log(struct io *io,
         .segment_bytes_max = SEGMENT_BYTES,
         .use_mmap = use_mmap,
     };
-    struct segment_log *log = NULL;
+    struct segment_log *log = nullptr;
     file_cache_init(files, io, 4);
-    return segment_log_open(&options, claim, NULL, &log, NULL) == PYR_OK ? log : NULL;
+    return segment_log_open(&options, claim, nullptr, &log, nullptr) == PYR_OK ? log : nullptr;
 }
 
 static void append_batch(struct segment_log *log, int64_t offset)
@@ -53,14 +53,14 @@ static void append_batch(struct segment_log *log, int64_t offset)
     stamp.epoch = (int32_t)(offset / 16);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     struct record record = {.timestamp = offset, .value = {value, sizeof value}};
-    ASSERT(builder_add(&builder, &record, NULL) == PYR_OK);
+    ASSERT(builder_add(&builder, &record, nullptr) == PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &stamp);
     struct bytes part = {batch.data, batch.count};
     uint64_t taken = 0;
     while (taken == 0) {
-        ASSERT(segment_append_plan(log, &job, &part, 1, 0, NULL) == PYR_OK);
+        ASSERT(segment_append_plan(log, &job, &part, 1, 0, nullptr) == PYR_OK);
         segment_append_run(&job);
-        ASSERT(segment_append_apply(log, &job, NULL) == PYR_OK);
+        ASSERT(segment_append_apply(log, &job, nullptr) == PYR_OK);
         taken = job.bytes_taken;
     }
 }
@@ -74,15 +74,15 @@ static struct recovery_point make(struct sim_disk *disk)
     struct recovery_point claim = {.epoch = -1, .has_end_digest = true};
     struct file_cache files;
     static struct segment_sync sync; /* Too large for the stack. */
-    ASSERT(segment_log_create(io, "/log", &metadata, NULL) == PYR_OK);
+    ASSERT(segment_log_create(io, "/log", &metadata, nullptr) == PYR_OK);
     struct segment_log *log = open_log(io, &files, &claim, false);
     ASSERT(log);
     for (int64_t offset = 0; offset < BATCHES; offset++) {
         append_batch(log, offset);
     }
-    ASSERT(segment_sync_plan(log, &sync, NULL) == PYR_OK);
+    ASSERT(segment_sync_plan(log, &sync, nullptr) == PYR_OK);
     segment_sync_run(&sync);
-    ASSERT(segment_sync_apply(log, &sync, NULL) == PYR_OK);
+    ASSERT(segment_sync_apply(log, &sync, nullptr) == PYR_OK);
     struct segment_end end = segment_log_synced(log);
     claim.offset_end = end.offset;
     claim.digest = end.digest;
@@ -126,15 +126,15 @@ static void read_all(struct segment_log *log, bool is_claimed)
                                     .offset_end = INT64_MAX,
                                     .bytes_max = 3000,
                                     .buffer = {memory, BUFFER_BYTES}};
-        err = segment_log_view(log, offset, &view, NULL);
+        err = segment_log_view(log, offset, &view, nullptr);
         if (err != PYR_OK) {
             break;
         }
-        err = segment_view_read(&view, &want, &run, NULL);
+        err = segment_view_read(&view, &want, &run, nullptr);
         if (err == PYR_OK && run.data.count > 0) {
             struct batch_header header;
-            ASSERT(batch_header_read(run.data, &header, NULL) == PYR_OK);
-            ASSERT(batch_verify(run.data, &header, NULL) == PYR_OK);
+            ASSERT(batch_header_read(run.data, &header, nullptr) == PYR_OK);
+            ASSERT(batch_verify(run.data, &header, nullptr) == PYR_OK);
             ASSERT(header.base_offset == offset); /* SEG-9 */
             /* The epoch is not checksummed, so it can be verified only with a recovery point. */
             ASSERT(!is_claimed || header.epoch == offset / 16);
@@ -173,7 +173,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     if (data[1] % 32 == 0) { /* Verification allocates a large buffer, so run it rarely. */
         (void)!segment_verify_dir(sim_io(sim), "/log",
                                   &(struct recovery_point){.offset_start = -1, .offset_end = -1},
-                                  &verdict, NULL);
+                                  &verdict, nullptr);
     }
     struct segment_log *log = open_log(sim_io(sim), &files, &now, data[0] & 0x40);
     if (log) {

@@ -59,7 +59,7 @@ static void table_fill(void)
         (void)snprintf(plain, sizeof plain, "{\"city\":\"%s\",\"age\":%zu,\"home\":{\"zip\":%zu}}",
                        number % 10 == 0 ? "Oslo" : "Rome", number, number % 7);
         const char *value = number % 10 == 9 ? unusual[number / 10] : plain;
-        ASSERT(pyr_kv_put(table.kv, key, strlen(key), value, strlen(value), NULL) == PYR_OK);
+        ASSERT(pyr_kv_put(table.kv, key, strlen(key), value, strlen(value), nullptr) == PYR_OK);
     }
 }
 
@@ -84,8 +84,8 @@ static void table_create(void)
     options.index_count = COUNT_OF(indexes);
     (void)snprintf(table.dir, sizeof table.dir, "%s/fuzz_sql.XXXXXX", parent ? parent : "/tmp");
     ASSERT(mkdtemp(table.dir) && atexit(table_remove) == 0);
-    ASSERT(pyr_store_open(table.dir, &store, &table.store, NULL) == PYR_OK);
-    ASSERT(pyr_kv_open(table.store, "users", &options, &table.kv, NULL) == PYR_OK);
+    ASSERT(pyr_store_open(table.dir, &store, &table.store, nullptr) == PYR_OK);
+    ASSERT(pyr_kv_open(table.store, "users", &options, &table.kv, nullptr) == PYR_OK);
     table_fill();
 }
 
@@ -117,7 +117,7 @@ static bool run(struct pyr_sql *sql, const char *text, struct pyr_sql_result *re
         {.type = PYR_SQL_REAL, .real = 20.5},
         {.type = PYR_SQL_BLOB, .data = "u07", .bytes = 3},
         {.type = PYR_SQL_NULL}};
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_statement *statement = nullptr;
     struct pyr_error error = {.code = PYR_OK};
     size_t count = 0;
 
@@ -140,8 +140,8 @@ static bool run(struct pyr_sql *sql, const char *text, struct pyr_sql_result *re
 static void try_condition(struct pyr_sql *sql, const char *condition)
 {
     struct pyr_sql_result result;
-    char *planned = NULL;
-    char *scanned = NULL;
+    char *planned = nullptr;
+    char *scanned = nullptr;
 
     ASSERT(asprintf(&planned, SUMMARY "%s", condition) > 0);
     ASSERT(asprintf(&scanned, SUMMARY "CASE WHEN %s THEN 1 END", condition) > 0);
@@ -186,9 +186,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
                                             .on_progress = on_progress,
                                             .ctx = &progress_calls};
     struct bytes rest = {data, count};
-    struct pyr_sql *sql = NULL;
+    struct pyr_sql *sql = nullptr;
 
-    enum pyr_err err = pyr_sql_open(NULL, &options, &sql, NULL);
+    enum pyr_err err = pyr_sql_open(nullptr, &options, &sql, nullptr);
     if (err == PYR_ERR_UNSUPPORTED) { /* This build has no SQLite. */
         return 0;
     }
@@ -196,8 +196,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     if (!table.kv) {
         table_create();
     }
-    ASSERT(pyr_sql_add_table(sql, "users", table.kv, NULL) == PYR_OK);
-    ASSERT(pyr_sql_limit_memory(sql, SQLITE_BYTES_MAX, NULL) == PYR_OK);
+    ASSERT(pyr_sql_add_table(sql, "users", table.kv, nullptr) == PYR_OK);
+    ASSERT(pyr_sql_limit_memory(sql, SQLITE_BYTES_MAX, nullptr) == PYR_OK);
     pyr_sql_set_slow_threshold(sql, 0);
     for (int number = 0; number < STATEMENTS_MAX && rest.count > 0; number++) {
         try_line(sql, fuzz_take_until(&rest, '\n'));

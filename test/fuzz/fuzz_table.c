@@ -35,15 +35,15 @@ static void try_head(struct bytes input)
 static void try_entries(struct bytes input, uint32_t count, bool is_ordered)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    struct io *io = NULL;
-    struct kv_table *table = NULL;
-    enum pyr_err err = io_create(&io_options, &io, NULL);
+    struct io *io = nullptr;
+    struct kv_table *table = nullptr;
+    enum pyr_err err = io_create(&io_options, &io, nullptr);
     ASSERT(err == PYR_OK);
     const struct kv_table_options options = {.io = io,
                                              .seed = 1,
                                              .bytes_max = TABLE_BYTES,
                                              .is_ordered = is_ordered};
-    err = kv_table_create(&options, &table, NULL);
+    err = kv_table_create(&options, &table, nullptr);
     ASSERT(err == PYR_OK);
     if (kv_snapshot_load_entries(table, input, count, OFFSET_END) == PYR_OK) {
         struct kv_table_stat stat;

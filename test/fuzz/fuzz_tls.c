@@ -188,7 +188,7 @@ static void write_pem(X509 *cert, char *path, size_t path_bytes)
     BIO *bio = BIO_new_fd(fd, BIO_NOCLOSE);
     ASSERT(fchmod(fd, 0600) == 0);
     ASSERT(cert ? PEM_write_bio_X509(bio, cert)
-                : PEM_write_bio_PrivateKey(bio, shared.key, NULL, NULL, 0, NULL, NULL));
+                : PEM_write_bio_PrivateKey(bio, shared.key, nullptr, nullptr, 0, nullptr, nullptr));
     (void)snprintf(path, path_bytes, "/proc/self/fd/%d", fd);
     BIO_free(bio);
     X509_free(cert);
@@ -199,16 +199,16 @@ static void set_up(void)
     static char paths[3][32];
     const struct bytes uri = bytes_of_text(NODE_URI(1));
     const struct tls_options options = {{paths[0], paths[1], paths[2]}, "fuzz", 1};
-    shared.key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
-    shared.forger = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
+    shared.key = EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256");
+    shared.forger = EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256");
     shared.remote = SSL_CTX_new(TLS_method());
     /* Some systems prefer P-384, which would take most of the time. */
     ASSERT(SSL_CTX_set1_groups_list(shared.remote, (char[]){"X25519:P-256"}));
-    write_pem(issue(bytes_of_text("the authority"), NULL, shared.key), paths[0], sizeof *paths);
+    write_pem(issue(bytes_of_text("the authority"), nullptr, shared.key), paths[0], sizeof *paths);
     write_pem(issue(bytes_of_text("subject"), &uri, shared.key), paths[1], sizeof *paths);
-    write_pem(NULL, paths[2], sizeof *paths);
-    ASSERT(tls_context_open(&options, &shared.context, NULL) == PYR_OK);
-    ASSERT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &shared.io, NULL) == 0);
+    write_pem(nullptr, paths[2], sizeof *paths);
+    ASSERT(tls_context_open(&options, &shared.context, nullptr) == PYR_OK);
+    ASSERT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &shared.io, nullptr) == 0);
     for (size_t index = 0; index < sizeof shared.plain; index++) {
         shared.plain[index] = (uint8_t)(index * 2654435761U >> 13);
     }
@@ -222,8 +222,8 @@ static void check_identity(const struct tls_session *session)
     bool has_cert =
         (run.options & HAS_CERT) && (run.subject != RELAY || run.options & REQUIRES_CERT);
     ASSERT(run.is_acceptable);
-    ASSERT((tls_check_node(session, 2, NULL) == PYR_OK) == (has_cert && run.is_node_2));
-    ASSERT((principal != NULL) == (has_cert && run.name.count > 0 && run.subject != STREAM_OUT));
+    ASSERT((tls_check_node(session, 2, nullptr) == PYR_OK) == (has_cert && run.is_node_2));
+    ASSERT((principal != nullptr) == (has_cert && run.name.count > 0 && run.subject != STREAM_OUT));
     /* A name must not be cut short or pose as several, and must be safe to log. */
     ASSERT(!principal || strlen(principal) >= strlen("CN=") + run.name.count);
     for (const char *at = principal; at && *at; at++) {
@@ -285,22 +285,22 @@ void stream_raw_read(struct stream *stream, const struct bytes_mut *spans, uint3
 {
     ASSERT(!run.is_pending[WATCH_IN]);
     run.is_pending[WATCH_IN] = true;
-    stream->read_spans[0] = span_count > 0 ? spans[0] : (struct bytes_mut){NULL, 0};
+    stream->read_spans[0] = span_count > 0 ? spans[0] : (struct bytes_mut){nullptr, 0};
 }
 
 void stream_raw_write(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
     ASSERT(!run.is_pending[WATCH_OUT]);
     run.is_pending[WATCH_OUT] = true;
-    stream->write_spans[0] = span_count > 0 ? spans[0] : (struct bytes){NULL, 0};
+    stream->write_spans[0] = span_count > 0 ? spans[0] : (struct bytes){nullptr, 0};
 }
 
 void stream_raw_complete(struct stream *stream, enum watch_direction direction)
 {
     if (direction == WATCH_IN) {
-        stream_raw_read(stream, NULL, 0);
+        stream_raw_read(stream, nullptr, 0);
     } else {
-        stream_raw_write(stream, NULL, 0);
+        stream_raw_write(stream, nullptr, 0);
     }
 }
 
@@ -488,7 +488,7 @@ static void subject_start(void)
     }
     run.stream = (struct stream){.on_read = on_stream_read, .on_write = on_stream_write};
     ASSERT(tls_stream_open(&run.stream, shared.io, shared.context, options, on_handshake_due));
-    on_stream_read(NULL, 0, 0);
+    on_stream_read(nullptr, 0, 0);
 }
 
 static void subject_step(void)
@@ -542,7 +542,7 @@ static void remote_start(struct bytes uri)
     (run.subject == STREAM_OUT ? SSL_set_accept_state : SSL_set_connect_state)(run.ssl);
     if (run.options & HAS_CERT) {
         X509 *cert = issue(run.name, &uri, run.options & IS_FORGED ? shared.forger : shared.key);
-        ASSERT(SSL_use_cert_and_key(run.ssl, cert, shared.key, NULL, 1));
+        ASSERT(SSL_use_cert_and_key(run.ssl, cert, shared.key, nullptr, 1));
         X509_free(cert);
     }
     if (run.options & USES_TLS_1_2) {

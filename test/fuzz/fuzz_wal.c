@@ -55,11 +55,11 @@ static enum pyr_err fixture_open(struct fixture *fixture, struct sim_disk *disk)
         .files_max = 2,
         .gather_count = 2,
     };
-    enum pyr_err err = wal_open(fixture->loop, &options, &fixture->wal, NULL);
-    const struct wal_replay_entry *entry = NULL;
+    enum pyr_err err = wal_open(fixture->loop, &options, &fixture->wal, nullptr);
+    const struct wal_replay_entry *entry = nullptr;
     uint64_t position = 0;
     for (bool is_more = err == PYR_OK; is_more; is_more = err == PYR_OK && entry) {
-        err = wal_replay_next(fixture->wal, &entry, NULL);
+        err = wal_replay_next(fixture->wal, &entry, nullptr);
         if (err == PYR_OK && entry) {
             ASSERT(entry->position_end > position); /* Replay never goes back. */
             position = entry->position_end;
@@ -95,7 +95,7 @@ static void append_entries(struct fixture *fixture)
         entry.checked_bytes = index == 2 ? 7 : (uint32_t)entry.parts[0].count;
         struct wal_need need = {index == 4 ? WAL_NEED_WRITTEN_NOW : WAL_NEED_DURABLE_NOW, 0};
         uint64_t position = 0;
-        enum pyr_err err = wal_append(fixture->wal, &entry, need, &position, NULL);
+        enum pyr_err err = wal_append(fixture->wal, &entry, need, &position, nullptr);
         for (int turn = 0;
              turn < TICKS_MAX && err == PYR_OK && wal_written_position(fixture->wal) < position;
              turn++) {
@@ -113,10 +113,10 @@ static struct sim_disk *wal_make(void)
     struct fixture fixture;
     enum pyr_err err = fixture_open(&fixture, disk);
     ASSERT(err == PYR_OK);
-    err = wal_start(fixture.wal, NULL);
+    err = wal_start(fixture.wal, nullptr);
     ASSERT(err == PYR_OK);
     append_entries(&fixture);
-    err = wal_checkpoint_begin(fixture.wal, bytes_of_text("body"), 0, NULL);
+    err = wal_checkpoint_begin(fixture.wal, bytes_of_text("body"), 0, nullptr);
     ASSERT(err == PYR_OK);
     for (int turn = 0; turn < TICKS_MAX && wal_checkpoint_is_running(fixture.wal); turn++) {
         io_loop_wait(fixture.loop, io_now_mono_ns(fixture.io) + 1000000);
@@ -181,7 +181,7 @@ static void change_apply(uint8_t *file, uint8_t *checkpoint, const uint8_t *chan
 static void slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t count)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int error = io_open(sim_io(sim), path, IO_OPEN_READ, &file);
     ASSERT(error == 0);
     size_t done = 0;
@@ -196,11 +196,11 @@ static void slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t
 /* Iterate over all flushes and entries of @view, and return the final status. */
 static enum pyr_err inspect_walk(struct wal_inspect *view)
 {
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     struct wal_inspect_entry entry;
     enum pyr_err err = PYR_OK;
     do {
-        err = wal_inspect_flush(view, &header, NULL);
+        err = wal_inspect_flush(view, &header, nullptr);
         while (header && wal_inspect_entry(view, &entry)) {
             ASSERT(entry.entry.parts[0].count <= FILE_BYTES);
         }
@@ -212,8 +212,8 @@ static enum pyr_err inspect_walk(struct wal_inspect *view)
 static void inspect(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
-    struct wal_inspect *view = NULL;
-    enum pyr_err err = wal_inspect_open(sim_io(sim), "/0", "/0", NULL, &view, NULL);
+    struct wal_inspect *view = nullptr;
+    enum pyr_err err = wal_inspect_open(sim_io(sim), "/0", "/0", nullptr, &view, nullptr);
     if (err == PYR_OK) {
         err = inspect_walk(view);
         ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);
@@ -245,9 +245,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct fixture fixture;
     enum pyr_err err = fixture_open(&fixture, disk);
     if (err == PYR_OK && wal_is_damaged(fixture.wal)) {
-        err = wal_renew(fixture.wal, bytes_of_text("body"), NULL);
+        err = wal_renew(fixture.wal, bytes_of_text("body"), nullptr);
     }
-    if (err == PYR_OK && wal_start(fixture.wal, NULL) == PYR_OK) {
+    if (err == PYR_OK && wal_start(fixture.wal, nullptr) == PYR_OK) {
         append_entries(&fixture);
     }
     fixture_close(&fixture);

@@ -23,7 +23,7 @@ static void seal(uint8_t *data, size_t count)
 {
     struct frame_header header;
     put_le32(data, (uint32_t)(count - sizeof(uint32_t)));
-    if (frame_peek((struct bytes){data, count}, FRAME_BYTES_MAX, &header, NULL) != PYR_OK) {
+    if (frame_peek((struct bytes){data, count}, FRAME_BYTES_MAX, &header, nullptr) != PYR_OK) {
         return;
     }
     size_t end = frame_fields_at(header.flags) + header.field_bytes;
@@ -46,11 +46,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     }
     struct wire_arena space = {rows, count * WIRE_ARENA_FACTOR, 0};
     struct wire_message message;
-    enum pyr_err err = wire_decode((struct bytes){frame, count}, &space, &message, NULL);
+    enum pyr_err err = wire_decode((struct bytes){frame, count}, &space, &message, nullptr);
     ASSERT(err != PYR_ERR_TOO_LARGE);
     if (err == PYR_OK) {
         size_t bytes = 0;
-        err = wire_encode(&message, (struct bytes_mut){again, count}, &bytes, NULL);
+        err = wire_encode(&message, (struct bytes_mut){again, count}, &bytes, nullptr);
         ASSERT(err == PYR_OK);
         ASSERT(bytes + message.payload.count == count);
         ASSERT(memcmp(again, frame, bytes) == 0);

@@ -14,11 +14,11 @@
  * no separator, take all bytes. */
 static inline struct bytes fuzz_take_until(struct bytes *rest, char separator)
 {
-    const uint8_t *end = rest->count > 0 ? memchr(rest->data, separator, rest->count) : NULL;
+    const uint8_t *end = rest->count > 0 ? memchr(rest->data, separator, rest->count) : nullptr;
     const struct bytes part = {rest->data, end ? (size_t)(end - rest->data) : rest->count};
 
     if (rest->count > 0) {
-        *rest = bytes_after(*rest, part.count + (end != NULL));
+        *rest = bytes_after(*rest, part.count + (end != nullptr));
     }
     return part;
 }

@@ -32,7 +32,7 @@ static uint8_t *file_read(const char *path, size_t *ret_count)
 {
     FILE *file = fopen(path, "rb");
     if (!file) {
-        return NULL;
+        return nullptr;
     }
     uint8_t *data = malloc(FILE_BYTES_MAX);
     if (data) {
@@ -122,7 +122,7 @@ static size_t dir_list(const char *dir, char **ret_names)
          entry = readdir(entries)) {
         if (entry->d_name[0] != '.') {
             ret_names[count] = strdup(entry->d_name);
-            count += ret_names[count] != NULL;
+            count += ret_names[count] != nullptr;
         }
     }
     (void)closedir(entries);
@@ -137,9 +137,9 @@ int main(int argument_count, char **arguments)
         return 2;
     }
     const char *percent = getenv("PYRALOG_TEST_PERCENT");
-    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10) : CHANGES_DEFAULT;
-    changes = percent ? changes * strtoull(percent, NULL, 10) / 100 : changes;
-    uint64_t seed = argument_count > 3 ? strtoull(arguments[3], NULL, 10) : 1;
+    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], nullptr, 10) : CHANGES_DEFAULT;
+    changes = percent ? changes * strtoull(percent, nullptr, 10) / 100 : changes;
+    uint64_t seed = argument_count > 3 ? strtoull(arguments[3], nullptr, 10) : 1;
     static char *names[FILES_MAX];
     size_t count = dir_list(arguments[1], names);
     (void)printf("1..%zu\n# %llu mutations per file, seed %llu\n", count,

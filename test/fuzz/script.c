@@ -13,7 +13,7 @@ enum { LINE_BYTES = 1024, MUTATIONS_LOG2_MAX = 5 };
 /* Remove the start of @text up to and including @separator, and return it without @separator. */
 static struct bytes split(struct bytes *text, char separator)
 {
-    const uint8_t *end = text->count > 0 ? memchr(text->data, separator, text->count) : NULL;
+    const uint8_t *end = text->count > 0 ? memchr(text->data, separator, text->count) : nullptr;
     struct bytes head = {text->data, end ? (size_t)(end - text->data) : text->count};
     *text = end ? bytes_after(*text, head.count + 1) : (struct bytes){text->data, 0};
     return head;
@@ -42,7 +42,7 @@ bool script_is(struct bytes text, const char *word)
 
 struct script_setting *script_find(struct script_step *step, const char *parent, const char *name)
 {
-    struct script_setting *found = NULL;
+    struct script_setting *found = nullptr;
     for (uint32_t index = 0; index < step->setting_count; index++) {
         struct script_setting *setting = &step->settings[index];
         struct bytes rest = setting->name;
@@ -121,7 +121,7 @@ struct bytes script_take_text(struct script_setting *setting,
 
 int64_t script_number(struct script_step *step, const char *name, int64_t usual)
 {
-    return script_take_number(script_find(step, NULL, name), usual);
+    return script_take_number(script_find(step, nullptr, name), usual);
 }
 
 uint32_t script_below(struct script_step *step, const char *name, uint32_t usual, uint32_t end)

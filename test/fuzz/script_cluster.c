@@ -49,14 +49,14 @@ static const struct kafka_api *api_named(struct bytes name)
             return kafka_api_of(key);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Batches -- */
 
 void script_cluster_damage(struct script_step *step, struct bytes_mut batches)
 {
-    struct script_setting *setting = script_find(step, NULL, "batch.byte");
+    struct script_setting *setting = script_find(step, nullptr, "batch.byte");
     if (!setting || batches.count < BATCH_HEADER_BYTES) {
         return;
     }
@@ -75,8 +75,8 @@ struct bytes_mut script_cluster_batch(struct script_step *step,
                                       struct batch_identity identity,
                                       struct region *region)
 {
-    struct script_setting *keys = script_find(step, NULL, "batch.key");
-    struct script_setting *values = script_find(step, NULL, "batch.value");
+    struct script_setting *keys = script_find(step, nullptr, "batch.key");
+    struct script_setting *values = script_find(step, nullptr, "batch.value");
     size_t capacity = keys || values ? (size_t)4 * RECORD_BYTES_MAX : 2048;
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){region_alloc(region, capacity, 1), capacity});
@@ -87,7 +87,7 @@ struct bytes_mut script_cluster_batch(struct script_step *step,
             .timestamp = script_number(step, "batch.timestamp", 1),
             .key = script_take_text(keys, bytes_of_text("k"), RECORD_BYTES_MAX, region),
             .value = script_take_text(values, bytes_of_text("v"), RECORD_BYTES_MAX, region)};
-        err = builder_add(&builder, &record, NULL);
+        err = builder_add(&builder, &record, nullptr);
     }
     identity.producer_id = script_number(step, "batch.producer_id", identity.producer_id);
     identity.producer_epoch =
@@ -362,7 +362,8 @@ static void build_request(struct request *request)
     }
     edit_request(request);
     if (key == KAFKA_API_InitProducerId) {
-        request->state->is_transactional = message->init_producer_id.transactional_id.data != NULL;
+        request->state->is_transactional =
+            message->init_producer_id.transactional_id.data != nullptr;
     }
 }
 
@@ -489,7 +490,7 @@ static void start_node(struct script_cluster *world, int32_t node)
         return;
     }
     if (world->fuzzer.has_lying_peers) {
-        enum pyr_err err = cluster_sim_try_start(cluster, node, NULL);
+        enum pyr_err err = cluster_sim_try_start(cluster, node, nullptr);
         (void)err;
     } else {
         cluster_sim_start(cluster, node);
@@ -541,7 +542,7 @@ static void send_request(struct script_cluster *world,
                               .state = &world->clients[index],
                               .api = api,
                               .version = (int16_t)MAX((int32_t)version, api->version_first),
-                              .is_random = script_find(step, NULL, "seed") != NULL,
+                              .is_random = script_find(step, nullptr, "seed") != nullptr,
                               .message = &message};
     build_request(&request);
     kafka_client_send(kafka, api->key, request.version, &message);
@@ -644,7 +645,7 @@ int64_t script_cluster_request(struct script_cluster *world, const char *line)
 void script_cluster_start(struct script_cluster *world, struct cluster_sim_options options)
 {
     world->nodes = options.nodes;
-    world->is_verbose = options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    world->is_verbose = options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr;
     options.seed = 1;
     options.cache_bytes = MIB;
     options.link_ns = NS_PER_MS / 5;

@@ -41,7 +41,7 @@ void snapshot_run(struct snapshot *snapshot, struct bytes input)
         snapshot->state = snapshot->create();
         snapshot->state_bytes = heap_bytes() - before_bytes;
         snapshot->counters =
-            mmap(NULL, counter_count, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+            mmap(nullptr, counter_count, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
         ASSERT(snapshot->counters != MAP_FAILED);
     }
     pid_t child = fork();

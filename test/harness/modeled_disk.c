@@ -142,7 +142,7 @@ static void on_write(struct disk *disk, uint64_t unique, const struct fuse_write
 static void on_flush(struct disk *disk, uint64_t unique)
 {
     if (disk->flush_ns == 0) {
-        respond(disk, unique, ENOSYS, NULL, 0); /* The kernel then sends no more flushes. */
+        respond(disk, unique, ENOSYS, nullptr, 0); /* The kernel then sends no more flushes. */
         return;
     }
     disk->counts->flushes++;
@@ -153,7 +153,7 @@ static void on_discard(const struct disk *disk, uint64_t unique, const struct fu
 {
     int result = fallocate(disk->image, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                            (off_t)in->offset, (off_t)in->length);
-    respond(disk, unique, result == 0 ? 0 : errno, NULL, 0);
+    respond(disk, unique, result == 0 ? 0 : errno, nullptr, 0);
 }
 
 /* Respond to a request that does not reach the device. */
@@ -182,7 +182,7 @@ static void on_file_request(const struct disk *disk, const struct fuse_in_header
         struct fuse_statfs_out status = {.st = {.bsize = PAGE_BYTES}}; /* The unit of a discard. */
         respond(disk, request->unique, 0, &status, sizeof status);
     } else if (request->opcode != FUSE_INTERRUPT) {
-        respond(disk, request->unique, ENOSYS, NULL, 0);
+        respond(disk, request->unique, ENOSYS, nullptr, 0);
     }
 }
 
@@ -217,12 +217,12 @@ static bool await_request(struct disk *disk)
     struct pollfd fuse = {.fd = disk->fuse, .events = POLLIN};
     const struct timespec wait = {(time_t)(wait_ns / NS_PER_S), (long)(wait_ns % NS_PER_S)};
     bool has_space = disk->end - disk->first < PENDING_MAX;
-    return ppoll(&fuse, has_space ? 1 : 0, &wait, NULL) > 0;
+    return ppoll(&fuse, has_space ? 1 : 0, &wait, nullptr) > 0;
 }
 
 static uint64_t number_of(const char *text)
 {
-    return strtoull(text, NULL, 10);
+    return strtoull(text, nullptr, 10);
 }
 
 int main(int argument_count, char **arguments)
@@ -234,7 +234,7 @@ int main(int argument_count, char **arguments)
     }
     disk.fuse = (int)number_of(arguments[1]);
     disk.image = (int)number_of(arguments[2]);
-    disk.counts = mmap(NULL, sizeof *disk.counts, PROT_READ | PROT_WRITE, MAP_SHARED,
+    disk.counts = mmap(nullptr, sizeof *disk.counts, PROT_READ | PROT_WRITE, MAP_SHARED,
                        (int)number_of(arguments[3]), 0);
     disk.operations_per_s = number_of(arguments[4]);
     disk.bytes_per_s = number_of(arguments[5]);

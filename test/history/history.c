@@ -74,7 +74,7 @@ static unsigned take_name(const char **text, const char *const *names, unsigned 
 /* Consume the character @mark and a number at *@text. Return @missing if they are not there. */
 static int64_t take_number(const char **text, char mark, int64_t missing)
 {
-    char *end = NULL;
+    char *end = nullptr;
     if (**text != mark) {
         return missing;
     }

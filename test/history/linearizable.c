@@ -165,7 +165,7 @@ static int64_t earlier_end(const struct history_op *op, int64_t end)
 /* Run @search. Return NULL on success, or else the latest operation at which it got stuck. */
 static const struct history_op *run(struct search *search)
 {
-    const struct history_op *stuck = NULL;
+    const struct history_op *stuck = nullptr;
     size_t index = search->entries[0].next;
     int64_t end_min = INT64_MAX; /* The earliest end of the candidates before `index`. */
     while (search->required_count > 0) {
@@ -189,7 +189,7 @@ static const struct history_op *run(struct search *search)
         end_min = earlier_end(search->entries[index].op, end_min);
         index = search->entries[index].next;
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err history_check_linearizable(const struct history_op *ops,

@@ -67,7 +67,7 @@ static enum pyr_err check_origin(const struct key_check *check,
         write++;
     }
     if (write == check->writes + check->write_count) {
-        return check->has_unknown_sum ? PYR_OK : report(check, "never_written", op, NULL);
+        return check->has_unknown_sum ? PYR_OK : report(check, "never_written", op, nullptr);
     }
     if (write->op->begin > op->end) {
         return report(check, "read_from_future", op, write->op);
@@ -90,7 +90,7 @@ static const struct write *find_reordered(const struct key_check *check, const s
             return later;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Check that versions follow the order of the writes in real time. */
@@ -99,7 +99,8 @@ static enum pyr_err check_order(const struct key_check *check)
     int64_t lowest = INT64_MAX; /* The lowest version of the writes after `write`. */
     for (size_t index = check->write_count; index-- > 0;) {
         const struct write *write = &check->writes[index];
-        const struct write *later = write->version >= lowest ? find_reordered(check, write) : NULL;
+        const struct write *later =
+            write->version >= lowest ? find_reordered(check, write) : nullptr;
         if (later) {
             return report(check, "version_order", later->op, write->op);
         }
@@ -132,7 +133,7 @@ static enum pyr_err check_local(const struct key_check *check,
                                 const struct history_op *op,
                                 const struct history_step *step)
 {
-    const struct write *last = NULL;
+    const struct write *last = nullptr;
     for (const struct write *write = check->writes; write < check->writes + check->write_count;
          write++) {
         if (write->is_certain && write->version < op->version_min &&
@@ -182,7 +183,7 @@ static enum pyr_err check_skipped(const struct key_check *check,
 /* Check the watch event @op against the earlier events of the same watch. */
 static enum pyr_err check_watch(const struct key_check *check, const struct history_op *op)
 {
-    const struct history_op *last = NULL;
+    const struct history_op *last = nullptr;
     bool is_change = op->step_count > 0;
     if (is_change && op->steps[0].key != check->key) {
         return PYR_OK;
@@ -195,7 +196,7 @@ static enum pyr_err check_watch(const struct key_check *check, const struct hist
         if (is_change && other->steps[0].version >= op->steps[0].version) {
             return report(check, "watch_order", op, other);
         }
-        last = other->steps[0].key == check->key ? other : NULL;
+        last = other->steps[0].key == check->key ? other : nullptr;
     }
     return check_skipped(check, last, op);
 }

@@ -31,7 +31,7 @@ static void *write_unguarded(void *ctx)
     for (int round = 0; round < 1000; round++) {
         ++*(volatile int *)ctx;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Write one variable from two threads without synchronization. */
@@ -40,12 +40,12 @@ static int race(int count)
     int number = count;
     pthread_t threads[2];
     for (int index = 0; index < 2; index++) {
-        if (pthread_create(&threads[index], NULL, write_unguarded, &number) != 0) {
+        if (pthread_create(&threads[index], nullptr, write_unguarded, &number) != 0) {
             return 0;
         }
     }
     for (int index = 0; index < 2; index++) {
-        (void)pthread_join(threads[index], NULL);
+        (void)pthread_join(threads[index], nullptr);
     }
     return number;
 }

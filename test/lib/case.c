@@ -52,7 +52,7 @@ void case_register(struct case_entry *entry)
 
 bool case_aborts(void (*body)(void *ctx), void *ctx)
 {
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {
@@ -102,7 +102,7 @@ const char *case_dir(void)
 static unsigned long percent_wanted(void)
 {
     const char *text = getenv("PYRALOG_TEST_PERCENT");
-    return text ? strtoul(text, NULL, 10) : 100;
+    return text ? strtoul(text, nullptr, 10) : 100;
 }
 
 static uint64_t disk_bytes_total;
@@ -146,7 +146,7 @@ uint64_t case_step(void)
 static uint64_t seed_offset(void)
 {
     const char *text = getenv("PYRALOG_SEED");
-    return text ? strtoull(text, NULL, 10) : 0;
+    return text ? strtoull(text, nullptr, 10) : 0;
 }
 
 uint64_t case_seed(uint64_t seed)
@@ -205,7 +205,8 @@ static bool print_captured(int memory_fd, char *reason, size_t reason_bytes_max)
 {
     bool is_skipped = false;
     int copy_fd = dup(memory_fd);
-    FILE *captured = copy_fd >= 0 && lseek(copy_fd, 0, SEEK_SET) == 0 ? fdopen(copy_fd, "r") : NULL;
+    FILE *captured =
+        copy_fd >= 0 && lseek(copy_fd, 0, SEEK_SET) == 0 ? fdopen(copy_fd, "r") : nullptr;
     if (!captured) {
         abort();
     }
@@ -259,7 +260,7 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     has_printed_seed = false;
     report_fd = capture_output(memory_fd);
     const pid_t runner = getpid();
-    int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
+    int failed = _cmocka_run_group_tests("case", &test, 1, nullptr, nullptr);
     if (getpid() != runner) {
         _exit(1); /* A check or a skip in a forked child. It must not run the remaining tests. */
     }
@@ -279,7 +280,7 @@ static bool is_selected(const struct case_entry *entry, const char *filter)
 {
     const char *length = getenv("PYRALOG_TEST_LENGTH");
     const bool is_short_run = length && strcmp(length, "short") == 0;
-    return filter[0] ? strstr(entry->name, filter) != NULL : !(entry->is_slow && is_short_run);
+    return filter[0] ? strstr(entry->name, filter) != nullptr : !(entry->is_slow && is_short_run);
 }
 
 static size_t count_matches(const char *filter, bool is_listing)

@@ -71,13 +71,13 @@ bool case_has_fixed_seeds(void);
 /** End the current test and report it as skipped, with @reason. */
 [[noreturn]] void case_skip(const char *reason);
 
-#define CASE_DEFINE(name, is_slow)                                     \
-    static void name(void **cmocka_state);                             \
-    __attribute__((constructor)) static void name##_register(void)     \
-    {                                                                  \
-        static struct case_entry entry = {#name, name, is_slow, NULL}; \
-        case_register(&entry);                                         \
-    }                                                                  \
+#define CASE_DEFINE(name, is_slow)                                        \
+    static void name(void **cmocka_state);                                \
+    __attribute__((constructor)) static void name##_register(void)        \
+    {                                                                     \
+        static struct case_entry entry = {#name, name, is_slow, nullptr}; \
+        case_register(&entry);                                            \
+    }                                                                     \
     static void name([[maybe_unused]] void **cmocka_state)
 
 #define TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, false)

@@ -11,7 +11,7 @@
 static inline struct io *case_io(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&options, &io, nullptr), PYR_OK);
     return io;
 }

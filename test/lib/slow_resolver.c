@@ -35,7 +35,7 @@ int slow_getaddrinfo(const char *host,
                      const struct addrinfo *hints,
                      struct addrinfo **ret_found)
 {
-    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = NULL;
+    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = nullptr;
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
     const char *only = slow_host;
     bool is_slow = slow_ms > 0 && (!only || (host && strcmp(host, only) == 0));

@@ -11,7 +11,7 @@ static struct io *client_io(void)
     static struct io *io;
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
 
-    CHECK(io || io_create(&options, &io, NULL) == PYR_OK);
+    CHECK(io || io_create(&options, &io, nullptr) == PYR_OK);
     return io;
 }
 
@@ -35,7 +35,7 @@ static void take_kafka_response(struct link *link, struct bytes frame)
 {
     struct kafka_walk walk;
 
-    CHECK_INT(kafka_decode_response(frame, &link->header, &link->region, &link->kafka, NULL),
+    CHECK_INT(kafka_decode_response(frame, &link->header, &link->region, &link->kafka, nullptr),
               PYR_OK);
     link->outcome = OUTCOME_SUCCESS;
     kafka_walk_start(&walk, kafka_api_of(link->header.key)->response, link->header.version,
@@ -56,7 +56,7 @@ static void take_native_response(struct link *link, struct bytes frame)
     size_t arena_bytes = WIRE_ARENA_FACTOR * frame.count;
     struct wire_arena arena = {link_alloc(link, 1, arena_bytes), arena_bytes, 0};
 
-    CHECK_INT(wire_decode(frame, &arena, &link->native, NULL), PYR_OK);
+    CHECK_INT(wire_decode(frame, &arena, &link->native, nullptr), PYR_OK);
     if (link->native.kind == WIRE_THROTTLED) {
         return;
     }
@@ -84,7 +84,7 @@ void link_on_close(void *ctx)
     if (link->is_waiting) {
         (void)snprintf(link->error, sizeof link->error, "the node closed the connection");
     }
-    link->handle = NULL;
+    link->handle = nullptr;
     link->is_waiting = false;
 }
 
@@ -93,7 +93,7 @@ void link_on_close(void *ctx)
 static void send_frame(struct link *link, struct bytes frame)
 {
     link->outcome = OUTCOME_NONE;
-    link->is_waiting = link->handle != NULL;
+    link->is_waiting = link->handle != nullptr;
     (void)snprintf(link->error, sizeof link->error, "no response");
     if (link->handle) {
         site_send(link, frame);
@@ -110,7 +110,7 @@ void link_send_kafka(struct link *link,
 
     link->header = (struct kafka_header){key, version, link->header.correlation_id + 1,
                                          bytes_of_text(link->user)};
-    CHECK_INT(kafka_encode_request(&link->header, request, &link->region, &frame, NULL), PYR_OK);
+    CHECK_INT(kafka_encode_request(&link->header, request, &link->region, &frame, nullptr), PYR_OK);
     CHECK_INT(frame.piece_count, 1);
     send_frame(link, frame.pieces[0]);
 }
@@ -122,7 +122,7 @@ void link_send_native(struct link *link, struct wire_message request)
     size_t bytes = wire_head_bytes(&request);
     uint8_t *data = link_alloc(link, 1, bytes + request.payload.count);
 
-    CHECK_INT(wire_encode(&request, (struct bytes_mut){data, bytes}, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&request, (struct bytes_mut){data, bytes}, &bytes, nullptr), PYR_OK);
     if (request.payload.count > 0) {
         memcpy(data + bytes, request.payload.data, request.payload.count);
     }
@@ -176,7 +176,7 @@ bool link_open(struct link *link)
     if (!site_connect(link) || !log_in(link)) {
         link_close(link);
     }
-    return link->handle != NULL;
+    return link->handle != nullptr;
 }
 
 void link_close(struct link *link)
@@ -184,7 +184,7 @@ void link_close(struct link *link)
     if (link->handle) {
         site_disconnect(link);
     }
-    link->handle = NULL;
+    link->handle = nullptr;
     link->is_waiting = false;
     region_clear(&link->region);
 }

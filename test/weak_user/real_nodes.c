@@ -78,7 +78,7 @@ static SSL *start_tls(int descriptor)
     CHECK_INT(setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience), 0);
     if (SSL_connect(tls) != 1) {
         SSL_free(tls);
-        return NULL;
+        return nullptr;
     }
     CHECK_INT(fcntl(descriptor, F_SETFL, O_NONBLOCK), 0);
     return tls;
@@ -89,7 +89,7 @@ bool site_connect(struct link *link)
     char *ports = getenv("PYRALOG_PORTS");
     CHECK(ports);
     unsigned long native_port = strtoul(ports, &ports, 10);
-    unsigned long port = link->is_kafka ? strtoul(ports, NULL, 10) : native_port;
+    unsigned long port = link->is_kafka ? strtoul(ports, nullptr, 10) : native_port;
     bool is_weak = strcmp(link->user, WEAK_USER) == 0;
     /* Failed logins count against an address, so the weak user has its own. */
     const struct sockaddr_in source = {AF_INET, 0, {htonl(INADDR_LOOPBACK + is_weak)}, {0}};

@@ -180,7 +180,7 @@ static struct bytes batch_for(struct link *link, const struct subject *subject)
             .is_transactional = link->is_kafka && subject->is_variant};
     }
     builder_init(&builder, (struct bytes_mut){link_alloc(link, 1, bytes), bytes});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &identity);
     return (struct bytes){batch.data, batch.count};
 }
@@ -287,7 +287,7 @@ static void send_kafka(struct link *link,
                                                   : link_alloc(link, 1, field->bytes);
             bool is_empty = stays_empty(kind, field->name);
             bool is_null = is_empty && field->is_nullable && !kind_has_field(kind, "member_epoch");
-            kafka_array_set(walk.value, (struct kafka_array){is_null ? NULL : value, !is_empty});
+            kafka_array_set(walk.value, (struct kafka_array){is_null ? nullptr : value, !is_empty});
         }
         if (field) {
             fill_kafka_value(link, kind, subject, field, value);
@@ -355,13 +355,13 @@ static void send_native(struct link *link, struct kind kind, const struct subjec
     const struct known_topic *topic = topic_for(kind, subject, &number);
     struct wire_message request = {.kind = kind.op->request};
     struct wire_walk walk;
-    const char *at = NULL;
+    const char *at = nullptr;
     uint32_t number_count = 0;
     char log_name[64];
 
     wire_walk_begin(&walk, row->body, &request.as, WIRE_VERSION);
     for (const struct wire_field *field; (field = wire_walk_next(&walk, &at));) {
-        void *value = NULL;
+        void *value = nullptr;
         memcpy((void *)&value, (const void *)&at, sizeof value); /* The walk treats it as const. */
         if (field->type < WIRE_TYPE_FLAG) {
             fill_native_number(subject, field, value);

@@ -63,7 +63,7 @@ bool site_connect(struct link *link)
                                               shard++, link_on_frame, link_on_close, link};
 
     link->handle = cluster_sim_connect(world.cluster, link->node, &client);
-    return link->handle != NULL;
+    return link->handle != nullptr;
 }
 
 void site_send(struct link *link, struct bytes frame)
@@ -223,7 +223,7 @@ static void open_cluster(struct cluster_sim_options options, bool has_acls)
     options.seed = 1;
     options.link_ns = NS_PER_MS / 10;
     options.access = &world.access;
-    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr;
     site.nodes = options.nodes;
     world.cluster = cluster_sim_create(&options);
     cluster_sim_start_nodes(world.cluster, site.nodes);

@@ -105,7 +105,7 @@ static struct link *insist(struct client *client,
 static void run_steps(struct client *client, struct subject subject, const struct step *steps)
 {
     for (; steps->kind; steps++) {
-        subject_learn(&subject, insist(client, NULL, *steps, &subject));
+        subject_learn(&subject, insist(client, nullptr, *steps, &subject));
     }
 }
 
@@ -131,7 +131,7 @@ static struct wire_message deletion_of(const char *name)
 
 static const struct wire_message *ask_natively(struct client *client, struct wire_message message)
 {
-    return &insist(client, &message, (struct step){0}, NULL)->native;
+    return &insist(client, &message, (struct step){0}, nullptr)->native;
 }
 
 static void find_topic(struct client *client, struct known_topic *known)
@@ -139,7 +139,7 @@ static void find_topic(struct client *client, struct known_topic *known)
     const struct wire_topic_name name = {bytes_of_text(known->name)};
     const struct wire_message request = {.kind = WIRE_METADATA,
                                          .as.metadata = {.topics = &name, .topic_count = 1}};
-    const struct wire_topic *topic = NULL;
+    const struct wire_topic *topic = nullptr;
 
     do { /* A node may not have applied the creation yet. */
         topic = ask_natively(client, request)->as.metadata_response.topics;
@@ -329,7 +329,7 @@ bool admin_look(void)
             continue;
         }
         const struct bytes json = status_on(link);
-        is_reported |= memmem(json.data, json.count, holder, strlen(holder)) != NULL;
+        is_reported |= memmem(json.data, json.count, holder, strlen(holder)) != nullptr;
     }
     client_close(&admin);
     return is_reported;
@@ -431,7 +431,7 @@ static struct flood flood_with(struct kind kind,
                                uint32_t value_bytes,
                                bool is_extreme)
 {
-    struct link *links = weak.links[kind.api != NULL];
+    struct link *links = weak.links[kind.api != nullptr];
     struct flood flood = {0};
     struct step steps[4];
     uint32_t step_count = list_preparations(kind, steps);
@@ -442,7 +442,7 @@ static struct flood flood_with(struct kind kind,
         for (int32_t index = 0; index < FLOOD_LINKS; index++) {
             links[index].user = WEAK_USER;
             links[index].node = index % site.nodes;
-            links[index].is_kafka = kind.api != NULL;
+            links[index].is_kafka = kind.api != nullptr;
             (void)link_open(&links[index]);
             weak.subjects[index] = any_subject(value_bytes);
         }
@@ -511,7 +511,7 @@ void weak_user_stall(struct kind kind, uint32_t link_count, uint32_t count)
         struct link *link = &weak.stalled[weak.stalled_count];
         *link = (struct link){.user = WEAK_USER,
                               .node = (int32_t)(weak.stalled_count++ % (uint32_t)site.nodes),
-                              .is_kafka = kind.api != NULL};
+                              .is_kafka = kind.api != nullptr};
         if (!link_open(link)) {
             return; /* A node may stop serving the largest holder. */
         }
@@ -667,7 +667,8 @@ uint32_t weak_user_use_all_partitions(void)
             count /= 2;
         }
     }
-    subject_learn(&subject, insist(&own.kafka, NULL, (struct step){"InitProducerId", 4}, &subject));
+    subject_learn(&subject,
+                  insist(&own.kafka, nullptr, (struct step){"InitProducerId", 4}, &subject));
     for (uint32_t index = 0; index < topic_count; index++) {
         own.topic.name = names[index].name;
         use_topic(subject, &own.topic);

@@ -24,7 +24,7 @@ static const struct wire_topic *find_in_cluster(const struct attach *attach, con
             return &cluster->topics[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_called(const struct saved_topic *topic, const char *name)
@@ -69,7 +69,7 @@ static const char *skip_reason(const struct attach *attach, const struct saved_t
     if (!is_tiering_on(topic) && topic->obstacle.code == PYR_OK) {
         return "its tiered storage was turned off";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Decide whether to attach the selected @topic. If not, report why, unless @is_quiet. */
@@ -89,9 +89,9 @@ static enum pyr_err choose(const struct attach *attach, struct saved_topic *topi
                           topic->row ? "this cluster already has it"
                                      : "the name is taken; attach it with --topic=ID --as=NAME");
         }
-        reason = err == PYR_OK ? NULL : topic->obstacle.message;
+        reason = err == PYR_OK ? nullptr : topic->obstacle.message;
     }
-    topic->target = reason ? NULL : name;
+    topic->target = reason ? nullptr : name;
     if (reason && !is_quiet) {
         const struct attach_result result = {
             .kind = ATTACH_RESULT_SKIPPED,
@@ -374,7 +374,7 @@ static enum pyr_err create_topic(struct attach *attach,
  * once it has loaded its offsets from the object store. */
 static enum pyr_err await_topic(struct client *client, const char *name, struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     enum pyr_err err = client_topic_open(client, name, 0, &topic, reterr);
 
     if (err == PYR_ERR_NOT_FOUND) {
@@ -436,7 +436,7 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
     struct wire_message message = {.kind = WIRE_CLUSTER_UPGRADE,
                                    .as.cluster_upgrade.is_dry_run = true};
 
-    TRY(client_run(attach->client, NULL, &message, NULL, reterr));
+    TRY(client_run(attach->client, nullptr, &message, nullptr, reterr));
     for (uint32_t index = 0; index < cluster->node_count; index++) {
         const struct view_node *node = &attach->view->nodes[index];
         if (node->is_up &&
@@ -555,7 +555,7 @@ enum pyr_err attach_store(struct pyr_client *api,
                           struct pyr_error *reterr)
 {
     struct client *client = api->client;
-    struct object_store *store = NULL;
+    struct object_store *store = nullptr;
     ASSERT(!options->new_name || options->topics.count == 1);
 
     TRY(object_store_open(client_io(client), &options->store, &store, reterr));

@@ -70,7 +70,7 @@ const char *saved_tail_text(const char *tail, const char *name)
 
 int64_t saved_tail_number(const char *tail, const char *name)
 {
-    return strtoll(saved_tail_text(tail, name), NULL, 10);
+    return strtoll(saved_tail_text(tail, name), nullptr, 10);
 }
 
 bool saved_tail_is_newer(const char *tail, const char *other)
@@ -261,13 +261,13 @@ static void sort_topics(struct attach *attach)
     const struct wire_metadata_response *cluster = attach->view->response;
     struct saved_topic *rest = attach->topics;
 
-    for (attach->topics = NULL; rest;) {
+    for (attach->topics = nullptr; rest;) {
         struct saved_topic *topic = rest;
         struct saved_topic **link = &attach->topics;
         for (uint32_t index = 0; index < cluster->topic_count && !topic->row; index++) {
             const struct wire_topic *row = &cluster->topics[index];
             topic->row =
-                memcmp(row->topic.value, topic->id.value, TOPIC_ID_BYTES) == 0 ? row : NULL;
+                memcmp(row->topic.value, topic->id.value, TOPIC_ID_BYTES) == 0 ? row : nullptr;
         }
         struct bytes name =
             topic->row ? topic->row->name : bytes_of_text(saved_tail_text(topic->tail, "topic"));

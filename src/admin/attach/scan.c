@@ -228,7 +228,7 @@ static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struc
         struct saved_path path = {0};
         enum pyr_err err = saved_path_load(
             pass->scan, partition, (struct tier_query){.from = offset}, true, &path, reterr);
-        const struct saved_step *object = NULL;
+        const struct saved_step *object = nullptr;
         if (err == PYR_OK && path.depth > 0) {
             object = &path.steps[path.depth - 1];
         }
@@ -361,7 +361,7 @@ struct saved_partition *attach_scan_find(const struct attach_scan *scan, const s
     const struct saved_partition key = {.manifest.log = *log};
     return scan->count > 0
                ? bsearch(&key, scan->partitions, scan->count, sizeof key, compare_saved_partitions)
-               : NULL;
+               : nullptr;
 }
 
 /* Return the time from which the commit markers of @partition must be read. Each marker names

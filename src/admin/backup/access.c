@@ -85,7 +85,7 @@ enum pyr_err backup_access_load(struct backup *backup,
                                 bool reports,
                                 struct pyr_error *reterr)
 {
-    const cJSON *file = backup->options.topics.count == 0 ? backup_access_file(backup) : NULL;
+    const cJSON *file = backup->options.topics.count == 0 ? backup_access_file(backup) : nullptr;
     struct bytes_mut data = {0};
     struct wire_message message;
     const struct wire_access_response *list = &message.as.access_response;

@@ -13,7 +13,7 @@ enum pyr_err backup_open(struct io *io,
                          struct backup **ret_backup,
                          struct pyr_error *reterr)
 {
-    struct object_store *store = NULL;
+    struct object_store *store = nullptr;
     ASSERT(!options->new_name || options->topics.count == 1);
     ASSERT(options->thread_count <= BACKUP_THREADS_MAX);
 

@@ -41,7 +41,7 @@ static enum pyr_err read_partition_ends(struct client *client,
                                         int64_t *ret_ends,
                                         struct pyr_error *reterr)
 {
-    struct client_topic *open = NULL;
+    struct client_topic *open = nullptr;
     TRY(client_topic_open(client, name, 0, &open, reterr));
     struct client_partition **partitions = calloc(count + 1, sizeof(struct client_partition *));
     ASSERT(partitions);
@@ -399,7 +399,7 @@ static enum pyr_err scan_topic_end(struct commit_search *search,
     struct client *client = search->backup->client;
     const struct wire_topic *row =
         &search->cluster->topics[manifest_get(search->live, topic->string)->valueint];
-    struct client_topic *handle = NULL;
+    struct client_topic *handle = nullptr;
     cJSON *entry = manifest_first(topic, "partitions");
     enum pyr_err err = PYR_OK;
 
@@ -407,7 +407,7 @@ static enum pyr_err scan_topic_end(struct commit_search *search,
     uint32_t count = MIN(row->partition_count, client_topic_partitions(client, handle));
     for (uint32_t number = 0; number < row->partition_count && err == PYR_OK; number++) {
         struct client_partition *partition =
-            number < count ? client_topic_partition(client, handle, number) : NULL;
+            number < count ? client_topic_partition(client, handle, number) : nullptr;
         const struct log_id log =
             partition ? client_partition_log(client, partition) : (struct log_id){0};
         if (!log_id_equal(&log, &row->partitions[number].log)) {

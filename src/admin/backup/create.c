@@ -55,7 +55,7 @@ static cJSON *topic_add(struct backup *backup, const char *name, const struct wi
 
 static cJSON *partition_add(cJSON *topic, uint32_t number)
 {
-    cJSON *entry = manifest_set(manifest_get(topic, "partitions"), NULL, cJSON_CreateObject());
+    cJSON *entry = manifest_set(manifest_get(topic, "partitions"), nullptr, cJSON_CreateObject());
     manifest_set_number(entry, "partition", number);
     manifest_set_number(entry, "first", 0);
     manifest_set(entry, "files", cJSON_CreateArray());
@@ -210,7 +210,7 @@ static void *copy_queue(void *ctx)
         copy_next(creation);
     }
     (void)pthread_mutex_unlock(&creation->backup->lock);
-    return NULL;
+    return nullptr;
 }
 
 /* Copy the schema registry if @is_registry, and else the other selected topics. */
@@ -244,7 +244,7 @@ static enum pyr_err copy_topics(struct creation *creation,
     }
     (void)copy_queue(creation);
     while (count > 0) {
-        (void)pthread_join(threads[--count], NULL);
+        (void)pthread_join(threads[--count], nullptr);
     }
     (void)pthread_mutex_lock(&backup->lock);
     ASSERT(creation->done_count == creation->queued_count);
@@ -266,7 +266,7 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
         if (!rows) {
             rows = manifest_set(by_topic, row->topic, cJSON_CreateArray());
         }
-        cJSON *entry = manifest_set(rows, NULL, cJSON_CreateObject());
+        cJSON *entry = manifest_set(rows, nullptr, cJSON_CreateObject());
         manifest_set(entry, "group", cJSON_CreateString(name));
         manifest_set_number(entry, "partition", row->partition);
         manifest_set_number(entry, "offset", row->offset);
@@ -277,7 +277,7 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
 static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
 {
     struct pyr_client *client = creation->api;
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
 
     cJSON_Delete(creation->group_offsets);
     cJSON_Delete(creation->share_offsets);
@@ -286,7 +286,7 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
     ASSERT(creation->group_offsets && creation->share_offsets);
     enum pyr_err err = pyr_groups_read(client, &groups, reterr);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
-        struct pyr_group *group = NULL;
+        struct pyr_group *group = nullptr;
         err = pyr_group_read(client, groups->groups[index].name, &group, reterr);
         if (err == PYR_OK) {
             add_group_offsets(group->type == PYR_GROUP_SHARE ? creation->share_offsets
@@ -341,7 +341,7 @@ static void rewind_group_offsets(const struct creation *creation)
         const cJSON *topic = creation->search.copied[index];
         const cJSON *old = manifest_get(old_topics, topic->string);
         bool is_same = cJSON_Compare(manifest_get(old, "id"), manifest_get(topic, "id"), true);
-        if (rewind_topic_offsets(topic, is_same ? old : NULL)) {
+        if (rewind_topic_offsets(topic, is_same ? old : nullptr)) {
             has_moved = true;
         }
     }
@@ -359,7 +359,7 @@ static enum pyr_err copy_config_page(void *groups,
                                      const struct wire_group_config_response *list,
                                      struct pyr_error *)
 {
-    cJSON *group = NULL;
+    cJSON *group = nullptr;
 
     for (uint32_t index = 0; index < list->row_count; index++) {
         const struct wire_group_setting *row = &list->rows[index];
@@ -469,7 +469,7 @@ static void prune_partition(cJSON *partition)
  * versions of the backup keep them. */
 static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON *live)
 {
-    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+    for (cJSON *topic = topics->child, *next = nullptr; topic; topic = next) {
         next = topic->next;
         if (!backup_is_selected(backup, topic->string)) {
             continue;
@@ -490,7 +490,7 @@ static enum pyr_err manifest_complete(struct backup *backup,
                                       struct pyr_error *reterr)
 {
     cJSON *topics = manifest_get(backup->manifest, "topics");
-    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+    for (cJSON *topic = topics->child, *next = nullptr; topic; topic = next) {
         next = topic->next;
         if (manifest_get(topic, "is_partial")) {
             cJSON *old = cJSON_DetachItemFromObjectCaseSensitive(manifest_get(previous, "topics"),
@@ -514,11 +514,11 @@ static enum pyr_err manifest_complete(struct backup *backup,
 /* Return whether the user may read the schema registry, and warn if not. */
 static bool may_read_registry(struct creation *creation)
 {
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     struct pyr_error error;
-    enum pyr_err err = pyr_kv_connect(creation->api, REGISTRY_TOPIC, NULL, &kv, &error);
+    enum pyr_err err = pyr_kv_connect(creation->api, REGISTRY_TOPIC, nullptr, &kv, &error);
 
     if (err == PYR_OK) {
         err = pyr_kv_reader_open(kv, &reader, &error);
@@ -626,7 +626,8 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     const struct wire_metadata_response *cluster =
         &creation->metadata.response.as.metadata_response;
 
-    TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, NULL, &creation->metadata, reterr));
+    TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, nullptr, &creation->metadata,
+                          reterr));
     TRY(list_topics(backup, cluster, creation->live, reterr));
     /* Check access to the registry even if the topic list lacks it, because ACLs may hide it. */
     if (!manifest_get(creation->live, REGISTRY_TOPIC) || !backup_is_named(backup, REGISTRY_TOPIC)) {
@@ -672,7 +673,7 @@ static enum pyr_err lock_directory(struct io *io,
 /* Refuse a backup in an unsupported format. Do so before locking it, which writes to a file. */
 static enum pyr_err check_format(const struct backup *backup, struct pyr_error *reterr)
 {
-    cJSON *manifest = NULL;
+    cJSON *manifest = nullptr;
     enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &manifest, reterr);
     cJSON_Delete(manifest);
     return err == PYR_ERR_VERSION ? err : PYR_OK;
@@ -681,7 +682,7 @@ static enum pyr_err check_format(const struct backup *backup, struct pyr_error *
 enum pyr_err backup_create(struct backup *backup, struct pyr_client *api, struct pyr_error *reterr)
 {
     struct io *io = backup->io;
-    struct io_file *lock = NULL;
+    struct io_file *lock = nullptr;
     backup->client = api->client;
     if (!backup->is_s3) {
         TRY(check_format(backup, reterr));

@@ -103,7 +103,7 @@ static bool has_commit_list(const cJSON *topic, const char *name)
 
 enum pyr_err cut_begin(struct backup_cut *cut, struct backup *backup, struct pyr_error *reterr)
 {
-    const cJSON *first = NULL;
+    const cJSON *first = nullptr;
     bool has_commits = false;
     bool has_other_run = false;
     bool has_attached = false;

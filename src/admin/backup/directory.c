@@ -56,7 +56,7 @@ cJSON *manifest_get(const cJSON *object, const char *name)
 cJSON *manifest_first(const cJSON *object, const char *name)
 {
     const cJSON *item = manifest_get(object, name);
-    return item ? item->child : NULL;
+    return item ? item->child : nullptr;
 }
 
 int64_t manifest_number(const cJSON *object, const char *name)
@@ -65,7 +65,7 @@ int64_t manifest_number(const cJSON *object, const char *name)
     bool is_exact = cJSON_IsNumber(item) && item->valuedouble >= -(double)EXACT_NUMBER_MAX &&
                     item->valuedouble <= (double)EXACT_NUMBER_MAX;
     return is_exact ? (int64_t)item->valuedouble
-                    : strtoll(manifest_text(object, name), NULL, DECIMAL);
+                    : strtoll(manifest_text(object, name), nullptr, DECIMAL);
 }
 
 const char *manifest_text(const cJSON *object, const char *name)
@@ -119,14 +119,14 @@ static enum pyr_err manifest_download(const struct backup *backup,
     struct object_request request = {.verb = OBJECT_GET};
     struct bytes_mut data = {0};
     char line[CHECKSUM_LINE_BYTES + 1];
-    cJSON *manifest = NULL;
+    cJSON *manifest = nullptr;
     (void)snprintf(request.key, sizeof request.key, "%s", name);
     TRY(file_read(backup, &request, MIB, &data, reterr));
     if (data.count > CHECKSUM_LINE_BYTES) {
         struct bytes rest = {data.data + CHECKSUM_LINE_BYTES, data.count - CHECKSUM_LINE_BYTES};
         (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
         bool is_intact = memcmp(line, data.data, CHECKSUM_LINE_BYTES) == 0;
-        manifest = is_intact ? cJSON_ParseWithLength((const char *)data.data, data.count) : NULL;
+        manifest = is_intact ? cJSON_ParseWithLength((const char *)data.data, data.count) : nullptr;
     }
     io_free(backup->io, data.data);
     int64_t format = manifest_number(manifest, "format");
@@ -173,7 +173,7 @@ enum pyr_err manifest_save(const struct backup *backup,
                            bool is_exclusive,
                            struct pyr_error *reterr)
 {
-    char *json = NULL;
+    char *json = nullptr;
     size_t bytes = 0;
     /* Keep strings as they are, because the name of a group need not be valid UTF-8. */
     struct json writer = {.file = open_memstream(&json, &bytes),
@@ -185,7 +185,7 @@ enum pyr_err manifest_save(const struct backup *backup,
     error |= fclose(writer.file);
     ASSERT(error == 0 && json);
     const char *rest = json + strlen("{\n");
-    char *text = NULL;
+    char *text = nullptr;
     int count = asprintf(&text, CHECKSUM_LINE "%s", checksum_hash64(0, bytes_of_text(rest)), rest);
     ASSERT(count > 0);
     free(json);
@@ -200,7 +200,7 @@ enum pyr_err manifest_save(const struct backup *backup,
     request.verb = OBJECT_GET;
     request.is_exclusive = false;
     if (err == PYR_ERR_EXISTS &&
-        file_read(backup, &request, (size_t)count, &found, NULL) == PYR_OK &&
+        file_read(backup, &request, (size_t)count, &found, nullptr) == PYR_OK &&
         bytes_equal((struct bytes){found.data, found.count}, bytes_of_text(text))) {
         err = PYR_OK;
     }
@@ -259,7 +259,7 @@ enum pyr_err backup_file_write(struct backup *backup,
         (void)pthread_mutex_lock(&backup->lock);
     } while (err == PYR_ERR_EXISTS);
     TRY(err);
-    cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
+    cJSON *file = manifest_set(manifest_get(partition, "files"), nullptr, cJSON_CreateObject());
     manifest_set_number(file, "number", number);
     manifest_set_number(file, "bytes", (int64_t)batches.count);
     manifest_set_number(file, "end", end);
@@ -401,7 +401,7 @@ static enum pyr_err read_files(const struct backup *backup,
 enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr)
 {
     cJSON *topics = manifest_get(backup->manifest, "topics");
-    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+    for (cJSON *topic = topics->child, *next = nullptr; topic; topic = next) {
         next = topic->next;
         if (!backup_is_selected(backup, topic->string) ||
             read_files(backup, topic, reterr) == PYR_OK) {

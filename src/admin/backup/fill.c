@@ -118,7 +118,7 @@ static enum pyr_err visit_backup(struct fill *fill,
     int64_t file_first = 0;
 
     for (const cJSON *file = manifest_first(fill->partition, "files"); file; file = file->next) {
-        bool has_end = manifest_get(file, "end") != NULL;
+        bool has_end = manifest_get(file, "end") != nullptr;
         int64_t file_end = has_end ? manifest_number(file, "end") : INT64_MAX;
         if (file_first < end && file_end > first) {
             struct bytes_mut data = {0};
@@ -561,7 +561,7 @@ enum pyr_err backup_fill(struct backup *backup, struct client *client, struct py
         if (!backup_is_named(backup, topic->string)) {
             continue;
         }
-        struct client_topic *open = NULL;
+        struct client_topic *open = nullptr;
         enum pyr_err err = client_topic_open(client, topic->string, 0, &open, reterr);
         if (err == PYR_ERR_NOT_FOUND && !has_names) {
             continue;

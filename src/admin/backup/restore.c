@@ -280,7 +280,7 @@ static enum pyr_err apply_settings(struct client *client,
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.configs = configs, .config_count = count}};
     memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, nullptr, reterr);
     free(configs);
     return err;
 }
@@ -402,7 +402,7 @@ static enum pyr_err restore_topic(struct restore *restore,
                                   struct pyr_error *reterr)
 {
     struct backup *backup = restore->backup;
-    struct client_topic *open = NULL;
+    struct client_topic *open = nullptr;
 
     bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
     if (!is_attached) {
@@ -495,10 +495,10 @@ static enum pyr_err restore_group_config(struct client *client,
 
     if (manifest_get(group, GROUP_CONFIG_DEAD_LETTER_TOPIC) ||
         manifest_get(group, GROUP_CONFIG_DEAD_LETTER_COPY)) {
-        configs[count] = topic_config_pair(GROUP_CONFIG_DEAD_LETTER_AUTHOR, NULL);
+        configs[count] = topic_config_pair(GROUP_CONFIG_DEAD_LETTER_AUTHOR, nullptr);
         message.as.group_config_alter.config_count++;
     }
-    return client_run(client, NULL, &message, NULL, reterr);
+    return client_run(client, nullptr, &message, nullptr, reterr);
 }
 
 /* Restore the settings of all groups. A restore of selected topics skips this, because the settings
@@ -546,7 +546,7 @@ static enum pyr_err restore_topics(struct restore *restore, struct pyr_error *re
 static enum pyr_err prepare_restore(struct restore *restore, struct pyr_error *reterr)
 {
     struct backup *backup = restore->backup;
-    const char *old_name = backup->options.new_name ? backup->options.topics.names[0] : NULL;
+    const char *old_name = backup->options.new_name ? backup->options.topics.names[0] : nullptr;
     cJSON *topics = manifest_get(backup->manifest, "topics");
 
     TRY(backup_verify_files(backup, false, reterr));
@@ -573,7 +573,7 @@ static enum pyr_err prepare_with_schemas(struct restore *restore,
     if (err == PYR_OK) {
         restore->backup->schemas = &schemas;
         err = prepare_restore(restore, reterr);
-        restore->backup->schemas = NULL;
+        restore->backup->schemas = nullptr;
     } else {
         err_wrap(reterr, "cannot read the backup's schemas (--without-schemas leaves them out)");
     }

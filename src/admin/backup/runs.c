@@ -31,7 +31,7 @@ struct object_request backup_request(enum object_verb verb,
 /* If @key names a file of @kind, add its number to @numbers, which must have space for it. */
 static void add_file_number(struct numbers *numbers, enum backup_file_kind kind, const char *key)
 {
-    int64_t number = strtoll(key + strlen(directories[kind]), NULL, 10);
+    int64_t number = strtoll(key + strlen(directories[kind]), nullptr, 10);
     if (number >= 0 && strcmp(key, backup_request(OBJECT_GET, kind, number).key) == 0) {
         numbers->values[numbers->count++] = number;
     }
@@ -92,7 +92,7 @@ enum pyr_err manifest_load_run(const struct backup *backup,
     if (run == 0) {
         /* To find the latest backup version, also list the manifests in runs/. BACKUP_MANIFEST is
          * only a copy of the latest one, and a crash can leave it outdated. */
-        cJSON *copy = NULL;
+        cJSON *copy = nullptr;
         TRY(find_last_run(backup, &run, reterr));
         enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &copy, reterr);
         if (err == PYR_OK && manifest_number(copy, "run") >= run) {
@@ -216,7 +216,7 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
         data_err != PYR_OK ? data_err : list_files(backup, BACKUP_RUN, &runs, reterr);
     for (size_t index = 0; err == PYR_OK && index < runs.count && runs.values[index] < own;
          index++) {
-        cJSON *kept = NULL;
+        cJSON *kept = nullptr;
         err = runs.values[index] <= expired
                   ? remove_file(backup, BACKUP_RUN, runs.values[index], reterr)
                   : manifest_load_run(backup, runs.values[index], &kept, reterr);
@@ -248,10 +248,10 @@ enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr)
         backup->options.run > 0 ? PYR_OK : list_files(backup, BACKUP_RUN, &runs, reterr);
     enum pyr_err result = PYR_OK;
     while (err == PYR_OK && runs.count > 0) {
-        mark_run(result == PYR_OK ? backup->manifest : NULL, is_verified,
+        mark_run(result == PYR_OK ? backup->manifest : nullptr, is_verified,
                  (int64_t)backup->file_count);
         cJSON_Delete(backup->manifest);
-        backup->manifest = NULL;
+        backup->manifest = nullptr;
         int64_t run = runs.values[--runs.count];
         result = manifest_load_run(backup, run, &backup->manifest, reterr);
         if (result == PYR_OK) {
@@ -272,7 +272,7 @@ enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr)
     struct numbers runs = {0};
     enum pyr_err err = list_files(backup, BACKUP_RUN, &runs, reterr);
     for (size_t index = 0; err == PYR_OK && index < runs.count; index++) {
-        cJSON *manifest = NULL;
+        cJSON *manifest = nullptr;
         if (manifest_load_run(backup, runs.values[index], &manifest, reterr) != PYR_OK) {
             backup_warn(backup, reterr, true);
         } else {

@@ -150,7 +150,7 @@ void backup_schemas_release(struct backup_schemas *schemas)
 
 static bool has_schema(const struct kv_map *map, int32_t id)
 {
-    return registry_map_get(map, key_of_id("schema", id)).data != NULL;
+    return registry_map_get(map, key_of_id("schema", id)).data != nullptr;
 }
 
 static void want_schema(struct backup_schemas *schemas, int32_t id)

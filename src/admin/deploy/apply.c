@@ -44,7 +44,7 @@ static const struct wire_topic *find_existing(const struct applier *applier, con
             return &applier->cluster->topics[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void report_difference(const struct applier *applier,
@@ -135,7 +135,7 @@ static void compare_password(const struct applier *applier, const struct declare
 {
     const struct deployment_target *target = applier->target;
     struct client_login login = {.user = user->name, .password = user->password};
-    struct pyr_client *client = NULL;
+    struct pyr_client *client = nullptr;
     struct client_call call;
     struct pyr_error error;
 
@@ -262,7 +262,7 @@ static enum pyr_err check_declared_schema(struct applier *applier,
                                           struct declared_schema *schema,
                                           struct pyr_error *reterr)
 {
-    struct json_node *response = NULL;
+    struct json_node *response = nullptr;
 
     schema->version = 0;
     JSON_FOREACH (reference, json_get(schema->request, "references")) {
@@ -290,7 +290,7 @@ static enum pyr_err check_declared_schema(struct applier *applier,
 static enum pyr_err apply_schemas(struct applier *applier, struct pyr_error *reterr)
 {
     for (struct declared_schema *at = applier->deployment->schemas; at; at = at->next) {
-        struct json_node *response = NULL;
+        struct json_node *response = nullptr;
         if (at->version > 0) {
             continue;
         }
@@ -310,7 +310,7 @@ static enum pyr_err check_with_cluster(struct applier *applier, struct pyr_error
 
     applier->cluster_call =
         (struct client_call){.target = CLIENT_CONTROLLER, .needs_controller = true};
-    TRY(client_get_metadata(applier->client, NULL, &applier->cluster_call, reterr));
+    TRY(client_get_metadata(applier->client, nullptr, &applier->cluster_call, reterr));
     applier->cluster = &applier->cluster_call.response.as.metadata_response;
     TRY(users_read(applier->client, &applier->access_call, &applier->access, reterr));
     TRY(check_replica_counts(applier, reterr));

@@ -11,7 +11,7 @@ enum pyr_err declare_user(struct deployment_reader *reader,
 {
     struct declared_user *user = reader_alloc(reader, sizeof *user);
     struct declared_user **end = &reader->deployment->users;
-    const char *path = NULL;
+    const char *path = nullptr;
 
     TRY(reader_check_object(reader, item, "name, password_file", reterr));
     TRY(reader_text(reader, item, "name", &user->name, reterr));
@@ -114,7 +114,7 @@ static enum pyr_err add_rule(struct acl_list *acls,
                            acl_resource_names[type]);
         }
     }
-    TRY(acl_rule_expand(rule, user, NULL, acls, reterr));
+    TRY(acl_rule_expand(rule, user, nullptr, acls, reterr));
     if (acls->count == first) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "no resource is given; add topics, groups, transactional_ids, subjects or "
@@ -132,7 +132,7 @@ enum pyr_err declare_acl(struct deployment_reader *reader,
 {
     struct acl_list *acls = &reader->deployment->acls;
     struct acl_rule *rule = reader_alloc(reader, sizeof *rule);
-    const char *user = NULL;
+    const char *user = nullptr;
 
     rule->host = ACCESS_ANY;
     TRY(reader_check_object(reader, item,

@@ -54,7 +54,7 @@ static enum pyr_err read_schema_type(struct deployment_reader *reader,
                                      enum schema_format *ret_format,
                                      struct pyr_error *reterr)
 {
-    const char *type = NULL;
+    const char *type = nullptr;
 
     TRY(reader_text(reader, item, "type", &type, reterr));
     for (enum schema_format format = 0; format < SCHEMA_FORMAT_COUNT; format++) {
@@ -74,7 +74,7 @@ static enum pyr_err put_declared_references(struct deployment_reader *reader,
                                             struct pyr_error *reterr)
 {
     if (references) {
-        TRY(reader_check_object(reader, references, NULL, reterr));
+        TRY(reader_check_object(reader, references, nullptr, reterr));
     }
     outbuf_put_text(out, ",\"references\":[");
     JSON_FOREACH (reference, references) {
@@ -112,7 +112,7 @@ static enum pyr_err compile_declared(struct deployment *deployment,
 {
     struct io *io = deployment->region.io;
     const struct check_options options = {
-        io, SCHEMA_JOB_BYTES_MAX, format == SCHEMA_PROTOBUF ? schema_load_protobuf() : NULL};
+        io, SCHEMA_JOB_BYTES_MAX, format == SCHEMA_PROTOBUF ? schema_load_protobuf() : nullptr};
     struct outbuf job = {.io = io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
     struct outbuf result = {.io = io, .bytes_max = SCHEMA_RESULT_BYTES_MAX};
 

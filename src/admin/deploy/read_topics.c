@@ -90,7 +90,7 @@ static enum pyr_err read_configs(struct deployment_reader *reader,
                                  struct pyr_error *reterr)
 {
     if (configs) {
-        TRY(reader_check_object(reader, configs, NULL, reterr));
+        TRY(reader_check_object(reader, configs, nullptr, reterr));
     }
     JSON_FOREACH (member, configs) {
         enum topic_config key = topic_config_find(member->name);
@@ -166,7 +166,7 @@ enum pyr_err declare_kafka_topic(struct deployment_reader *reader,
              reterr, "%s: the partitions", place);
     TRY_WRAP(parse_count(strsep(&item, ":"), replica_counts, &topic->replication_factor, reterr),
              reterr, "%s: the replicas", place);
-    topic->configs[TOPIC_CONFIG_CLEANUP] = item && item[0] ? item : NULL;
+    topic->configs[TOPIC_CONFIG_CLEANUP] = item && item[0] ? item : nullptr;
     return add_declared_topic(reader, topic, reterr);
 }
 

@@ -273,7 +273,7 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
                              struct deployment **ret_deployment,
                              struct pyr_error *reterr)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .without_jobs = true}, &io,
                   reterr));
     struct deployment *deployment = calloc(1, sizeof *deployment);
@@ -298,7 +298,7 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
                     !deployment->schemas;
     if (is_empty) {
         deployment_free(deployment);
-        deployment = NULL;
+        deployment = nullptr;
     } else if (node->auth_enabled && !node->admin_password_file[0]) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "a node applies its deployment as admin, so set auth.admin_password_file");

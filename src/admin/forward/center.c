@@ -51,8 +51,8 @@ static enum pyr_err check_properties(const struct center *center, struct pyr_err
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     char problem[256];
 
-    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
-    (void)librdkafka_set(rd, conf, "bootstrap.servers", NULL, NULL);
+    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", nullptr);
+    (void)librdkafka_set(rd, conf, "bootstrap.servers", nullptr, nullptr);
     rd_kafka_t *client = rd->new(RD_KAFKA_PRODUCER, conf, problem, sizeof problem);
     if (!client) {
         rd->conf_destroy(conf);
@@ -72,7 +72,7 @@ enum pyr_err center_init(struct center *center, struct pyr_error *reterr)
     for (size_t index = 0; index < COUNT_OF(center_defaults); index++) {
         /* Ignore errors: a build of librdkafka may not support a default, such as zstd. */
         (void)librdkafka_set(rd, center->conf, center_defaults[index][0], center_defaults[index][1],
-                             NULL);
+                             nullptr);
     }
     if (path) {
         TRY_WRAP(librdkafka_read_properties(rd, center->conf, path, reterr), reterr, "--to-config");
@@ -158,16 +158,18 @@ enum pyr_err center_open(struct center *center, struct pyr_error *reterr)
     /* Setting these properties cannot fail. Without transactions, they ensure that a record never
      * times out, and that a refused batch stops the producer before a later batch can overtake it
      * (SAF-2). */
-    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
-    (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, NULL);
-    (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : NULL, NULL);
+    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", nullptr);
+    (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, nullptr);
+    (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : nullptr,
+                         nullptr);
     if (is_transactional) {
-        (void)librdkafka_set(rd, conf, "transaction.timeout.ms", timeout.text, NULL);
+        (void)librdkafka_set(rd, conf, "transaction.timeout.ms", timeout.text, nullptr);
     } else {
-        (void)librdkafka_set(rd, conf, "enable.gapless.guarantee", "true", NULL);
+        (void)librdkafka_set(rd, conf, "enable.gapless.guarantee", "true", nullptr);
     }
     if (center->batch_bytes > 0) {
-        (void)librdkafka_set(rd, conf, "batch.size", format_number(center->batch_bytes).text, NULL);
+        (void)librdkafka_set(rd, conf, "batch.size", format_number(center->batch_bytes).text,
+                             nullptr);
     }
     rd->conf_set_events(conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR | RD_KAFKA_EVENT_LOG);
     TRY(create_center_client(center, RD_KAFKA_PRODUCER, conf, &center->producer, reterr));
@@ -186,8 +188,8 @@ void center_close(struct center *center)
     if (center->producer) {
         center->rd.queue_destroy(center->events);
         center->rd.destroy(center->producer);
-        center->producer = NULL;
-        center->events = NULL;
+        center->producer = nullptr;
+        center->events = nullptr;
         center->last_failure[0] = '\0';
     }
 }
@@ -225,7 +227,7 @@ static void note_log_line(struct center *center, rd_kafka_event_t *event)
     const char *facility = "";
     const char *text = "";
 
-    (void)center->rd.event_log(event, &facility, &text, NULL);
+    (void)center->rd.event_log(event, &facility, &text, nullptr);
     if (strcmp(facility, "FAIL") == 0) {
         copy_without_times(center->last_failure, sizeof center->last_failure, text);
     }
@@ -233,7 +235,7 @@ static void note_log_line(struct center *center, rd_kafka_event_t *event)
 
 static void report_deliveries(struct center *center, rd_kafka_event_t *event)
 {
-    const rd_kafka_message_t *message = NULL;
+    const rd_kafka_message_t *message = nullptr;
 
     while ((message = center->rd.event_message_next(event))) {
         if (!message->err) {
@@ -355,9 +357,9 @@ enum pyr_err center_reach(struct center *center,
                           struct pyr_error *reterr)
 {
     const struct librdkafka *rd = &center->rd;
-    const struct rd_kafka_metadata *metadata = NULL;
+    const struct rd_kafka_metadata *metadata = nullptr;
 
-    rd_kafka_resp_err_t code = rd->metadata(center->producer, 0, NULL, &metadata, timeout_ms);
+    rd_kafka_resp_err_t code = rd->metadata(center->producer, 0, nullptr, &metadata, timeout_ms);
     center_poll(center, 0); /* Process librdkafka's log, which says why a connection has failed. */
     TRY(center_check(center, code, "reach the center", reterr));
     rd->metadata_destroy(metadata);
@@ -374,7 +376,7 @@ static rd_kafka_resp_err_t count_center_partitions(struct center *center,
                                                    rd_kafka_topic_t *handle,
                                                    uint32_t *ret_count)
 {
-    const struct rd_kafka_metadata *metadata = NULL;
+    const struct rd_kafka_metadata *metadata = nullptr;
     rd_kafka_resp_err_t code =
         center->rd.metadata(center->producer, 0, handle, &metadata, CENTER_CALL_MS);
     if (code) {
@@ -461,7 +463,7 @@ enum pyr_err center_open_topic(struct center *center,
                        "with --prefix, the topic's name has more than %d bytes",
                        (int)TOPIC_NAME_BYTES_MAX);
     }
-    topic->handle = center->rd.topic_new(center->producer, topic->name, NULL);
+    topic->handle = center->rd.topic_new(center->producer, topic->name, nullptr);
     if (!topic->handle) {
         return center_check(center, center->rd.last_error(), "open a topic at the center", reterr);
     }
@@ -479,9 +481,9 @@ void center_close_topic(struct center *center, struct center_topic *topic)
 {
     if (topic->handle) {
         center->rd.topic_destroy(topic->handle);
-        topic->handle = NULL;
+        topic->handle = nullptr;
         free(topic->in_flight);
-        topic->in_flight = NULL;
+        topic->in_flight = nullptr;
     }
 }
 
@@ -571,10 +573,10 @@ enum pyr_err center_read_offsets(struct center *center,
 {
     const struct librdkafka *rd = &center->rd;
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
-    rd_kafka_t *consumer = NULL;
+    rd_kafka_t *consumer = nullptr;
     const char *action = "read the outcome of the last transaction at the center";
 
-    (void)librdkafka_set(rd, conf, "group.id", center->id, NULL);
+    (void)librdkafka_set(rd, conf, "group.id", center->id, nullptr);
     TRY(create_center_client(center, RD_KAFKA_CONSUMER, conf, &consumer, reterr));
     rd_kafka_resp_err_t code = rd->committed(consumer, partitions, CENTER_CALL_MS);
     rd->destroy_flags(consumer, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);

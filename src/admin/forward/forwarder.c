@@ -113,7 +113,7 @@ static void report_progress(struct forwarder *forwarder)
     progress->is_lag_known = forwarder->group && !forwarder->has_site_failed;
     for (size_t index = 0; index < forwarder->partition_count; index++) {
         const struct forward_partition *partition = forwarder->partitions[index];
-        progress->stopped_count += partition->problem != NULL;
+        progress->stopped_count += partition->problem != nullptr;
         progress->lag += (uint64_t)MAX(partition->end - partition->confirmed.offset, 0);
         progress->is_lag_known &= partition->end >= 0;
     }
@@ -336,7 +336,7 @@ static enum pyr_err run_session(struct forwarder *forwarder, struct pyr_error *r
 
 static void reset_deliveries(struct forwarder *forwarder)
 {
-    forwarder->free_deliveries = NULL;
+    forwarder->free_deliveries = nullptr;
     for (size_t index = WINDOW_RECORDS_MAX; index > 0; index--) {
         struct forward_delivery *delivery = &forwarder->deliveries[index - 1];
         delivery->next_free = forwarder->free_deliveries;

@@ -39,7 +39,7 @@ static enum pyr_err choose_names(struct forwarder *forwarder, struct pyr_error *
     char short_id[(2 * SHORT_ID_BYTES) + 1];
     struct client_call call;
 
-    enum pyr_err err = api_fetch_metadata(forwarder->client, NULL, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(forwarder->client, nullptr, &call, reterr);
     if (err == PYR_OK) {
         const uint8_t *cluster = call.response.as.metadata_response.cluster.value;
         format_hex(cluster, SHORT_ID_BYTES, short_id);
@@ -72,7 +72,7 @@ static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr
                                                  .on_assigned = on_group_joined,
                                                  .on_revoked = on_group_lost,
                                                  .ctx = forwarder};
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
 
     TRY(choose_names(forwarder, reterr));
     enum pyr_err err = pyr_group_read(forwarder->api, forwarder->group_name, &group, reterr);
@@ -107,7 +107,7 @@ enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reter
 void positions_leave(struct forwarder *forwarder)
 {
     client_group_close(forwarder->group);
-    forwarder->group = NULL;
+    forwarder->group = nullptr;
     forwarder->has_lost_group = true;
 }
 

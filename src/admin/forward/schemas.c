@@ -110,7 +110,7 @@ void schemas_close(struct forwarder *forwarder)
         outbuf_free(&schemas->rewritten[FIELD_KEY]);
         outbuf_free(&schemas->rewritten[FIELD_VALUE]);
         free(schemas);
-        forwarder->schemas = NULL;
+        forwarder->schemas = nullptr;
     }
 }
 
@@ -122,7 +122,7 @@ void schemas_forget_misses(struct forwarder *forwarder)
     for (size_t index = 0; forwarder->schemas && index < KNOWN_IDS_MAX; index++) {
         struct known_id *known = &forwarder->schemas->known[index];
         if (known->center_id == 0) {
-            known->topic = NULL;
+            known->topic = nullptr;
         }
     }
 }
@@ -165,7 +165,7 @@ static enum pyr_err look_up_id(struct forwarder *forwarder,
     const struct schema_source source = schema_source_of(forwarder->api);
     struct outbuf layout = {.io = forwarder->io, .bytes_max = SCHEMAS_BYTES_MAX};
     char own_subject[FORWARD_SUBJECT_BYTES];
-    struct json_node *subjects = NULL;
+    struct json_node *subjects = nullptr;
 
     enum pyr_err err = source.fetch(source.ctx, &(struct schema_query){.id = known->id},
                                     &known->site_id, &layout, reterr);
@@ -284,7 +284,7 @@ static enum pyr_err publish_schema(struct forwarder *forwarder,
     if (err == PYR_ERR_NOT_FOUND) {
         const struct remote_path versions =
             remote_path("/subjects/", pending->subject, "/versions");
-        err = remote_call(center, "POST", versions.text, outbuf_bytes(&body), NULL, reterr);
+        err = remote_call(center, "POST", versions.text, outbuf_bytes(&body), nullptr, reterr);
         if (err == PYR_OK) {
             err =
                 remote_call(center, "POST", lookup.text, outbuf_bytes(&body), ret_version, reterr);
@@ -322,7 +322,7 @@ static enum pyr_err register_at_center(struct forwarder *forwarder,
 {
     struct forward_schemas *schemas = forwarder->schemas;
     struct pending_schema stack[REFERENCE_DEPTH_MAX];
-    struct json_node *version = NULL;
+    struct json_node *version = nullptr;
     size_t depth = 1;
 
     stack[0].subject =
@@ -419,11 +419,11 @@ static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
     const struct bytes site_subject = keep_text(schemas, "%s-%s", known->topic->name, name);
     const struct bytes center_subject =
         keep_text(schemas, "%s-%s", known->topic->center.name, name);
-    struct json_node *numbers = NULL;
+    struct json_node *numbers = nullptr;
 
     enum pyr_err err =
         remote_get(&schemas->center, remote_path("/subjects/", center_subject, "/versions").text,
-                   NULL, reterr);
+                   nullptr, reterr);
     if (err != PYR_ERR_NOT_FOUND) {
         /* The subject exists, or the lookup failed. A failure is reported later, when the schema
          * itself is registered. */
@@ -434,7 +434,7 @@ static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
                       &numbers, reterr));
     JSON_FOREACH (number, numbers) {
         struct known_id earlier = *known;
-        struct json_node *version = NULL;
+        struct json_node *version = nullptr;
         TRY(get_from_site(forwarder,
                           remote_path("/subjects/", site_subject, "/versions/%.*s?deleted=true",
                                       TEXT_ARGS(number->text))
@@ -487,8 +487,8 @@ static enum pyr_err translate_position(struct forward_schemas *schemas,
                                        struct pyr_error *reterr)
 {
     const struct schema_id center_id = {.number = known->center_id};
-    const struct layout *site = NULL;
-    const struct layout *center = NULL;
+    const struct layout *site = nullptr;
+    const struct layout *center = nullptr;
 
     /* A zero stands for the schema's first message, which is the same in every form. */
     if (rest->count == 0 || rest->data[0] == 0) {
@@ -517,7 +517,7 @@ static enum pyr_err translate_field(struct forwarder *forwarder,
     const char *header_name = kind == FIELD_KEY ? SCHEMA_KEY_HEADER : SCHEMA_VALUE_HEADER;
     struct record_header header = {0};
     struct schema_framing framing;
-    struct known_id *known = NULL;
+    struct known_id *known = nullptr;
 
     if (topic->is_raw[kind]) {
         return PYR_OK;
@@ -531,7 +531,7 @@ static enum pyr_err translate_field(struct forwarder *forwarder,
     }
     TRY(find_known_id(forwarder, (struct known_id){.topic = topic, .kind = kind, .id = framing.id},
                       &known, reterr));
-    bool is_in_header = header.value.data != NULL;
+    bool is_in_header = header.value.data != nullptr;
     bool is_id = known->use != ID_UNREGISTERED;
     if (is_id && !is_in_header) {
         TRY(check_framing(forwarder, known, *field, &is_id, reterr));

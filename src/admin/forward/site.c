@@ -57,12 +57,12 @@ static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
         if (is_row_of(row, topic)) {
             /* If the topic was deleted and has been undeleted since, skip it for now. It is added
              * again after the forwarder has freed its old state. */
-            return topic->is_deleted ? NULL : topic;
+            return topic->is_deleted ? nullptr : topic;
         }
     }
     (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count, (const char *)row->name.data);
     if (row->error != PYR_OK || !is_topic_wanted(options, name)) {
-        return NULL;
+        return nullptr;
     }
     struct forward_topic *topic = calloc(1, sizeof *topic);
     ASSERT(topic);
@@ -122,7 +122,7 @@ static enum pyr_err grow_topic(struct forwarder *forwarder,
                                struct pyr_error *reterr)
 {
     struct client *client = forwarder->client;
-    struct client_topic *handle = NULL;
+    struct client_topic *handle = nullptr;
     struct client_call call;
 
     enum pyr_err err = client_topic_open_fresh(client, topic->name, &call, &handle, reterr);
@@ -167,7 +167,7 @@ enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *ret
     struct client_call call;
     const struct wire_metadata_response *metadata = &call.response.as.metadata_response;
 
-    enum pyr_err err = api_fetch_metadata(forwarder->client, NULL, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(forwarder->client, nullptr, &call, reterr);
     for (struct forward_topic *topic = forwarder->topics; topic && err == PYR_OK;
          topic = topic->next) {
         mark_if_deleted(forwarder, topic, metadata);

@@ -115,7 +115,7 @@ static enum pyr_err send_receipt(struct forwarder *forwarder,
         row->offset = MAX(partition->flight.center_end, 0); /* Nothing reads this offset. */
         if (!row->metadata) {
             row->metadata_size = strlen(text.text);
-            row->metadata = memcpy(rd->mem_malloc(NULL, sizeof text), &text, sizeof text);
+            row->metadata = memcpy(rd->mem_malloc(nullptr, sizeof text), &text, sizeof text);
         }
     }
     rd_kafka_consumer_group_metadata_t *group = rd->consumer_group_metadata_new(center->id);

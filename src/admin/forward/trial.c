@@ -75,7 +75,7 @@ void trial_resume_partition(struct forwarder *forwarder, struct forward_partitio
 {
     if (partition->problem) {
         free(partition->problem);
-        partition->problem = NULL;
+        partition->problem = nullptr;
         forwarder->save_due_ns = 0;
         forward_warn(forwarder, "%s-%" PRIu32 " is no longer stopped", partition->topic->name,
                      partition->number);
@@ -94,7 +94,7 @@ int64_t trial_limit(const struct forwarder *forwarder, const struct forward_part
 
 struct forward_partition *trial_find_due(const struct forwarder *forwarder)
 {
-    struct forward_partition *earliest = NULL;
+    struct forward_partition *earliest = nullptr;
 
     for (size_t index = 0; index < forwarder->partition_count; index++) {
         struct forward_partition *partition = forwarder->partitions[index];
@@ -113,7 +113,7 @@ struct forward_partition *trial_find_due(const struct forwarder *forwarder)
     }
     if (!earliest ||
         forward_now_ns(forwarder) < MAX(forwarder->retry_due_ns, earliest->retry_due_ns)) {
-        return NULL;
+        return nullptr;
     }
     return earliest;
 }
@@ -122,7 +122,7 @@ void trial_judge(struct forwarder *forwarder)
 {
     struct forward_partition *partition = forwarder->session.trial;
 
-    forwarder->session.trial = NULL;
+    forwarder->session.trial = nullptr;
     if (partition && partition->confirmed.offset > partition->suspects.first) {
         partition->suspects.first = partition->confirmed.offset;
         trial_resume_partition(forwarder, partition);

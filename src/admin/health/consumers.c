@@ -52,10 +52,10 @@ static const struct view_replica *held_leader(const struct diagnosis *diagnosis,
     const struct view_replica *leader = view_find_leader(partition);
 
     if (!leader || leader->status.txn_age_ms < LONG_MS) {
-        return NULL;
+        return nullptr;
     }
     if (diagnosis->is_for_group && !group_depends_on(diagnosis->group, partition)) {
-        return NULL;
+        return nullptr;
     }
     return leader;
 }
@@ -76,7 +76,7 @@ static const struct view_replica *find_oldest(const struct diagnosis *diagnosis,
                                               const int64_t *producers,
                                               uint32_t count)
 {
-    const struct view_replica *oldest = NULL;
+    const struct view_replica *oldest = nullptr;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_replica *leader = held_leader(diagnosis, index);
         if (!leader || contains_producer(producers, count, leader->status.txn_producer)) {
@@ -136,9 +136,9 @@ static void report_transaction(struct client *client,
         .count_max = 1,
         .timeout_ms = VIEW_NODE_MS};
     struct transaction_list list = {0};
-    enum pyr_err err = transactions_read(client, &query, &list, NULL);
+    enum pyr_err err = transactions_read(client, &query, &list, nullptr);
     const struct wire_txn_row *row =
-        list.count > 0 && txn_state_is_open(list.rows[0]->state) ? list.rows[0] : NULL;
+        list.count > 0 && txn_state_is_open(list.rows[0]->state) ? list.rows[0] : nullptr;
     const struct formatted age = format_span(leader->status.txn_age_ms);
     struct phrase effect = {""};
 
@@ -203,7 +203,7 @@ static void check_stuck(const struct diagnosis *diagnosis,
     if (!is_affected) {
         return;
     }
-    const struct pyr_group_partition *row = group_next_waiting(group, NULL);
+    const struct pyr_group_partition *row = group_next_waiting(group, nullptr);
     struct phrase others = {""};
     struct phrase command = {""};
     if (!is_named) {
@@ -288,7 +288,7 @@ static void diagnose_groups(struct pyr_client *client,
                             const char *kept_name)
 {
     uint64_t deadline_ns = io_now_mono_ns(client->io) + (3 * NS_PER_S);
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     struct pyr_error error;
 
     if (diagnosis->findings->problem_count > 0) {
@@ -300,7 +300,7 @@ static void diagnose_groups(struct pyr_client *client,
     for (size_t index = 0; index < groups->group_count && io_now_mono_ns(client->io) < deadline_ns;
          index++) {
         const char *name = groups->groups[index].name;
-        struct pyr_group *group = NULL;
+        struct pyr_group *group = nullptr;
         /* Skip the group in which a forwarder from another cluster records its transactions. That
          * group consumes nothing. */
         bool is_consumer =
@@ -409,7 +409,7 @@ static enum pyr_err diagnose_one_group(struct pyr_client *client,
     }
     TRY(err);
     diagnosis->is_for_group = true;
-    TRY(diagnose(client->client, diagnosis, NULL, reterr));
+    TRY(diagnose(client->client, diagnosis, nullptr, reterr));
     check_group(diagnosis, name, diagnosis->group);
     return PYR_OK;
 }

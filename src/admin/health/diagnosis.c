@@ -12,7 +12,7 @@
 static void sleep_ms(uint32_t ms)
 {
     const struct timespec pause = {ms / 1000, (long)(ms % 1000 * NS_PER_MS)};
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, nullptr);
 }
 
 static enum pyr_err poll_again(struct client *client,
@@ -20,8 +20,8 @@ static enum pyr_err poll_again(struct client *client,
                                struct pyr_error *reterr)
 {
     view_close(client, diagnosis->now);
-    diagnosis->now = NULL;
-    TRY(view_open(client, NULL, &diagnosis->now, reterr));
+    diagnosis->now = nullptr;
+    TRY(view_open(client, nullptr, &diagnosis->now, reterr));
     diagnosis->first = 0;
     diagnosis->count = diagnosis->now->partition_count + 1;
     return PYR_OK;
@@ -49,7 +49,7 @@ enum pyr_err diagnosis_open(struct client *client,
     ASSERT(!client != !diagnosis->readings);
 
     if (client) {
-        TRY(view_open(client, NULL, &diagnosis->before, reterr));
+        TRY(view_open(client, nullptr, &diagnosis->before, reterr));
     }
     if (client && diagnosis->before->is_filtered) {
         return err_set(
@@ -169,7 +169,7 @@ enum pyr_err diagnose(struct client *client,
 
 static void put_finding(struct json *json, const struct finding *finding, bool is_deep)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "kind", finding->rule->kind);
     json_put_text(json, "what", finding->what);
     json_put_text(json, "why", finding->why);
@@ -200,7 +200,7 @@ void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis
     }
     json_begin_array(json, "findings");
     for (uint32_t index = 0; index < findings->count; index++) {
-        put_finding(json, &findings->rows[index], diagnosis->readings != NULL);
+        put_finding(json, &findings->rows[index], diagnosis->readings != nullptr);
     }
     json_end(json);
     json_put_uint(json, "omitted", findings->omitted);

@@ -115,7 +115,7 @@ struct finding *finding_add(struct findings *findings,
     if (rule->severity != SEVERITY_ADVICE &&
         findings->count - findings->advice_count >= count_max) {
         findings->omitted++;
-        return NULL;
+        return nullptr;
     }
     struct finding *finding = insert_row(findings, rule);
     *finding = (struct finding){.rule = rule, .node = node};
@@ -132,7 +132,7 @@ void finding_add_remedy(struct finding *finding, const char *sentence)
     size_t bytes = strlen(finding->next);
     struct strbuf rest = strbuf_of(finding->next + bytes, sizeof finding->next - bytes);
 
-    expand_pattern(sentence, finding->node, (const char *const[]){NULL}, expanded);
+    expand_pattern(sentence, finding->node, (const char *const[]){nullptr}, expanded);
     strbuf_format(&rest, " %s", expanded);
 }
 

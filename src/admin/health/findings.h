@@ -112,7 +112,7 @@ void phrase_add(struct phrase *phrase, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /* The texts for {0}, {1} and so on in a rule. */
-#define FINDING_VALUES(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define FINDING_VALUES(...) ((const char *const[]){__VA_ARGS__, nullptr})
 
 /** Return an empty list of findings, with space for FINDINGS_MAX problems and for all advice about
  * @node_count nodes. Returns NULL if out of memory. The caller must free the list. */

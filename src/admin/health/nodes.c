@@ -24,7 +24,8 @@ static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
 {
     bool matters = false;
     for (uint32_t index = 0; index < diagnosis->count && !matters; index++) {
-        matters = view_replica(&diagnosis->now->partitions[diagnosis->first + index], node) != NULL;
+        matters =
+            view_replica(&diagnosis->now->partitions[diagnosis->first + index], node) != nullptr;
     }
     return matters;
 }
@@ -374,7 +375,7 @@ static void add_lag(const struct diagnosis *diagnosis,
         total_lag->worst = partition;
         total_lag->worst_records = (uint64_t)lag;
     }
-    const struct view_replica *replica_then = then ? view_replica(then, replica->node) : NULL;
+    const struct view_replica *replica_then = then ? view_replica(then, replica->node) : nullptr;
     int64_t lag_then = replica_then ? view_lag(then, replica_then) : 0;
     if (lag_then > 0) {
         total_lag->before += (uint64_t)lag_then;
@@ -421,7 +422,7 @@ static void report_lag(const struct diagnosis *diagnosis, const struct view_node
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
-    const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
+    const struct view_replica *before = then ? view_replica(then, replica->node) : nullptr;
     bool was_missing = before && before->is_up && !before->has_response;
     return was_missing && !replica->has_response && !replica->partition->row->is_moving;
 }
@@ -605,7 +606,7 @@ static const struct rule *warning_of(const struct view_problem *problem)
             return rule;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum rule_id rule_of_problem(const struct reported_problem *problem)
@@ -698,7 +699,7 @@ static bool reports_loss(const struct view_node *node, const struct snapshot_par
 static const struct view_node *find_loss_reporter(const struct view *view,
                                                   const struct snapshot_partition *partition)
 {
-    const struct view_node *reporter = NULL;
+    const struct view_node *reporter = nullptr;
 
     for (uint32_t number = 0; number < view->response->node_count; number++) {
         const struct view_node *node = &view->nodes[number];

@@ -48,7 +48,7 @@ static uint32_t copies_needed(const struct snapshot_partition *partition)
             char digits[24];
             struct strbuf text = strbuf_of(digits, sizeof digits);
             strbuf_put_bytes(&text, topic->configs[index].value);
-            (void)!parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, NULL);
+            (void)!parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, nullptr);
         }
     }
     least = MIN(least, partition->row->replica_count);
@@ -96,14 +96,14 @@ const struct snapshot_partition *partition_before(const struct diagnosis *diagno
 {
     const struct snapshot_partition *before =
         view_find_partition(diagnosis->before, partition->name);
-    return before && log_id_equal(&before->row->log, &partition->row->log) ? before : NULL;
+    return before && log_id_equal(&before->row->log, &partition->row->log) ? before : nullptr;
 }
 
 const struct view_replica *partition_leader_before(const struct diagnosis *diagnosis,
                                                    const struct snapshot_partition *partition)
 {
     const struct snapshot_partition *before = partition_before(diagnosis, partition);
-    return before ? view_find_leader(before) : NULL;
+    return before ? view_find_leader(before) : nullptr;
 }
 
 bool replica_awaits_repair(const struct view_replica *replica)
@@ -139,7 +139,7 @@ bool partition_is_in_sync(const struct diagnosis *diagnosis,
 uint32_t partition_election_quorum(const struct snapshot_partition *partition)
 {
     const struct quorum_rules rules = rules_of(partition);
-    if (quorum_rules_check(&rules, NULL) != PYR_OK) {
+    if (quorum_rules_check(&rules, nullptr) != PYR_OK) {
         return (uint32_t)rules.voter_count / 2 + 1;
     }
     return (uint32_t)MAX(quorum_election(&rules), rules.write_quorum);
@@ -243,7 +243,8 @@ bool partition_may_lose_records(const struct view *view, const struct snapshot_p
             lost_count++;
         }
     }
-    bool is_valid = quorum_rules_check(&rules, NULL) == PYR_OK && lost_count <= rules.voter_count;
+    bool is_valid =
+        quorum_rules_check(&rules, nullptr) == PYR_OK && lost_count <= rules.voter_count;
     return !is_valid ||
            quorum_judge_disk_loss(&rules, lost_count) == QUORUM_DISK_LOSS_MAY_LOSE_RECORDS;
 }
@@ -622,7 +623,7 @@ static int32_t find_node_without_files(const struct view *view,
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node =
-            replica->has_response ? NULL : view_find_node(view, replica->node);
+            replica->has_response ? nullptr : view_find_node(view, replica->node);
         if (node && node_reports_cause(node, CAUSE_NO_FILES)) {
             return replica->node.value;
         }

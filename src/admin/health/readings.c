@@ -64,7 +64,8 @@ enum pyr_err readings_get_page(const struct node_readings *node,
 {
     enum { PAGE_TIMEOUT_MS = 10000 };
 
-    uint32_t timeout_ms = client_step_ms(node->limit_ns, kernel_now_mono_ns(NULL), PAGE_TIMEOUT_MS);
+    uint32_t timeout_ms =
+        client_step_ms(node->limit_ns, kernel_now_mono_ns(nullptr), PAGE_TIMEOUT_MS);
     return http_port_get(&node->port, path, timeout_ms, ret_page, reterr);
 }
 
@@ -140,7 +141,7 @@ static void read_node(struct node_readings *node, const char *path)
     size_t bytes = 0;
     free(node->before);
     node->before = node->after;
-    node->after = NULL;
+    node->after = nullptr;
     FILE *out = open_memstream(&node->after, &bytes);
     bool is_open = out && fputc('\n', out) != EOF;
     if (is_open && path) {
@@ -157,7 +158,7 @@ void readings_take(struct readings *readings)
 {
     for (uint32_t index = 0; index < readings->count; index++) {
         if (readings->nodes[index].error.code == PYR_OK) {
-            read_node(&readings->nodes[index], NULL);
+            read_node(&readings->nodes[index], nullptr);
         }
     }
 }
@@ -167,7 +168,7 @@ void readings_take(struct readings *readings)
 static double value_of(const char *reading, const char *series)
 {
     const char *line = strstr(reading, series);
-    return line ? strtod(line + strlen(series), NULL) : 0;
+    return line ? strtod(line + strlen(series), nullptr) : 0;
 }
 
 static double elapsed_seconds(const struct node_readings *node)
@@ -326,7 +327,7 @@ static void apply_rule(const struct rule *rule,
 {
     struct outcome outcome = {.node = node};
     struct formatted texts[RULE_MEASURES_MAX];
-    const char *values[RULE_MEASURES_MAX + 1] = {NULL};
+    const char *values[RULE_MEASURES_MAX + 1] = {nullptr};
 
     for (size_t at = 0; at < RULE_MEASURES_MAX && rule->measures[at].unit != UNIT_NONE; at++) {
         const struct rule_measure *measure = &rule->measures[at];

@@ -39,7 +39,7 @@ static bool replica_has_grown(const struct diagnosis *diagnosis,
                               struct node_id node)
 {
     const struct snapshot_partition *earlier = partition_before(diagnosis, partition);
-    const struct view_replica *before = earlier ? view_replica(earlier, node) : NULL;
+    const struct view_replica *before = earlier ? view_replica(earlier, node) : nullptr;
     const struct view_replica *now = view_replica(partition, node);
 
     return before && now && now->status.end > before->status.end;

@@ -155,7 +155,7 @@ static enum pyr_err seal_batch(struct importer *importer, struct pyr_error *rete
     if (!part) {
         return PYR_OK;
     }
-    importer->building = NULL;
+    importer->building = nullptr;
     identity.base_offset = importer->base_offset;
     struct bytes_mut batch = builder_seal(&importer->builder, &identity);
     if (importer->has_append_time) {
@@ -200,11 +200,12 @@ enum pyr_err import_record(struct importer *importer,
         importer->has_append_time = record->has_append_time;
     }
     int32_t delta = (int32_t)(record->offset - importer->base_offset);
-    *ret_is_too_large = builder_add_at(&importer->builder, &record->record, delta, NULL) != PYR_OK;
+    *ret_is_too_large =
+        builder_add_at(&importer->builder, &record->record, delta, nullptr) != PYR_OK;
     if (*ret_is_too_large) {
         /* The record was too large even for a new batch, so drop that empty batch. */
         ASSERT(importer->base_offset == part->end);
-        importer->building = NULL;
+        importer->building = nullptr;
     } else {
         part->end = record->offset + 1;
     }
@@ -245,7 +246,7 @@ enum pyr_err import_compare_batch(struct client *client,
     enum pyr_err err =
         client_run(client, &(struct client_route){.partition = log}, &message, &call, reterr);
     struct bytes data = call.response.payload;
-    bool is_same = err == PYR_OK && batch_header_read(data, &found, NULL) == PYR_OK &&
+    bool is_same = err == PYR_OK && batch_header_read(data, &found, nullptr) == PYR_OK &&
                    found.base_offset == own.base_offset &&
                    found.base_timestamp == own.base_timestamp &&
                    bytes_equal(batch_records(data, &found), batch_records(batch, &own));
@@ -332,8 +333,8 @@ struct import_partition *import_discard(struct importer *importer)
 {
     struct import_partition *failed = importer->failed;
 
-    importer->failed = NULL;
-    importer->building = NULL;
+    importer->failed = nullptr;
+    importer->building = nullptr;
     importer->count = 0;
     importer->bytes = 0;
     return failed;

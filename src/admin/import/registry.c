@@ -46,7 +46,7 @@ void registry_map_init(struct kv_map *map, struct io *io)
 static void map_store(struct kv_map *map, struct bytes key, struct bytes value, int64_t version)
 {
     if (key.count > 0 && key.count < REGISTRY_KEY_BYTES_MAX) {
-        enum pyr_err err = kv_map_put(map, key, value, version, NULL);
+        enum pyr_err err = kv_map_put(map, key, value, version, nullptr);
         ASSERT(err == PYR_OK);
     }
 }
@@ -125,7 +125,7 @@ static bool may_be_attached(const struct kv_map *map, int32_t id)
 void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct bytes schema)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
-    struct json_node *tree = NULL;
+    struct json_node *tree = nullptr;
     struct pyr_error error;
     uint8_t hash[SCHEMA_GUID_BYTES];
     char value[64] = RESERVED_FOR_NONE;
@@ -167,11 +167,11 @@ enum pyr_err import_read_registry(struct pyr_client *api,
                                   struct kv_map *map,
                                   struct pyr_error *reterr)
 {
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
 
     kv_map_clear(map);
-    enum pyr_err err = pyr_kv_connect(api, REGISTRY_TOPIC, NULL, &kv, reterr);
+    enum pyr_err err = pyr_kv_connect(api, REGISTRY_TOPIC, nullptr, &kv, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         return PYR_OK;
     }
@@ -194,8 +194,8 @@ enum pyr_err import_read_registry(struct pyr_client *api,
 static bool have_same_hash(struct io *io, struct bytes left, struct bytes right)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
-    struct json_node *left_schema = NULL;
-    struct json_node *right_schema = NULL;
+    struct json_node *left_schema = nullptr;
+    struct json_node *right_schema = nullptr;
     struct pyr_error error;
 
     if (bytes_equal(left, right)) {
@@ -243,7 +243,7 @@ static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
     struct subject_version use = {.subject = bytes_of_text("")};
     struct kv_view view;
 
-    if (kv_map_seek(&attempt->target, bytes_of_text(key_of_use(id, NULL).text), &view)) {
+    if (kv_map_seek(&attempt->target, bytes_of_text(key_of_use(id, nullptr).text), &view)) {
         (void)key_parse_use(view.key, view.value, &use);
     }
     return err_set(reterr, PYR_ERR_FOREIGN,
@@ -387,7 +387,7 @@ static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error
         if (attempt->guard_version < 0) {
             TRY(registry_table_create(attempt->api->client, reterr));
         }
-        TRY(pyr_kv_connect(attempt->api, REGISTRY_TOPIC, NULL, &attempt->kv, reterr));
+        TRY(pyr_kv_connect(attempt->api, REGISTRY_TOPIC, nullptr, &attempt->kv, reterr));
     }
     (void)snprintf(number, sizeof number, "%010" PRId32, attempt->next_id);
     struct pyr_kv_write guard = write_of(bytes_of_text(NEXT_ID_KEY), bytes_of_text(number));

@@ -72,9 +72,9 @@ static bool side_walk(struct side *side, struct record_iter *ret_walk)
     struct batch_header header;
     struct bytes records;
     ASSERT(side->has_batch);
-    if (batch_read_verified(side->batch.data, &header, NULL) != PYR_OK ||
+    if (batch_read_verified(side->batch.data, &header, nullptr) != PYR_OK ||
         offline_decompress_records(&side->decompressed, side->batch.data, &header, &records,
-                                   NULL) != PYR_OK) {
+                                   nullptr) != PYR_OK) {
         return false;
     }
     record_iter_init(ret_walk, &header, records);
@@ -295,8 +295,8 @@ static enum pyr_err log_compare(struct comparison *comparison,
 /* Return the log called @name, unless it is deleted. */
 static const struct offline_log *live_log_find(const struct offline *offline, const char *name)
 {
-    const struct offline_log *log = offline_log_find(offline, name, NULL);
-    return log && !log->is_deleted ? log : NULL;
+    const struct offline_log *log = offline_log_find(offline, name, nullptr);
+    return log && !log->is_deleted ? log : nullptr;
 }
 
 /* Compare the logs that both directories have, in name order, and count the others. */

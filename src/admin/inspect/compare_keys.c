@@ -65,13 +65,14 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         struct kv_replay replay;
         struct record_view record;
         struct batch_header header = {0};
-        bool has_header = batch_header_read(batch.data, &header, NULL) == PYR_OK;
+        bool has_header = batch_header_read(batch.data, &header, nullptr) == PYR_OK;
         int64_t offset_end = 0;
         kv_replay_begin(&replay, keys->io, batch.data, 0);
         while (err == PYR_OK && kv_replay_next(&replay, &record)) {
             err = key_note(keys, side, &record, batch_is_transactional(&header), reterr);
         }
-        enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
+        enum pyr_err end_err =
+            kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : nullptr);
         TRY(err);
         TRY(end_err);
         bool is_whole = has_header && header.record_count == batch.end - batch.offset;

@@ -18,7 +18,7 @@
 static void file_map(struct cursor *cursor, const char *path)
 {
     struct io *io = cursor->offline->io;
-    struct io_file *handle = NULL;
+    struct io_file *handle = nullptr;
     int64_t bytes = 0;
     cursor_close(cursor);
     int error = io_open(io, path, IO_OPEN_READ, &handle);
@@ -88,7 +88,7 @@ static bool segment_advance(struct cursor *cursor)
     struct segment_info info = {0};
     char path[PATH_BYTES_MAX] = "";
     bool has_start = segment_probe(cursor->offline->io, cursor->directory, &identity, &status,
-                                   &info, NULL) == PYR_OK &&
+                                   &info, nullptr) == PYR_OK &&
                      (info.start.kind & DIGEST_ENTRY_START);
     cursor->is_cleaned = info.is_cleaned;
     if (info.is_cleaned) {

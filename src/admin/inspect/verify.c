@@ -84,15 +84,15 @@ static void wals_verify(struct verification *verification)
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         const struct offline_wal *wal = &offline->wals[index];
         if (!wal->inspect) {
-            report(verification, NULL,
+            report(verification, nullptr,
                    "%s, so the directory cannot be used again; export the records of its segments "
                    "with 'pyralog log dump --records --json %s'",
                    wal->end.reason, offline->dir.path);
         } else if (wal->end.is_corrupt) {
-            report(verification, NULL, "%s", wal->end.reason);
+            report(verification, nullptr, "%s", wal->end.reason);
         }
         if (wal->info.checkpoint_copies_bad > 0) {
-            report(verification, NULL,
+            report(verification, nullptr,
                    "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
                    wal->checkpoint_dir);
         }
@@ -193,12 +193,12 @@ enum pyr_err offline_verify(const struct offline *offline,
     for (size_t index = 0; index < offline->log_count; index++) {
         totals->wal_batches += offline->logs[index].wal_batches;
     }
-    copies_verify(&verification, NULL, offline->dir.path, DIR_MARKER_NAME);
-    copies_verify(&verification, NULL, offline->dir.path, DIR_NODE_NAME);
-    copies_verify(&verification, NULL, offline->dir.path, DIR_PEERS_NAME);
-    copies_verify(&verification, NULL, offline->dir.path, EXPIRY_CLOCK_FILE_NAME);
+    copies_verify(&verification, nullptr, offline->dir.path, DIR_MARKER_NAME);
+    copies_verify(&verification, nullptr, offline->dir.path, DIR_NODE_NAME);
+    copies_verify(&verification, nullptr, offline->dir.path, DIR_PEERS_NAME);
+    copies_verify(&verification, nullptr, offline->dir.path, EXPIRY_CLOCK_FILE_NAME);
     if (dir_has_wal_dir(&offline->dir) && offline->dir.wal_dir_error.code == PYR_OK) {
-        copies_verify(&verification, NULL, offline->dir.wal_dir.path, WAL_DIR_MARKER_NAME);
+        copies_verify(&verification, nullptr, offline->dir.wal_dir.path, WAL_DIR_MARKER_NAME);
     }
     wals_verify(&verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {

@@ -31,7 +31,7 @@ enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *reterr)
     };
     void *library = dlopen("librdkafka.so.1", RTLD_NOW);
     for (size_t index = 0; index < COUNT_OF(functions); index++) {
-        void *function = library ? dlsym(library, functions[index].name) : NULL;
+        void *function = library ? dlsym(library, functions[index].name) : nullptr;
         if (!function) {
             return err_set(reterr, PYR_ERR_UNSUPPORTED,
                            "cannot load librdkafka.so.1; install librdkafka 2.0.2 or later (on "
@@ -70,7 +70,7 @@ enum pyr_err librdkafka_read_properties(const struct librdkafka *rd,
                                         struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    char *line = NULL;
+    char *line = nullptr;
     size_t capacity = 0;
     FILE *file = fopen(path, "re");
     if (!file) {

@@ -109,10 +109,10 @@ static enum pyr_err read_acls(struct migration *migration,
     struct source *source = &migration->source;
     size_t count = 0;
     rd_kafka_AclBindingFilter_t *all = source->rd.AclBindingFilter_new(
-        RD_KAFKA_RESOURCE_ANY, NULL, RD_KAFKA_RESOURCE_PATTERN_ANY, NULL, NULL,
-        RD_KAFKA_ACL_OPERATION_ANY, RD_KAFKA_ACL_PERMISSION_TYPE_ANY, NULL, 0);
+        RD_KAFKA_RESOURCE_ANY, nullptr, RD_KAFKA_RESOURCE_PATTERN_ANY, nullptr, nullptr,
+        RD_KAFKA_ACL_OPERATION_ANY, RD_KAFKA_ACL_PERMISSION_TYPE_ANY, nullptr, 0);
     source->unknown_resources = 0;
-    source->rd.DescribeAcls(source->admin, all, NULL, source->responses);
+    source->rd.DescribeAcls(source->admin, all, nullptr, source->responses);
     source->rd.AclBinding_destroy(all);
     TRY(source_await(source, source->responses, "the ACLs", &list->event, reterr));
     const rd_kafka_AclBinding_t **bindings =

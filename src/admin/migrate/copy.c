@@ -59,7 +59,7 @@ static enum pyr_err trim_copy(struct migration *migration,
                                 .as.log_trim = {.offset = start, .is_migration = true}};
     if (part->start < start) {
         TRY(client_run(migration->client, &(struct client_route){.partition = part->copy.log},
-                       &trim, NULL, reterr));
+                       &trim, nullptr, reterr));
         part->start = start;
     }
     return PYR_OK;

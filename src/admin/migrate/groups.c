@@ -51,7 +51,7 @@ static void drop_rows(struct migration *migration,
     for (uint32_t index = 0; index < commit->count; index++) {
         const struct wire_group_offset *row = &commit->rows[index];
         const struct wire_group_offset *old =
-            index < stored->offset_count ? &stored->offsets[index] : NULL;
+            index < stored->offset_count ? &stored->offsets[index] : nullptr;
         bool is_behind = old && old->offset > row->offset;
         if (is_behind && !migration->is_stopped) {
             /* Do not move the offset back. Another process may have completed the migration, and
@@ -83,10 +83,10 @@ static enum pyr_err check_stopped(struct source *source,
     bool is_stopped = commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY ||
                       commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_DEAD;
     if (commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_UNKNOWN) {
-        rd_kafka_event_t *event = NULL;
+        rd_kafka_event_t *event = nullptr;
         rd_kafka_resp_err_t code = RD_KAFKA_RESP_ERR__BAD_MSG;
         size_t count = 0;
-        rd->DescribeConsumerGroups(source->offsets, &commit->group, 1, NULL,
+        rd->DescribeConsumerGroups(source->offsets, &commit->group, 1, nullptr,
                                    source->offset_responses);
         TRY(source_await(source, source->offset_responses, "its state", &event, reterr));
         const rd_kafka_ConsumerGroupDescription_t **groups =
@@ -118,7 +118,7 @@ static enum pyr_err store_rows(struct migration *migration,
     if (migration->is_stopped) {
         TRY(check_stopped(&migration->source, commit, reterr));
     }
-    enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, &call, reterr);
     bool has_members = err == PYR_OK && call.response.as.group_describe_response.member_count > 0;
     bool had_members = err == PYR_OK && call.response.as.group_describe_response.generation > 0;
     client_call_release(client, &call);
@@ -131,7 +131,7 @@ static enum pyr_err store_rows(struct migration *migration,
         .kind = WIRE_OFFSETS_FETCH,
         .as.offsets = {.group = group, .offsets = commit->rows, .offset_count = commit->count}};
     if (err == PYR_OK) {
-        err = client_run(client, NULL, &message, &call, reterr);
+        err = client_run(client, nullptr, &message, &call, reterr);
         if (err == PYR_OK) {
             drop_rows(migration, commit, &call.response.as.offsets_response,
                       !had_members && !commit->is_simple);
@@ -144,7 +144,7 @@ static enum pyr_err store_rows(struct migration *migration,
     message = (struct wire_message){
         .kind = WIRE_OFFSETS_COMMIT,
         .as.offsets = {.group = group, .offsets = commit->rows, .offset_count = commit->count}};
-    return commit->count > 0 ? client_run(client, NULL, &message, NULL, reterr) : PYR_OK;
+    return commit->count > 0 ? client_run(client, nullptr, &message, nullptr, reterr) : PYR_OK;
 }
 
 static enum pyr_err store_offsets(struct migration *migration,
@@ -193,7 +193,7 @@ static enum pyr_err copy_group(struct migration *migration,
     struct commit commit = {.group = rd->ConsumerGroupListing_group_id(listing),
                             .is_simple = rd->ConsumerGroupListing_is_simple_consumer_group(listing),
                             .state = rd->ConsumerGroupListing_state(listing)};
-    rd_kafka_event_t *event = NULL;
+    rd_kafka_event_t *event = nullptr;
     size_t count = 0;
 
     if (strlen(commit.group) > WIRE_NAME_BYTES_MAX) {
@@ -206,7 +206,7 @@ static enum pyr_err copy_group(struct migration *migration,
         rd->AdminOptions_new(source->offsets, RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS);
     (void)rd->AdminOptions_set_require_stable_offsets(options, migration->is_stopped);
     rd_kafka_ListConsumerGroupOffsets_t *request =
-        rd->ListConsumerGroupOffsets_new(commit.group, NULL);
+        rd->ListConsumerGroupOffsets_new(commit.group, nullptr);
     rd->ListConsumerGroupOffsets(source->offsets, &request, 1, options, source->offset_responses);
     rd->ListConsumerGroupOffsets_destroy(request);
     rd->AdminOptions_destroy(options);
@@ -228,12 +228,12 @@ static enum pyr_err copy_group(struct migration *migration,
 enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr)
 {
     struct source *source = &migration->source;
-    rd_kafka_event_t *event = NULL;
+    rd_kafka_event_t *event = nullptr;
     enum pyr_err err = PYR_OK;
     size_t count = 0;
 
     kv_map_clear(&migration->source_offsets);
-    source->rd.ListConsumerGroups(source->admin, NULL, source->responses);
+    source->rd.ListConsumerGroups(source->admin, nullptr, source->responses);
     TRY(source_await(source, source->responses, "the groups", &event, reterr));
     const rd_kafka_ConsumerGroupListing_t **groups =
         source->rd.ListConsumerGroups_result_valid(event, &count);
@@ -260,7 +260,7 @@ static enum pyr_err warn_group(struct migration *migration,
                                const char *name,
                                struct pyr_error *reterr)
 {
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     struct offset_key key = {0};
     struct kv_view view;
     TRY(pyr_group_read(migration->api, name, &group, reterr));
@@ -284,7 +284,7 @@ static enum pyr_err warn_group(struct migration *migration,
 
 void migrate_warn_extra_offsets(struct migration *migration)
 {
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     struct pyr_error error;
     enum pyr_err err = pyr_groups_read(migration->api, &groups, &error);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {

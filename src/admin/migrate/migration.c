@@ -44,7 +44,7 @@ void migrate_warn(struct migration *migration, const char *format, ...)
         return;
     }
     reporter_notify(&migration->reporter, NOTICE_WARNING, &warning);
-    if (kv_map_put(&migration->warnings, text, bytes_of_text(""), 0, NULL) != PYR_OK) {
+    if (kv_map_put(&migration->warnings, text, bytes_of_text(""), 0, nullptr) != PYR_OK) {
         kv_map_clear(&migration->warnings);
     }
 }
@@ -310,7 +310,7 @@ struct migration *migrate_create(struct pyr_client *api,
 
 void migrate_destroy(struct migration *migration)
 {
-    for (struct copy_topic *topic = migration->topics, *next = NULL; topic; topic = next) {
+    for (struct copy_topic *topic = migration->topics, *next = nullptr; topic; topic = next) {
         next = topic->next;
         migrate_close_topic(migration, topic);
         free(topic);

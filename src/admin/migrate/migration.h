@@ -162,8 +162,8 @@ struct migration {
 };
 
 /* Iterates over all partitions of the topics that are being copied. */
-#define COPY_FOREACH(part, migration)                                            \
-    for (struct copy_partition * (part) = migrate_next(migration, NULL); (part); \
+#define COPY_FOREACH(part, migration)                                               \
+    for (struct copy_partition * (part) = migrate_next(migration, nullptr); (part); \
          (part) = migrate_next(migration, part))
 
 /* -- migration.c -- */

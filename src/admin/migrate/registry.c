@@ -48,7 +48,7 @@ static enum pyr_err send_tree(struct migration *migration,
 
     json_tree_put(&text, body);
     enum pyr_err err =
-        remote_call(&migration->own_registry, method, path, outbuf_bytes(&text), NULL, reterr);
+        remote_call(&migration->own_registry, method, path, outbuf_bytes(&text), nullptr, reterr);
     outbuf_free(&text);
     return err;
 }
@@ -79,7 +79,7 @@ static enum pyr_err copy_level(struct migration *migration,
 {
     const struct remote_path path =
         remote_path(subject.count > 0 ? "/config/" : "/config", subject, "%s", "");
-    struct json_node *config = NULL;
+    struct json_node *config = nullptr;
     enum pyr_err err = remote_get(&migration->source_registry, path.text, &config, reterr);
 
     if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
@@ -124,7 +124,7 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     const struct remote_path path = remote_path(
         "/subjects/", subject, "/versions/%" PRId64 "?deleted=true&" EXACT_QUERY, number);
     struct copied_version old = {.id = 0};
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     struct kv_view view;
 
     if (kv_map_get(&migration->copied_versions, bytes_of_text(key.text), &view)) {
@@ -147,7 +147,7 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
         /* Replace the registry's error message, which is meant for users of its REST API, with one
          * about the migration. */
-        bool was_used_here = strstr(reterr->message, "--reuse-schema-ids") != NULL;
+        bool was_used_here = strstr(reterr->message, "--reuse-schema-ids") != nullptr;
         return err_set(
             reterr, PYR_ERR_FOREIGN, "this cluster has %s with the source's id %" PRId32 "%s",
             was_used_here ? "permanently deleted a schema, or attached records," : "another schema",
@@ -156,7 +156,7 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     }
     TRY(err);
     if (is_deleted) {
-        TRY(remote_call(&migration->own_registry, "DELETE", path.text, (struct bytes){0}, NULL,
+        TRY(remote_call(&migration->own_registry, "DELETE", path.text, (struct bytes){0}, nullptr,
                         reterr));
     }
     pass->changed_count++;
@@ -179,8 +179,8 @@ static enum pyr_err copy_subject(struct registry_pass *pass,
                                  struct pyr_error *reterr)
 {
     struct remote *source = &pass->migration->source_registry;
-    struct json_node *all = NULL;
-    struct json_node *live = NULL;
+    struct json_node *all = nullptr;
+    struct json_node *live = nullptr;
 
     /* List all versions before the live ones, so that a version which is added in between does not
      * look deleted. */
@@ -213,7 +213,7 @@ static enum pyr_err run_registry_pass(struct registry_pass *pass, struct pyr_err
 {
     struct migration *migration = pass->migration;
     struct remote *source = &migration->source_registry;
-    struct json_node *subjects = NULL;
+    struct json_node *subjects = nullptr;
     enum pyr_err err = remote_get(source, "/subjects?deleted=true", &subjects, reterr);
     /* Move the list of subjects to its own memory region, because the other responses are freed
      * after each subject. */
@@ -237,10 +237,10 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
     struct registry_pass pass;
 
     if (is_thorough) {
-        TRY(remote_get(&migration->source_registry, "/subjects?limit=1", NULL, reterr));
+        TRY(remote_get(&migration->source_registry, "/subjects?limit=1", nullptr, reterr));
         TRY(connect_own_registry(migration, reterr));
         TRY(remote_call(&migration->own_registry, "PUT", "/mode?force=true",
-                        bytes_of_text("{\"mode\":\"IMPORT\"}"), NULL, reterr));
+                        bytes_of_text("{\"mode\":\"IMPORT\"}"), nullptr, reterr));
     }
     do {
         pass = (struct registry_pass){.migration = migration, .is_thorough = is_thorough};
@@ -315,7 +315,7 @@ static bool is_target_importing(struct migration *migration)
 {
     struct kv_map registry;
     struct pyr_error error;
-    struct json_node *mode = NULL;
+    struct json_node *mode = nullptr;
 
     registry_map_init(&registry, migration->io);
     bool is_importing =
@@ -332,7 +332,7 @@ static bool is_target_importing(struct migration *migration)
 static void describe_leftovers(struct migration *migration, struct strbuf *text)
 {
     uint64_t count = 0;
-    const char *name = NULL;
+    const char *name = nullptr;
 
     if (is_target_importing(migration)) {
         strbuf_put(text, ". The target's registry stays in the mode IMPORT, and refuses new "
@@ -372,7 +372,7 @@ static void explain_refusal(struct migration *migration, struct pyr_error *error
 
 enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr)
 {
-    bool has_url = migration->options.registry_url != NULL;
+    bool has_url = migration->options.registry_url != nullptr;
 
     if (!has_url && !migration->is_registry_listed) {
         return PYR_OK;
@@ -402,8 +402,8 @@ static enum pyr_err skip_lost_ids(struct migration *migration, struct pyr_error 
 
 static enum pyr_err end_import(struct migration *migration, struct pyr_error *reterr)
 {
-    struct client_topic *table = NULL;
-    struct json_node *mode = NULL;
+    struct client_topic *table = nullptr;
+    struct json_node *mode = nullptr;
     enum pyr_err err = client_topic_open(migration->client, REGISTRY_TOPIC, 0, &table, reterr);
 
     client_topic_close(migration->client, table);
@@ -426,7 +426,7 @@ static enum pyr_err end_import(struct migration *migration, struct pyr_error *re
                      "be migrated; after the last, run 'pyralog schema config --mode=READWRITE'");
         return PYR_OK;
     }
-    return remote_call(&migration->own_registry, "DELETE", "/mode", (struct bytes){0}, NULL,
+    return remote_call(&migration->own_registry, "DELETE", "/mode", (struct bytes){0}, nullptr,
                        reterr);
 }
 

@@ -50,7 +50,7 @@ void migrate_note_schema(struct migration *migration, struct schema_id id, enum 
 
     if (state_of_schema(migration, &id) < state) {
         enum pyr_err err = kv_map_put(&migration->schema_states, bytes_of_id(&id),
-                                      (struct bytes){&value, 1}, 0, NULL);
+                                      (struct bytes){&value, 1}, 0, nullptr);
         ASSERT(err == PYR_OK);
     }
 }

@@ -26,7 +26,7 @@ static const char *const required[][2] = {
     {"auto.offset.reset", "error"},
     {"enable.partition.eof", "true"},
     {"check.crcs", "true"},
-    {"group.id", NULL},
+    {"group.id", nullptr},
     {"log.queue", "true"},
     {"log_level", "6"},
 };
@@ -64,7 +64,7 @@ static enum pyr_err open_clients(struct source *source,
     (void)snprintf(timeout, sizeof timeout, "%d", MIN(MAX(source->timeout_ms, 2000), 300000));
     TRY(set_property(source, "socket.timeout.ms", timeout, reterr));
     for (size_t index = 0; index < COUNT_OF(defaults); index++) {
-        (void)set_property(source, defaults[index][0], defaults[index][1], NULL);
+        (void)set_property(source, defaults[index][0], defaults[index][1], nullptr);
     }
     if (path) {
         TRY_WRAP(librdkafka_read_properties(&source->rd, source->conf, path, reterr), reterr,
@@ -79,7 +79,7 @@ static enum pyr_err open_clients(struct source *source,
     source->logs = source->rd.queue_new(source->admin);
     (void)source->rd.set_log_queue(source->admin, source->logs);
     TRY(set_property(source, "log.queue", "false", reterr));
-    source->rd.conf_set_log_cb(source->conf, NULL);
+    source->rd.conf_set_log_cb(source->conf, nullptr);
     TRY(open_client(source, "read_committed", &source->reader, reterr));
     source->records = source->rd.queue_new(source->reader);
     return PYR_OK;
@@ -90,12 +90,12 @@ enum pyr_err source_open(struct source *source,
                          const char *path,
                          struct pyr_error *reterr)
 {
-    const struct rd_kafka_metadata *metadata = NULL;
+    const struct rd_kafka_metadata *metadata = nullptr;
     TRY(librdkafka_load(&source->rd, reterr));
     source->conf = source->rd.conf_new();
     TRY(open_clients(source, addresses, path, reterr));
     enum pyr_err err = source_check(
-        source, source->rd.metadata(source->admin, 0, NULL, &metadata, source->timeout_ms),
+        source, source->rd.metadata(source->admin, 0, nullptr, &metadata, source->timeout_ms),
         "the brokers", reterr);
     if (err != PYR_OK && strstr(source->last_failure, "Invalid response size")) {
         return err_set(reterr, err,
@@ -123,7 +123,7 @@ void source_close_offsets(struct source *source)
     if (source->offsets) {
         source->rd.queue_destroy(source->offset_responses);
         source->rd.destroy_flags(source->offsets, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
-        source->offsets = NULL;
+        source->offsets = nullptr;
     }
 }
 
@@ -138,7 +138,7 @@ void source_close(struct source *source)
         source->rd.destroy(source->reader);
     }
     if (source->admin) {
-        (void)source->rd.set_log_queue(source->admin, NULL);
+        (void)source->rd.set_log_queue(source->admin, nullptr);
         source->rd.queue_destroy(source->logs);
         source->rd.queue_destroy(source->responses);
         source->rd.destroy(source->admin);
@@ -157,11 +157,11 @@ static void read_log(struct source *source)
     for (rd_kafka_event_t *event; (event = source->rd.queue_poll(source->logs, 0));) {
         const char *facility = "";
         const char *text = "";
-        (void)source->rd.event_log(event, &facility, &text, NULL);
+        (void)source->rd.event_log(event, &facility, &text, nullptr);
         const char *resource = strstr(text, UNKNOWN_RESOURCE);
         if (resource) {
             source->unknown_resources |=
-                1U << (strtoul(resource + strlen(UNKNOWN_RESOURCE), NULL, 10) % 32);
+                1U << (strtoul(resource + strlen(UNKNOWN_RESOURCE), nullptr, 10) % 32);
         } else if (strcmp(facility, "FAIL") == 0) {
             (void)snprintf(source->last_failure, sizeof source->last_failure, "%s", text);
         }
@@ -212,9 +212,9 @@ enum pyr_err source_await(struct source *source,
 
 static rd_kafka_resp_err_t read_headers(struct source *source, struct record *record)
 {
-    rd_kafka_headers_t *headers = NULL;
-    const char *name = NULL;
-    const void *value = NULL;
+    rd_kafka_headers_t *headers = nullptr;
+    const char *name = nullptr;
+    const void *value = nullptr;
     size_t bytes = 0;
     rd_kafka_resp_err_t code = source->rd.message_headers(source->message, &headers);
     while (!code &&
@@ -271,7 +271,7 @@ enum pyr_err source_poll(struct source *source,
     take_message(source, wait_ms);
     const rd_kafka_message_t *message = source->message;
     if (!message) {
-        ret_item->topic = NULL;
+        ret_item->topic = nullptr;
         return PYR_OK;
     }
     source->polled_bytes += WAKE_RECORD_BYTES + message->len;
@@ -308,8 +308,8 @@ enum pyr_err source_poll(struct source *source,
 enum pyr_err source_find_topic(struct source *source, const char *topic, struct pyr_error *reterr)
 {
     const struct librdkafka *rd = &source->rd;
-    const struct rd_kafka_metadata *metadata = NULL;
-    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, NULL);
+    const struct rd_kafka_metadata *metadata = nullptr;
+    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, nullptr);
 
     if (!handle) {
         return source_check(source, rd->last_error(), topic, reterr);
@@ -357,7 +357,7 @@ enum pyr_err source_read_all(struct source *source,
 {
     const struct librdkafka *rd = &source->rd;
     rd_kafka_queue_t *queue = rd->queue_new(source->admin);
-    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, NULL);
+    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, nullptr);
     bool is_reading =
         handle && rd->consume_start_queue(handle, 0, RD_KAFKA_OFFSET_BEGINNING, queue) == 0;
     rd_kafka_resp_err_t code = is_reading ? RD_KAFKA_RESP_ERR_NO_ERROR : rd->last_error();

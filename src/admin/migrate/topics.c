@@ -22,22 +22,23 @@ struct topic_listing {
 struct copy_topic *migrate_topic(struct migration *migration, const char *name)
 {
     const struct migrate_options *options = &migration->options;
-    struct copy_topic *topic = NULL;
+    struct copy_topic *topic = nullptr;
     struct kv_view view;
-    if (cluster_topic_name_check(name, NULL) != PYR_OK || strcmp(name, REGISTRY_TOPIC) == 0) {
-        return NULL;
+    if (cluster_topic_name_check(name, nullptr) != PYR_OK || strcmp(name, REGISTRY_TOPIC) == 0) {
+        return nullptr;
     }
     bool is_selected = options->topics.count == 0 || name_list_matches(&options->topics, name);
     if (!is_selected || name_list_matches(&options->excluded, name)) {
-        return NULL;
+        return nullptr;
     }
     if (kv_map_get(&migration->by_name, bytes_of_text(name), &view)) {
         memcpy(&topic, view.value.data, view.value.count);
         return topic;
     }
     topic = calloc(1, sizeof *topic);
-    enum pyr_err err = kv_map_put(&migration->by_name, bytes_of_text(name),
-                                  (struct bytes){(const uint8_t *)&topic, sizeof(void *)}, 0, NULL);
+    enum pyr_err err =
+        kv_map_put(&migration->by_name, bytes_of_text(name),
+                   (struct bytes){(const uint8_t *)&topic, sizeof(void *)}, 0, nullptr);
     ASSERT(topic && err == PYR_OK);
     (void)snprintf(topic->name, sizeof topic->name, "%s", name);
     topic->next = migration->topics;
@@ -54,7 +55,7 @@ struct copy_partition *migrate_next(const struct migration *migration, struct co
     while (topic && !topic->open) {
         topic = topic->next;
     }
-    return topic ? topic->partitions : NULL;
+    return topic ? topic->partitions : nullptr;
 }
 
 void migrate_close_topic(struct migration *migration, struct copy_topic *topic)
@@ -112,12 +113,12 @@ static const struct wire_metadata_response *target_metadata(const struct migrati
 static enum pyr_err list_copies(struct migration *migration, struct pyr_error *reterr)
 {
     client_call_release(migration->client, &migration->metadata);
-    TRY(view_get_metadata(migration->client, CLIENT_CONTROLLER, 0, NULL, &migration->metadata,
+    TRY(view_get_metadata(migration->client, CLIENT_CONTROLLER, 0, nullptr, &migration->metadata,
                           reterr));
     const struct wire_metadata_response *cluster = target_metadata(migration);
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
-        topic->row = NULL;
-        topic->original = NULL;
+        topic->row = nullptr;
+        topic->original = nullptr;
     }
     for (uint32_t index = 0; index < cluster->topic_count; index++) {
         char name[TOPIC_NAME_BYTES_MAX + 1];
@@ -191,7 +192,7 @@ static void read_setting(struct migration *migration,
     if (!value || !is_copied(key, origin)) {
         return;
     }
-    if (topic_config_parse(key, value, &number, NULL) != PYR_OK) {
+    if (topic_config_parse(key, value, &number, nullptr) != PYR_OK) {
         migrate_warn(migration, "%s: %s=%s is out of range here, so the default applies", topic,
                      name, value);
         return;
@@ -224,8 +225,8 @@ static uint64_t plan_settings(struct migration *migration,
     /* Unset the retention limits, which the controller refuses for a topic that is only
      * compacted. */
     if (policy && !strstr(policy, "delete")) {
-        settings.values[TOPIC_CONFIG_RETENTION_MS] = NULL;
-        settings.values[TOPIC_CONFIG_RETENTION_BYTES] = NULL;
+        settings.values[TOPIC_CONFIG_RETENTION_MS] = nullptr;
+        settings.values[TOPIC_CONFIG_RETENTION_BYTES] = nullptr;
     }
     if (topic->is_tiering_refused) {
         settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] = false;
@@ -325,7 +326,7 @@ static enum pyr_err update_topics(struct migration *migration,
     struct source *source = &migration->source;
     rd_kafka_ConfigResource_t **wanted =
         calloc((size_t)listing->metadata->topic_cnt + 1, sizeof(void *));
-    rd_kafka_event_t *event = NULL;
+    rd_kafka_event_t *event = nullptr;
     enum pyr_err err = PYR_OK;
     size_t count = 0;
     ASSERT(wanted);
@@ -336,7 +337,7 @@ static enum pyr_err update_topics(struct migration *migration,
         }
     }
     if (count > 0) {
-        source->rd.DescribeConfigs(source->admin, wanted, count, NULL, source->responses);
+        source->rd.DescribeConfigs(source->admin, wanted, count, nullptr, source->responses);
         err = source_await(source, source->responses, "the topic settings", &event, reterr);
     }
     source->rd.ConfigResource_destroy_array(wanted, count);
@@ -405,7 +406,7 @@ static enum pyr_err skip_foreign(struct migration *migration,
             return err;
         }
         TRY(migrate_tolerate(migration, err, reterr));
-        topic->original = NULL;
+        topic->original = nullptr;
     }
     return PYR_OK;
 }
@@ -497,7 +498,8 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
     TRY(list_copies(migration, reterr));
     listing.node_count = import_count_nodes(target_metadata(migration));
     TRY(source_check(
-        source, source->rd.metadata(source->admin, 1, NULL, &listing.metadata, source->timeout_ms),
+        source,
+        source->rd.metadata(source->admin, 1, nullptr, &listing.metadata, source->timeout_ms),
         "the topics", reterr));
     listing.cluster_id = source->rd.clusterid(source->admin, source->timeout_ms);
     enum pyr_err err;
@@ -528,8 +530,8 @@ static void await_leader(struct migration *migration, const struct copy_partitio
     struct wire_message probe = {.kind = WIRE_PRODUCE,
                                  .payload = bytes_of_text("probe"),
                                  .as.produce = {.acks = 1, .token = -1, .expected_end = -1}};
-    while (client_run(client, &(struct client_route){.partition = part->copy.log}, &probe, NULL,
-                      NULL) == PYR_ERR_INVALID &&
+    while (client_run(client, &(struct client_route){.partition = part->copy.log}, &probe, nullptr,
+                      nullptr) == PYR_ERR_INVALID &&
            client_deadline_ns(client, 1) < migration->deadline_ns) {
         engine_sleep(client, RELEASE_POLL_MS);
     }
@@ -539,7 +541,7 @@ enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *
 {
     TRY(list_copies(migration, reterr));
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
-        if (topic->row && !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, NULL) &&
+        if (topic->row && !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, nullptr) &&
             !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, "")) {
             TRY(open_topic(migration, topic, topic->row->partition_count, reterr));
         }
@@ -548,7 +550,7 @@ enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "no topic matches --topic; see pyralog topic list");
     }
-    if (!migrate_next(migration, NULL)) {
+    if (!migrate_next(migration, nullptr)) {
         migrate_warn(migration, "no copy is left to promote");
     }
     return PYR_OK;

@@ -70,8 +70,9 @@ static void checksum_add(struct checksum *checksum, const struct record *record,
             (void)kv_map_delete(&checksum->latest, key);
             return;
         }
-        enum pyr_err err = kv_map_put(&checksum->latest, key,
-                                      (struct bytes){(const uint8_t *)&hash, sizeof hash}, 0, NULL);
+        enum pyr_err err =
+            kv_map_put(&checksum->latest, key, (struct bytes){(const uint8_t *)&hash, sizeof hash},
+                       0, nullptr);
         ASSERT(err == PYR_OK);
     }
     checksum->sum += hash;

@@ -32,7 +32,7 @@ static const struct wire_partition *row_find(const struct wire_metadata_response
     while (topic < end && memcmp(&topic->topic, &before->topic->topic, sizeof topic->topic) != 0) {
         topic++;
     }
-    return topic < end && number < topic->partition_count ? &topic->partitions[number] : NULL;
+    return topic < end && number < topic->partition_count ? &topic->partitions[number] : nullptr;
 }
 
 /* Ask the controller to reassign @partition to the nodes in @row, its entry in the rebalance
@@ -204,7 +204,7 @@ enum pyr_err rebalance_execute(struct client *client,
         struct plan_counts counts = {0};
         struct client_call call;
 
-        enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER, 0, NULL, &call, reterr);
+        enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER, 0, nullptr, &call, reterr);
         if (err == PYR_OK) {
             counts =
                 plan_step(client, &call.response.as.metadata_response, plan, concurrency, is_late);

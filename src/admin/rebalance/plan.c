@@ -245,7 +245,7 @@ static bool shift_leaders(struct planner *planner, struct node_id from)
         return false;
     }
     for (int32_t id = 0; id < EPOCH_NODES; id++) {
-        planner->loads[id].via = NULL;
+        planner->loads[id].via = nullptr;
     }
     struct node_id to = find_chain(planner, from);
     while (planner->loads[slot_of(to)].via) {

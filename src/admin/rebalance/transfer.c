@@ -18,7 +18,7 @@ enum { TRANSFER_POLL_MS = 200 };
 static struct node_id successor_of(const struct view *view,
                                    const struct snapshot_partition *partition)
 {
-    const struct view_node *best = NULL;
+    const struct view_node *best = nullptr;
     int64_t best_lag = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
@@ -131,10 +131,10 @@ static void moves_run(struct client *client, const struct view *view, struct lea
     uint64_t deadline_ns = client_deadline_ns(client, 0);
     bool are_done = poll_transfers(client, view, moves);
     while (!are_done && io_now_mono_ns(client_io(client)) < deadline_ns) {
-        struct view *next = NULL;
+        struct view *next = nullptr;
         struct pyr_error error;
         engine_sleep(client, TRANSFER_POLL_MS);
-        if (view_open(client, NULL, &next, &error) == PYR_OK) {
+        if (view_open(client, nullptr, &next, &error) == PYR_OK) {
             are_done = poll_transfers(client, next, moves);
             view_close(client, next);
         }
@@ -159,7 +159,7 @@ enum pyr_err transfer_leaders(struct client *client,
         TRY(view_scope(view, options->scope, &first, &count, reterr));
     }
     struct leader_moves moves = {.rows = calloc((size_t)count + 1, sizeof *moves.rows)};
-    ASSERT(moves.rows != NULL);
+    ASSERT(moves.rows != nullptr);
     for (uint32_t index = first; index < first + count; index++) {
         move_add(view, &view->partitions[index], options, &moves);
     }

@@ -41,7 +41,7 @@ struct setup_writer {
 static struct setup_text join_address(const char *host, int64_t port)
 {
     struct setup_text address;
-    bool is_ipv6 = strchr(host, ':') != NULL;
+    bool is_ipv6 = strchr(host, ':') != nullptr;
     (void)snprintf(address.text, sizeof address.text, "%s%s%s:%" PRId64, is_ipv6 ? "[" : "", host,
                    is_ipv6 ? "]" : "", port);
     return address;
@@ -196,7 +196,7 @@ static void write_profile(struct setup_writer *writer)
 {
     if (file_begin(writer, "profile.json")) {
         struct json json = {.text = &writer->text, .indented_levels = 1};
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_raw(&json, "servers", "\"");
         put_servers(writer, SETUP_PORT_CLIENTS);
         strbuf_put(&writer->text, "\"");
@@ -261,7 +261,7 @@ struct setup_text setup_path(const char *pattern, size_t id)
 {
     struct setup_text path = {.text = ""};
     struct strbuf text = strbuf_of(path.text, sizeof path.text);
-    for (const char *mark = NULL; (mark = strstr(pattern, "%n")); pattern = mark + 2) {
+    for (const char *mark = nullptr; (mark = strstr(pattern, "%n")); pattern = mark + 2) {
         strbuf_format(&text, "%.*s%zu", (int)(mark - pattern), pattern, id);
     }
     strbuf_put(&text, pattern);
@@ -272,21 +272,21 @@ static void write_config(struct setup_writer *writer, size_t index)
 {
     const struct setup *setup = writer->setup;
     const struct setup_text dir = setup_path(setup->config_dir, index + 1);
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
 
     write_profile(writer);
     if (!file_begin(writer, "node.json")) {
         return;
     }
     struct json json = {.text = &writer->text, .indented_levels = 3};
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_begin_object(&json, "node");
     json_put_uint(&json, "node_id", index + 1);
     json_put_text(&json, "data_dir", setup_path(setup->data_dir, index + 1).text);
     json_put_text(&json, "cluster_name", setup->name);
     json_begin_array(&json, "cluster_nodes");
     for (size_t other = 0; other < setup->host_count; other++) {
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_uint(&json, "id", other + 1);
         json_put_text(&json, "address", setup_address(setup, other, SETUP_PORT_PEERS).text);
         json_end(&json);

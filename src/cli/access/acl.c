@@ -76,11 +76,11 @@ static enum pyr_err change_acls(struct cli_session *session,
                                 struct pyr_error *reterr)
 {
     const struct acl_options *options = session->options;
-    FILE *out = is_add ? NULL : confirm_preview(session);
+    FILE *out = is_add ? nullptr : confirm_preview(session);
 
     for (size_t index = 0; index < options->users->operand_count; index++) {
-        TRY(acl_rule_expand(&options->rule, options->users->operands[index], is_add ? NULL : &table,
-                            selection, reterr));
+        TRY(acl_rule_expand(&options->rule, options->users->operands[index],
+                            is_add ? nullptr : &table, selection, reterr));
     }
     if (selection->count == 0) {
         return err_set(
@@ -94,7 +94,7 @@ static enum pyr_err change_acls(struct cli_session *session,
     if (out) {
         TRY(CONFIRM_CHECK(session, client_access_alter(session->client, selection->acls,
                                                        selection->count, reterr)));
-        acls_list(out, NULL, (struct access_table){selection->acls, selection->count});
+        acls_list(out, nullptr, (struct access_table){selection->acls, selection->count});
         TRY(confirm_change(session, reterr, "This removes %s.",
                            plural(selection->count, "ACL").text));
     }
@@ -205,33 +205,33 @@ enum { REMOVE_OPTION_COUNT = 2, CHANGE_OPTION_COUNT = REMOVE_OPTION_COUNT + 6 };
 
 static const struct args_option acl_table[] = {
     CONFIRM_ROWS,
-    {"operation", "NAMES", NULL,
+    {"operation", "NAMES", nullptr,
      "comma-separated operations: all, read, write, create, delete, alter, describe, "
      "describe-configs, alter-configs, cluster-action or idempotent-write",
      ARGS_LIST, FIELD(operation_names)},
-    {"producer", NULL, NULL,
+    {"producer", nullptr, nullptr,
      "write, describe and create the topics, use the transactional ids, and read and write the "
      "subjects, including TOPIC-key and TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_producer)},
-    {"consumer", NULL, NULL,
+    {"consumer", nullptr, nullptr,
      "read and describe the topics, and read the groups and the subjects, including TOPIC-key and "
      "TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_consumer)},
-    {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
+    {"deny", nullptr, nullptr, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
      FIELD(rule.is_deny)},
     {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
      FIELD(rule.host)},
-    {"prefix", NULL, NULL, "the names of the resources are prefixes", ARGS_FLAG,
+    {"prefix", nullptr, nullptr, "the names of the resources are prefixes", ARGS_FLAG,
      FIELD(rule.is_prefix)},
-    {"topic", "NAME", NULL, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
+    {"topic", "NAME", nullptr, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[ACL_TOPIC]), .aliases = {"table"}},
-    {"group", "NAME", NULL, "a consumer group, or * for all; may be repeated", ARGS_LIST,
+    {"group", "NAME", nullptr, "a consumer group, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[ACL_GROUP])},
-    {"transactional-id", "ID", NULL, "a transactional id, or * for all; may be repeated", ARGS_LIST,
-     FIELD(names[ACL_TRANSACTIONAL_ID])},
-    {"subject", "NAME", NULL, "a subject of the schema registry, or * for all; may be repeated",
+    {"transactional-id", "ID", nullptr, "a transactional id, or * for all; may be repeated",
+     ARGS_LIST, FIELD(names[ACL_TRANSACTIONAL_ID])},
+    {"subject", "NAME", nullptr, "a subject of the schema registry, or * for all; may be repeated",
      ARGS_LIST, FIELD(names[ACL_SUBJECT])},
-    {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
+    {"cluster", nullptr, nullptr, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
     CONNECT_ROWS("print JSON"),
 };
 

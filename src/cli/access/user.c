@@ -190,7 +190,7 @@ static enum pyr_err parse_account(const struct user_options *options,
                        "'%s' is not an account number; expected 0x and %d hexadecimal digits", text,
                        DIGITS);
     }
-    *ret_account = strtoull(text, NULL, 16);
+    *ret_account = strtoull(text, nullptr, 16);
     return PYR_OK;
 }
 
@@ -240,7 +240,7 @@ static enum pyr_err confirm_purge(struct cli_session *session,
     FILE *out = confirm_preview(session);
 
     if (out && state->first) {
-        user_state_print(out, NULL, state);
+        user_state_print(out, nullptr, state);
     }
     return confirm_change(
         session, reterr,
@@ -342,8 +342,8 @@ static enum pyr_err confirm_user_deletion(struct cli_session *session, struct py
         return err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found; see pyralog user list",
                        name);
     }
-    TRY(CONFIRM_CHECK(session, users_delete(session->client, name, NULL, reterr)));
-    acls_list(out, NULL, user);
+    TRY(CONFIRM_CHECK(session, users_delete(session->client, name, nullptr, reterr)));
+    acls_list(out, nullptr, user);
     return confirm_change(session, reterr,
                           "This deletes user '%s', with its password, tokens, quotas and these "
                           "ACLs. " NO_UNDO,
@@ -354,7 +354,7 @@ static enum pyr_err run_user_delete(struct cli_session *session, struct pyr_erro
 {
     TRY(cli_connect(session, reterr));
     TRY(confirm_user_deletion(session, reterr));
-    TRY(users_delete(session->client, session->args.operands[0], NULL, reterr));
+    TRY(users_delete(session->client, session->args.operands[0], nullptr, reterr));
     print_done(session, "deleted", "deleted", session->args.operands[0]);
     note_remaining_state(session, session->args.operands[0]);
     return PYR_OK;
@@ -462,47 +462,48 @@ static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 static const struct args_option user_delete_table[] = {CONFIRM_ROWS, CONNECT_ROWS("print JSON")};
 
 static const struct args_option owner_table[] = {
-    {"address", NULL, NULL, "USER is the IP address of clients that do not log in", ARGS_FLAG,
+    {"address", nullptr, nullptr, "USER is the IP address of clients that do not log in", ARGS_FLAG,
      FIELD(is_address)},
-    {"account", NULL, NULL, "USER is an account number, such as 0x9c2f07a1d3b84e65", ARGS_FLAG,
-     FIELD(is_account)},
+    {"account", nullptr, nullptr, "USER is an account number, such as 0x9c2f07a1d3b84e65",
+     ARGS_FLAG, FIELD(is_account)},
     CONNECT_ROWS("print JSON"),
 };
 
 static const struct args_option purge_table[] = {
-    {"address", NULL, NULL, "USER is the IP address of clients that do not log in", ARGS_FLAG,
+    {"address", nullptr, nullptr, "USER is the IP address of clients that do not log in", ARGS_FLAG,
      FIELD(is_address)},
-    {"account", NULL, NULL, "USER is an account number, such as 0x9c2f07a1d3b84e65", ARGS_FLAG,
-     FIELD(is_account)},
-    {"schemas", NULL, NULL, "also delete the schemas that the user registered, permanently",
+    {"account", nullptr, nullptr, "USER is an account number, such as 0x9c2f07a1d3b84e65",
+     ARGS_FLAG, FIELD(is_account)},
+    {"schemas", nullptr, nullptr, "also delete the schemas that the user registered, permanently",
      ARGS_FLAG, FIELD(deletes_schemas)},
     CONFIRM_ROWS,
     CONNECT_ROWS_LONG("print JSON"),
 };
 
 static const struct args_option password_table[] = {
-    {"new-password-file", "FILE", NULL,
+    {"new-password-file", "FILE", nullptr,
      "read the new password from this file, instead of prompting", ARGS_TEXT,
      FIELD(new_password_file)},
     CONNECT_ROWS("print JSON"),
 };
 
 static const struct args_option quota_table[] = {
-    {"client-id", "ID", NULL,
+    {"client-id", "ID", nullptr,
      "limit only Kafka clients with this client.id; * limits each id separately", ARGS_TEXT,
      FIELD(client_id)},
-    {"produce-bytes", "SIZE", NULL, "bytes that the user may write per second", ARGS_BYTES,
+    {"produce-bytes", "SIZE", nullptr, "bytes that the user may write per second", ARGS_BYTES,
      FIELD(quotas[QUOTA_PRODUCE_BYTES]), .range = {0, INT64_MAX}},
-    {"fetch-bytes", "SIZE", NULL, "bytes that the user may read per second", ARGS_BYTES,
+    {"fetch-bytes", "SIZE", nullptr, "bytes that the user may read per second", ARGS_BYTES,
      FIELD(quotas[QUOTA_FETCH_BYTES]), .range = {0, INT64_MAX}},
-    {"requests", "N", NULL, "requests that the user may send per second", ARGS_NUMBER,
+    {"requests", "N", nullptr, "requests that the user may send per second", ARGS_NUMBER,
      FIELD(quotas[QUOTA_REQUESTS]), .range = {0, INT64_MAX}},
-    {"request-percentage", "N", NULL, "percent of one core that the user's Kafka requests may take",
-     ARGS_NUMBER, FIELD(quotas[QUOTA_REQUEST_NS]), .range = {0, INT32_MAX}},
-    {"controller-mutation", "N", NULL,
+    {"request-percentage", "N", nullptr,
+     "percent of one core that the user's Kafka requests may take", ARGS_NUMBER,
+     FIELD(quotas[QUOTA_REQUEST_NS]), .range = {0, INT32_MAX}},
+    {"controller-mutation", "N", nullptr,
      "partitions that the user's Kafka clients may create or delete per second", ARGS_NUMBER,
      FIELD(quotas[QUOTA_MUTATIONS]), .range = {0, INT32_MAX}},
-    {"connection-creation", "N", NULL,
+    {"connection-creation", "N", nullptr,
      "new Kafka connections per second; give an IP address or * in place of USER", ARGS_NUMBER,
      FIELD(quotas[QUOTA_CONNECTIONS]), .range = {0, INT32_MAX}},
     CONNECT_ROWS("print JSON"),
@@ -548,7 +549,7 @@ const struct args_command user_list_command = {
     .about =
         LINES("Lists every user that has a password, a token, a quota or an ACL in the cluster."),
     .examples = LINES("pyralog user list"),
-    USER_COMMAND(user_table, NULL, run_user_list),
+    USER_COMMAND(user_table, nullptr, run_user_list),
 };
 
 const struct args_command user_quota_command = {

@@ -66,9 +66,9 @@ static enum pyr_err read_owned_keys(struct cli_session *session,
                                     struct owned_keys *keys,
                                     struct pyr_error *reterr)
 {
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv_reader *reader = NULL;
-    enum pyr_err err = pyr_kv_connect(session->api, REGISTRY_TOPIC, NULL, &kv, reterr);
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
+    enum pyr_err err = pyr_kv_connect(session->api, REGISTRY_TOPIC, nullptr, &kv, reterr);
 
     if (err == PYR_OK) {
         err = pyr_kv_reader_open(kv, &reader, reterr);
@@ -117,7 +117,7 @@ static enum pyr_err delete_registry_path(struct remote *remote,
                                          struct remote_path path,
                                          struct pyr_error *reterr)
 {
-    enum pyr_err err = remote_call(remote, "DELETE", path.text, (struct bytes){0}, NULL, reterr);
+    enum pyr_err err = remote_call(remote, "DELETE", path.text, (struct bytes){0}, nullptr, reterr);
 
     region_clear(&remote->region);
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;

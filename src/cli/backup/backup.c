@@ -202,7 +202,7 @@ static enum pyr_err run_on_store(struct cli_session *session,
                                       .on_notice = print_backup_notice,
                                       .on_progress = print_backup_progress,
                                       .on_result = print_backup_result};
-    struct backup *backup = NULL;
+    struct backup *backup = nullptr;
     enum pyr_err err;
 
     TRY(backup_open(session->io, options, reporter, &backup, reterr));
@@ -242,23 +242,23 @@ static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *re
 #define JSON_HELP   "print a JSON object for each topic"
 /* clang-format off */
 #define STORE_ROWS \
-    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, \
+    {"endpoint", "URL", nullptr, "address of the S3 service", ARGS_TEXT, \
      FIELD(options.store.endpoint)}, \
-    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)}
+    {"region", "NAME", nullptr, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)}
 #define RUN_ROW(help) \
-    {"run", "N", NULL, help "; see pyralog backup list", \
+    {"run", "N", nullptr, help "; see pyralog backup list", \
      ARGS_NUMBER, FIELD(options.run), .range = {1, INT32_MAX}}
 /* clang-format on */
 
 static const struct args_option create_table[] = {
-    {"topic", "TOPIC", NULL, "back up only this topic or table; may be repeated", ARGS_LIST,
+    {"topic", "TOPIC", nullptr, "back up only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
-    {"replace", NULL, NULL,
+    {"replace", nullptr, nullptr,
      "if a topic no longer continues its copy in the backup, for example because it was recreated, "
      "discard that copy and make a new one",
      ARGS_FLAG, FIELD(options.may_replace)},
-    {"repair", NULL, NULL, "reread the backup, and replace each damaged copy of a topic", ARGS_FLAG,
-     FIELD(options.may_repair)},
+    {"repair", nullptr, nullptr, "reread the backup, and replace each damaged copy of a topic",
+     ARGS_FLAG, FIELD(options.may_repair)},
     {"file-size", "SIZE", "32MiB", "start a new data file at this size", ARGS_BYTES,
      FIELD(options.file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
@@ -267,7 +267,7 @@ static const struct args_option create_table[] = {
      "how long to wait for open transactions to end; after that, the backup leaves out the records "
      "that they hold back",
      ARGS_DURATION, FIELD(options.txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
-    {"keep", "N", NULL,
+    {"keep", "N", nullptr,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "
      "deleted before the oldest of those runs",
      ARGS_NUMBER, FIELD(options.keep_count), .range = {1, INT32_MAX}},
@@ -307,7 +307,7 @@ const struct args_command backup_list_command = {
 };
 
 static const struct args_option backup_verify_table[] = {
-    {"topic", "TOPIC", NULL, "verify only this topic or table; may be repeated", ARGS_LIST,
+    {"topic", "TOPIC", nullptr, "verify only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
     RUN_ROW("verify only this run"),
     STORE_ROWS,
@@ -328,32 +328,32 @@ const struct args_command backup_verify_command = {
 };
 
 static const struct args_option restore_table[] = {
-    {"topic", "TOPIC", NULL, "restore only this topic or table; may be repeated", ARGS_LIST,
+    {"topic", "TOPIC", nullptr, "restore only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
-    {"until", "TIME", NULL,
+    {"until", "TIME", nullptr,
      "end each partition before its first batch with a timestamp after this time, such as "
      "2026-12-22T17:00:00Z",
      ARGS_TEXT, FIELD(until)},
-    {"replicas", "N", NULL,
+    {"replicas", "N", nullptr,
      "replication factor of the restored topics; by default as in the backup, but at most the "
      "number of nodes",
      ARGS_NUMBER, FIELD(options.replicas), .range = {1, REPLICATION_FACTOR_MAX}},
-    {"include-deleted", NULL, NULL,
+    {"include-deleted", nullptr, nullptr,
      "also restore topics and old records that were deleted after they were backed up", ARGS_FLAG,
      FIELD(options.includes_deleted)},
-    {"resume", NULL, NULL, "continue an interrupted restore; give the same options again",
+    {"resume", nullptr, nullptr, "continue an interrupted restore; give the same options again",
      ARGS_FLAG, FIELD(options.may_resume)},
-    {"keep-attached", NULL, NULL,
+    {"keep-attached", nullptr, nullptr,
      "restore only the group offsets of the topics that pyralog cluster attach recovered",
      ARGS_FLAG, FIELD(options.keeps_attached)},
-    {"without-schemas", NULL, NULL,
+    {"without-schemas", nullptr, nullptr,
      "only reserve the records' schema ids; a schema that already has one of them shows wrong "
      "values",
      ARGS_FLAG, FIELD(options.skips_schemas)},
-    {"reuse-schema-ids", NULL, NULL,
+    {"reuse-schema-ids", nullptr, nullptr,
      "let the backup's schemas take the ids of schemas that this cluster has deleted permanently",
      ARGS_FLAG, FIELD(options.may_reuse_schema_ids)},
-    {"as", "NAME", NULL, "restore the topic that --topic selects under this name", ARGS_TEXT,
+    {"as", "NAME", nullptr, "restore the topic that --topic selects under this name", ARGS_TEXT,
      FIELD(options.new_name)},
     RUN_ROW("use this run instead of the last one"),
     STORE_ROWS,
@@ -377,9 +377,9 @@ const struct args_command backup_restore_command = {
 };
 
 static const struct args_option fill_table[] = {
-    {"topic", "TOPIC", NULL, "repair only this topic or table; may be repeated", ARGS_LIST,
+    {"topic", "TOPIC", nullptr, "repair only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
-    {"accept-loss", NULL, NULL,
+    {"accept-loss", nullptr, nullptr,
      "if the backup has only some of a segment's damaged records, drop the others", ARGS_FLAG,
      FIELD(options.accepts_loss)},
     RUN_ROW("use this run instead of the last one"),

@@ -24,7 +24,7 @@ struct add_options {
 
 static void put_peer(struct json *json, struct node_id node, struct bytes address)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_int(json, "id", node.value);
     json_put_string(json, "address", address);
     json_end(json);
@@ -35,7 +35,7 @@ static void put_network(struct json *json, const struct address *peer, bool is_p
 {
     bool is_local = config_is_local(peer->text);
     int host_bytes = (int)peer->host_bytes;
-    long shift = strtol(peer->text + host_bytes + 1, NULL, 10) - PORT_PEERS;
+    long shift = strtol(peer->text + host_bytes + 1, nullptr, 10) - PORT_PEERS;
     long kafka = (long)config_kafka_port(PORT_CLIENTS + shift);
     const char *listen = is_local ? peer->text : "0.0.0.0";
     int listen_bytes = is_local ? host_bytes : (int)strlen(listen);
@@ -98,7 +98,7 @@ static void print_config(const struct add_options *options,
     int32_t id = options->node.value;
     struct json json = {.file = stdout, .indented_levels = 3};
 
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_begin_object(&json, "node");
     json_put_int(&json, "node_id", id);
     if (config_is_local(options->address.text)) {
@@ -129,7 +129,7 @@ static enum pyr_err await_join(struct cli_session *session,
 {
     for (bool has_joined = false; !has_joined;) {
         TRY(engine_pause(session->client, ADD_POLL_MS, reterr));
-        TRY(cli_get_metadata(session, NULL, reterr));
+        TRY(cli_get_metadata(session, nullptr, reterr));
         for (uint32_t index = 0; index < session->metadata->node_count; index++) {
             has_joined |= node_id_equal(session->metadata->nodes[index].node, node);
         }
@@ -149,9 +149,9 @@ static enum pyr_err send_node(struct cli_session *session,
     int64_t number = 0;
 
     TRY(cli_parse_node(session, &options->node, reterr));
-    if (address_parse(session->args.operands[1], address, NULL) != PYR_OK ||
+    if (address_parse(session->args.operands[1], address, nullptr) != PYR_OK ||
         address->host_bytes == 0 ||
-        parse_number(address->text + address->host_bytes + 1, ports, &number, NULL) != PYR_OK) {
+        parse_number(address->text + address->host_bytes + 1, ports, &number, nullptr) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "ADDRESS: '%s' is not a host and a peer port, such as d.example:9193",
                        session->args.operands[1]);
@@ -162,14 +162,14 @@ static enum pyr_err send_node(struct cli_session *session,
                                                    .address = bytes_of_text(address->text),
                                                    .timeout_ms = session->timeout_ms,
                                                    .is_existing = is_existing}};
-    return client_run(session->client, NULL, &message, &session->call, reterr);
+    return client_run(session->client, nullptr, &message, &session->call, reterr);
 }
 
 static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct add_options *options = session->options;
     TRY(send_node(session, false, reterr));
-    TRY(view_open(session->client, NULL, &session->view, reterr));
+    TRY(view_open(session->client, nullptr, &session->view, reterr));
     print_config(options, session->view, &session->call.response.as.node_add_response);
     if (!session->is_json && session->call.response.as.node_add_response.node_count == 1) {
         (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
@@ -214,7 +214,8 @@ static enum pyr_err set_address_run(struct cli_session *session, struct pyr_erro
 #define FIELD(name) .field = offsetof(struct add_options, name)
 
 static const struct args_option add_table[] = {
-    {"no-wait", NULL, NULL, "do not wait until the node has joined", ARGS_FLAG, FIELD(is_async)},
+    {"no-wait", nullptr, nullptr, "do not wait until the node has joined", ARGS_FLAG,
+     FIELD(is_async)},
     CONNECT_ROWS_LONG("print only the configuration, no progress"),
 };
 

@@ -34,7 +34,7 @@ static void print_operation(const struct wire_op *op)
     (void)printf("%s: %s\n", op->name, request->help);
     for (uint32_t index = 0; index < request->body->field_count; index++) {
         const struct wire_field *field = &request->body->fields[index];
-        print_argument(op, NULL, field);
+        print_argument(op, nullptr, field);
         for (uint32_t inner = 0; field->body && inner < field->body->field_count; inner++) {
             print_argument(op, field, &field->body->fields[inner]);
         }
@@ -44,7 +44,7 @@ static void print_operation(const struct wire_op *op)
 static enum pyr_err admin_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct args_found *args = &session->args;
-    char *result = NULL;
+    char *result = nullptr;
 
     if (args->operand_count == 0) {
         for (size_t index = 0; index < OP_KIND_COUNT; index++) {

@@ -111,7 +111,7 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     }
     options->store.url = session->args.operands[0];
     options->topics = (struct name_list){arguments->topics.texts, arguments->topics.count};
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     TRY(attach_store(session->api, session->view, options, reporter, &outcome, reterr));
     print_missing_parts(outcome);
     print_schema_warning(&outcome);
@@ -126,20 +126,20 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
 #define FIELD(name) .field = offsetof(struct attach_arguments, name)
 
 static const struct args_option attach_table[] = {
-    {"topic", "NAME", NULL, "attach only the topic with this name or ID; may be repeated",
+    {"topic", "NAME", nullptr, "attach only the topic with this name or ID; may be repeated",
      ARGS_LIST, FIELD(topics)},
-    {"as", "NAME", NULL, "attach that topic under another name", ARGS_TEXT,
+    {"as", "NAME", nullptr, "attach that topic under another name", ARGS_TEXT,
      FIELD(options.new_name)},
-    {"verify", NULL, NULL, "check that no object is missing or truncated", ARGS_FLAG,
+    {"verify", nullptr, nullptr, "check that no object is missing or truncated", ARGS_FLAG,
      FIELD(options.verifies)},
-    {"reuse-schema-ids", NULL, NULL,
+    {"reuse-schema-ids", nullptr, nullptr,
      "attach even if this cluster's schemas may have the same ids as those of the records",
      ARGS_FLAG, FIELD(options.may_reuse_schema_ids)},
-    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT,
+    {"endpoint", "URL", nullptr, "address of the S3 service", ARGS_TEXT,
      FIELD(options.store.endpoint)},
-    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)},
-    {"yes", NULL, NULL, "attach the topics, instead of only reporting what was saved", ARGS_FLAG,
-     FIELD(options.is_confirmed)},
+    {"region", "NAME", nullptr, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)},
+    {"yes", nullptr, nullptr, "attach the topics, instead of only reporting what was saved",
+     ARGS_FLAG, FIELD(options.is_confirmed)},
     CONNECT_ROWS_LONG("print one JSON object per partition"),
 };
 

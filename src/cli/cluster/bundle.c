@@ -44,7 +44,7 @@ static void tar_put(gzFile archive, const char *name, const char *data, size_t b
     /* Mode, owner, group, length, time, a blank checksum, and the type of a regular file. */
     (void)snprintf(block + TAR_NAME_BYTES, sizeof block - TAR_NAME_BYTES,
                    "0000600 0000000 0000000 %011zo %011" PRIo64 "         0", bytes,
-                   (uint64_t)time(NULL));
+                   (uint64_t)time(nullptr));
     (void)snprintf(block + 257, 9, "ustar%c00", 0);
     for (size_t index = 0; index < sizeof block; index++) {
         sum += (uint8_t)block[index];
@@ -84,11 +84,11 @@ enum pyr_err bundle_write(const char *path,
         return err_set_errno(reterr, errno, "create %s", path);
     }
     gzFile archive = gzdopen(fd, "wb");
-    ASSERT(archive != NULL);
-    char *report = NULL;
+    ASSERT(archive != nullptr);
+    char *report = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&report, &bytes);
-    ASSERT(out != NULL);
+    ASSERT(out != nullptr);
     struct json json = json_start(out);
 
     diagnosis_put_json(&json, diagnosis);

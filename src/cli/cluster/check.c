@@ -118,7 +118,7 @@ static void put_result(struct json *json,
                        const struct view_node *node,
                        const struct stop_check *stop_check)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_int(json, "node", node->row->node.value);
     json_put_bool(json, "is_up", node->is_up);
     json_put_bool(json, "is_safe", is_safe_to_stop(stop_check));

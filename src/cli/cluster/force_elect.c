@@ -231,11 +231,11 @@ static const char *find_obstacle(const struct elect_options *options,
         if (partition == view->meta) {
             return metadata_lost_hint;
         }
-        return name ? NULL : unnamed_hint;
+        return name ? nullptr : unnamed_hint;
     }
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         if (is_survivor(options, view, &partition->replicas[index])) {
-            return NULL;
+            return nullptr;
         }
     }
     return no_survivor_hint;
@@ -250,7 +250,7 @@ static bool recreate_partition(struct cli_session *session,
         .kind = WIRE_PARTITION_RECREATE,
         .as.partition_recreate = {.log = partition->row->log, .moves = partition->row->moves}};
 
-    bool is_done = client_run(session->client, NULL, &message, NULL, &error) == PYR_OK;
+    bool is_done = client_run(session->client, nullptr, &message, nullptr, &error) == PYR_OK;
     print_outcome(session, partition, (struct node_id){0}, is_done,
                   is_done ? recreated_text : error.message);
     return is_done;
@@ -466,7 +466,7 @@ static bool keeps_groups(const struct view *view, const struct snapshot_partitio
 
 static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     const struct view *view = session->view;
     const struct elect_options *options = session->options;
     uint32_t first = 0;
@@ -513,9 +513,9 @@ static enum pyr_err elect_run(struct cli_session *session, struct pyr_error *ret
 #define FIELD(name) .field = offsetof(struct elect_options, name)
 
 static const struct args_option elect_table[] = {
-    {"without", "NODES", NULL, "nodes whose disks are permanently lost, such as 2,3", ARGS_TEXT,
+    {"without", "NODES", nullptr, "nodes whose disks are permanently lost, such as 2,3", ARGS_TEXT,
      FIELD(without)},
-    {"accept-loss", NULL, NULL,
+    {"accept-loss", nullptr, nullptr,
      "accept that records may be lost; required only if a loss is possible", ARGS_FLAG,
      FIELD(accepts_loss)},
     CONNECT_ROWS_LONG("print one JSON object per replica contacted"),

@@ -122,7 +122,7 @@ static enum pyr_err load_arguments(struct init *init, char **argv, struct pyr_er
     const char *words[SAVED_OPTIONS + 2 * ARGS_OPERANDS_MAX];
     const char *dir = init->setup.dir;
     size_t count = 0;
-    char *rest = NULL;
+    char *rest = nullptr;
 
     for (int index = 0; argv[index]; index++) {
         if (strncmp(argv[index], "--", 2) == 0 && strncmp(argv[index], "--dir", 5) != 0 &&
@@ -141,7 +141,7 @@ static enum pyr_err load_arguments(struct init *init, char **argv, struct pyr_er
     init->saved[fread(init->saved, 1, SAVED_BYTES - 1, file)] = '\0';
     (void)fclose(file);
     for (char *line = strtok_r(init->saved, "\n", &rest);
-         line && count < SAVED_OPTIONS + ARGS_OPERANDS_MAX; line = strtok_r(NULL, "\n", &rest)) {
+         line && count < SAVED_OPTIONS + ARGS_OPERANDS_MAX; line = strtok_r(nullptr, "\n", &rest)) {
         words[count++] = line;
     }
     size_t new_count = init->found.operand_count;
@@ -159,7 +159,7 @@ static enum pyr_err create_empty_dir(const char *path, struct pyr_error *reterr)
         return err_set_errno(reterr, errno, "cannot create '%s'", path);
     }
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    struct io *io = NULL;
+    struct io *io = nullptr;
     TRY(io_create(&options, &io, reterr));
 
     struct io_entries entries = {0};
@@ -330,24 +330,24 @@ static enum pyr_err renew_run(struct cli_session *session, struct pyr_error *ret
 
 static const struct args_option init_table[] = {
     {"dir", "DIR", "pyralog-cluster", "directory to write", ARGS_TEXT, FIELD(setup.dir)},
-    {"update", NULL, NULL,
+    {"update", nullptr, nullptr,
      "add each HOST as a new node to an existing directory, and write any deleted files again",
      ARGS_FLAG, FIELD(is_update)},
-    {"if-not-exists", NULL, NULL, "do nothing if the directory has the files of a cluster",
+    {"if-not-exists", nullptr, nullptr, "do nothing if the directory has the files of a cluster",
      ARGS_FLAG, FIELD(if_not_exists)},
     {"name", "NAME", "pyralog", "name of the cluster", ARGS_TEXT, FIELD(setup.name)},
-    {"config-dir", "DIR", NULL,
+    {"config-dir", "DIR", nullptr,
      "where a node finds its files; %n is its id (default: /etc/pyralog)", ARGS_TEXT,
      FIELD(setup.config_dir)},
-    {"data-dir", "DIR", NULL,
+    {"data-dir", "DIR", nullptr,
      "where a node keeps its data; %n is its id (default: /var/lib/pyralog/data)", ARGS_TEXT,
      FIELD(setup.data_dir)},
     {"port", "PORT", "9192",
      "client port; the peer, HTTP and Kafka ports follow it, except that 9192 goes with Kafka port "
      "9092",
      ARGS_NUMBER, FIELD(setup.port), .range = {1024, 64000}},
-    {"alt-name", "NAME", NULL, "further host name in a node's certificate; %n is its id", ARGS_TEXT,
-     FIELD(setup.alt_name)},
+    {"alt-name", "NAME", nullptr, "further host name in a node's certificate; %n is its id",
+     ARGS_TEXT, FIELD(setup.alt_name)},
     {"days", "N", "825", "days until the nodes' certificates expire", ARGS_NUMBER,
      FIELD(setup.days), .range = {1, 3650}},
 };

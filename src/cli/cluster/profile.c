@@ -23,22 +23,22 @@ static const struct page {
 } pages[] = {
     {"cpu", "svg", "pprof/profile", ".svg", true},
     {"cpu", "pprof", "pprof/profile", ".pb.gz", true},
-    {"cpu", "collapsed", "pprof/profile", NULL, true},
-    {"heap", "text", "memory", NULL, false},
-    {"heap", "json", "memory", NULL, false},
+    {"cpu", "collapsed", "pprof/profile", nullptr, true},
+    {"heap", "text", "memory", nullptr, false},
+    {"heap", "json", "memory", nullptr, false},
     {"heap", "svg", "pprof/heap", ".svg", false},
     {"heap", "pprof", "pprof/heap", ".pb.gz", false},
-    {"heap", "collapsed", "pprof/heap", NULL, false},
-    {"locks", "text", "locks", NULL, false},
-    {"locks", "json", "locks", NULL, false},
+    {"heap", "collapsed", "pprof/heap", nullptr, false},
+    {"locks", "text", "locks", nullptr, false},
+    {"locks", "json", "locks", nullptr, false},
     {"locks", "svg", "locks", ".svg", false},
     {"locks", "dot", "locks", ".dot", false},
     {"locks", "pprof", "pprof/mutex", ".pb.gz", false},
-    {"locks", "collapsed", "pprof/mutex", NULL, false},
-    {"io", "text", "io", NULL, false},
-    {"io", "json", "io", NULL, false},
-    {"cache", "text", "cache", NULL, false},
-    {"cache", "json", "cache", NULL, false},
+    {"locks", "collapsed", "pprof/mutex", nullptr, false},
+    {"io", "text", "io", nullptr, false},
+    {"io", "json", "io", nullptr, false},
+    {"cache", "text", "cache", nullptr, false},
+    {"cache", "json", "cache", nullptr, false},
     {"cache", "csv", "cache", ".csv", true},
 };
 
@@ -57,8 +57,8 @@ static const struct page *find_page(const char *kind,
                                     struct pyr_error *reterr)
 {
     const char *format = options->format;
-    const struct page *found = NULL;
-    const char *suffix = options->output ? strrchr(options->output, '.') : NULL;
+    const struct page *found = nullptr;
+    const char *suffix = options->output ? strrchr(options->output, '.') : nullptr;
     char known[128] = "";
     for (const struct page *page = pages; page < pages + COUNT_OF(pages); page++) {
         if (strcmp(page->kind, kind) != 0) {
@@ -86,7 +86,7 @@ static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *
         return PYR_OK;
     }
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
-    FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
+    FILE *file = fd < 0 ? nullptr : fdopen(fd, "w");
     bool is_written = file && fwrite(data.data, 1, data.count, file) == data.count;
     if (!file || fclose(file) != 0 || !is_written) {
         return err_set_errno(reterr, errno, "write '%s'", path);
@@ -117,7 +117,7 @@ static enum pyr_err fetch(const char *address,
     TRY(http_port_get(&port, query,
                       (uint32_t)(seconds * MS_PER_S + client_wait_ms(session->client, 0)), &profile,
                       reterr));
-    const char *fallback = page->suffix ? path : NULL;
+    const char *fallback = page->suffix ? path : nullptr;
     enum pyr_err err = save(options->output ? options->output : fallback,
                             (struct bytes){(uint8_t *)profile.text, profile.bytes}, reterr);
     free(profile.text);
@@ -149,18 +149,18 @@ static enum pyr_err profile_run(struct cli_session *session, struct pyr_error *r
 static const struct args_option profile_table[] = {
     {"node", "NODE", "1", "the node to profile", ARGS_NUMBER, FIELD(node),
      .range = {1, EPOCH_NODES - 1}},
-    {"http", "ADDRESS", NULL,
+    {"http", "ADDRESS", nullptr,
      "profile the node at this HTTP address instead, such as a mapped port", ARGS_TEXT,
      FIELD(http_address)},
-    {"duration", "TIME", NULL,
+    {"duration", "TIME", nullptr,
      "how long to record (default: 10s for cpu and for a cache trace, otherwise the time since "
      "startup)",
      ARGS_DURATION, FIELD(duration_ns), .range = {NS_PER_S, 3600 * NS_PER_S}},
     {"hz", "N", "99", "samples per second of CPU time", ARGS_NUMBER, FIELD(hz), .range = {1, 1000}},
-    {"format", "FORMAT", NULL,
+    {"format", "FORMAT", nullptr,
      "one of the kind's formats (default: the first, or that of the output's suffix)", ARGS_TEXT,
      FIELD(format), .short_name = 'f'},
-    {"output", "FILE", NULL,
+    {"output", "FILE", nullptr,
      "where to save the profile, or - for stdout (default: stdout for text, "
      "otherwise a file such as cpu-node1.svg)",
      ARGS_TEXT, FIELD(output), .short_name = 'o'},

@@ -31,7 +31,7 @@ static const char *choose_http_address(const struct cli_session *session)
         return variable;
     }
     /* In a container, the advertised address may work only from outside. */
-    return has_server || profile->path ? NULL : READY_HTTP_LOCAL;
+    return has_server || profile->path ? nullptr : READY_HTTP_LOCAL;
 }
 
 /* Store the HTTP address that the connected node advertises in @port. */
@@ -41,7 +41,7 @@ static enum pyr_err find_advertised(struct cli_session *session,
 {
     struct wire_message message = {.kind = WIRE_SCHEMA_ACCESS};
 
-    TRY(client_run(session->client, NULL, &message, &session->call, reterr));
+    TRY(client_run(session->client, nullptr, &message, &session->call, reterr));
     const struct bytes address = session->call.response.as.schema_access_response.http_address;
     (void)snprintf(port->address, sizeof port->address, "%.*s", (int)address.count,
                    (const char *)address.data);
@@ -70,7 +70,7 @@ static enum pyr_err ready_run(struct cli_session *session, struct pyr_error *ret
 }
 
 static const struct args_option ready_table[] = {
-    {"http", "ADDRESS", NULL,
+    {"http", "ADDRESS", nullptr,
      "the node's HTTP port; ignored with TLS (default: the one that the node in --server "
      "advertises, else " READY_HTTP_VARIABLE ", else " READY_HTTP_LOCAL ")",
      ARGS_TEXT, .field = offsetof(struct ready_options, http_address)},

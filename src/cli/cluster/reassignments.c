@@ -122,12 +122,12 @@ void view_print_reassignments(FILE *out, const struct view *view, uint32_t first
 
 void view_report_wait(struct client *client, const char *what, uint64_t *due_ns)
 {
-    struct view *view = NULL;
+    struct view *view = nullptr;
     struct pyr_error error;
     uint64_t now_ns = io_now_mono_ns(client_io(client));
     if (*due_ns == 0) {
         *due_ns = now_ns + 5 * NS_PER_S;
-    } else if (now_ns >= *due_ns && view_open(client, NULL, &view, &error) == PYR_OK) {
+    } else if (now_ns >= *due_ns && view_open(client, nullptr, &view, &error) == PYR_OK) {
         *due_ns = now_ns + 30 * NS_PER_S;
         (void)fprintf(stderr, "\nwaiting for %s; if this lasts, run pyralog why\n", what);
         view_print_reassignments(stderr, view, 0, view->partition_count);

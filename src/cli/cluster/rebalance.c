@@ -97,16 +97,16 @@ static void plan_put(const struct plan *plan)
     for (uint32_t index = 0; index < plan->count; index++) {
         const struct plan_row *row = &plan->rows[index];
         const struct wire_partition *current = row->partition->row;
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_text(&json, "log", row->partition->name);
         json_begin_array(&json, "from");
         for (uint32_t place = 0; place < current->replica_count; place++) {
-            json_put_int(&json, NULL, current->replicas[place].node.value);
+            json_put_int(&json, nullptr, current->replicas[place].node.value);
         }
         json_end(&json);
         json_begin_array(&json, "to");
         for (uint32_t place = 0; place < row->count; place++) {
-            json_put_int(&json, NULL, row->nodes[place].value);
+            json_put_int(&json, nullptr, row->nodes[place].value);
         }
         json_end(&json);
         json_put_bool(&json, "is_done", row->is_done);
@@ -139,7 +139,7 @@ static bool print_rebalance_outcome(const struct plan *plan, bool is_json)
 
 static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     const struct view *view = session->view;
     const struct rebalance_arguments *options = session->options;
     struct plan plan;
@@ -175,11 +175,11 @@ static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error 
 #define FIELD(name) .field = offsetof(struct rebalance_arguments, name)
 
 static const struct args_option rebalance_table[] = {
-    {"dry-run", NULL, NULL, "print the plan without executing it", ARGS_FLAG, FIELD(is_dry)},
-    {"cancel", NULL, NULL, "revert the moves in progress", ARGS_FLAG, FIELD(is_cancel)},
+    {"dry-run", nullptr, nullptr, "print the plan without executing it", ARGS_FLAG, FIELD(is_dry)},
+    {"cancel", nullptr, nullptr, "revert the moves in progress", ARGS_FLAG, FIELD(is_cancel)},
     {"concurrency", "N", "4", "maximum number of concurrent reassignments", ARGS_NUMBER,
      FIELD(limits.concurrency), .range = {1, 1000}},
-    {"bandwidth", "SIZE", NULL,
+    {"bandwidth", "SIZE", nullptr,
      "maximum bytes per second for all copies together; no limit by default", ARGS_BYTES,
      FIELD(limits.bytes_per_s), .range = {(int64_t)MIB, INT64_MAX}},
     CONNECT_ROWS_LONG("print one JSON object"),

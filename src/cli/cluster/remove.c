@@ -49,7 +49,7 @@ static enum pyr_err count_remaining(struct cli_session *session,
 {
     struct remaining remaining = {.held = 0};
     uint32_t alive = 0;
-    TRY(cli_get_metadata(session, NULL, reterr));
+    TRY(cli_get_metadata(session, nullptr, reterr));
     const struct wire_metadata_response *response = session->metadata;
     for (uint32_t index = 0; index < response->node_count; index++) {
         remaining.held +=
@@ -102,10 +102,10 @@ static enum pyr_err await_loss_of_vote(struct client *client,
 {
     uint64_t report_ns = 0;
     for (bool may_vote = true; may_vote;) {
-        struct view *view = NULL;
+        struct view *view = nullptr;
         view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
         TRY(engine_pause(client, REMOVE_POLL_MS, reterr));
-        TRY(view_open(client, NULL, &view, reterr));
+        TRY(view_open(client, nullptr, &view, reterr));
         may_vote = view_may_vote(view, node);
         view_close(client, view);
     }
@@ -117,7 +117,7 @@ static enum pyr_err check_replicas_can_move(struct cli_session *session,
                                             struct node_id node,
                                             struct pyr_error *reterr)
 {
-    TRY(view_open(session->client, NULL, &session->view, reterr));
+    TRY(view_open(session->client, nullptr, &session->view, reterr));
     for (uint32_t index = 0; index < session->view->partition_count; index++) {
         const struct snapshot_partition *partition = &session->view->partitions[index];
         if (view_replica(partition, node) && partition_is_lost(partition)) {
@@ -175,7 +175,7 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
                                    .as.node_leave = {.node = node,
                                                      .is_back = options->is_cancel,
                                                      .timeout_ms = session->timeout_ms}};
-    TRY(client_run(session->client, NULL, &message, NULL, reterr));
+    TRY(client_run(session->client, nullptr, &message, nullptr, reterr));
     if (options->is_cancel || options->is_async) {
         TRY(count_remaining(session, node, &remaining, reterr));
     } else {
@@ -195,9 +195,10 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
 #define FIELD(name) .field = offsetof(struct remove_options, name)
 
 static const struct args_option remove_table[] = {
-    {"cancel", NULL, NULL, "cancel the decommission; moved replicas return only with a rebalance",
-     ARGS_FLAG, FIELD(is_cancel)},
-    {"no-wait", NULL, NULL, "do not wait for completion", ARGS_FLAG, FIELD(is_async)},
+    {"cancel", nullptr, nullptr,
+     "cancel the decommission; moved replicas return only with a rebalance", ARGS_FLAG,
+     FIELD(is_cancel)},
+    {"no-wait", nullptr, nullptr, "do not wait for completion", ARGS_FLAG, FIELD(is_async)},
     CONNECT_ROWS_LONG("print one JSON object"),
 };
 

@@ -28,7 +28,7 @@ static const struct wire_config_change *find_change(const struct wire_cluster_se
             return &alter->configs[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *scope_of(const struct wire_cluster_setting *row)
@@ -78,7 +78,7 @@ static const struct wire_cluster_setting *find_default(const struct wire_config_
             return &settings->settings[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Store the topic defaults among @settings in @ret_defaults, and return their number. Select those
@@ -94,9 +94,9 @@ static uint32_t select_defaults(const struct wire_config_response *settings,
         if (!row) {
             continue;
         }
-        int64_t number = strtoll(topic_config_text(row->value).text, NULL, 10);
+        int64_t number = strtoll(topic_config_text(row->value).text, nullptr, 10);
         bool is_limit = is_retention_key(key) && number > 0;
-        bool is_selected = alter ? find_change(row, alter) != NULL : row->is_set || is_limit;
+        bool is_selected = alter ? find_change(row, alter) != nullptr : row->is_set || is_limit;
         if (is_selected) {
             bool may_delete = is_limit || key == TOPIC_CONFIG_CLEANUP;
             ret_defaults[count++] = (struct topic_default){row, key, may_delete};
@@ -163,7 +163,7 @@ static enum pyr_err flush_followers(struct cli_session *session,
         questions[index].name = bytes_of_text(name);
         memcpy(questions[index].topic.value, followers->topics[index]->topic.value, TOPIC_ID_BYTES);
     }
-    enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
+    enum pyr_err err = client_run(session->client, nullptr, &list, &call, reterr);
     if (err == PYR_ERR_VERSION) { /* The list warns of deletions, so it had better be too long. */
         err = PYR_OK;
     }
@@ -230,9 +230,9 @@ void settings_print_defaults_of(struct cli_session *session, const char *name)
     struct client_call call = {0};
     struct pyr_error error;
 
-    enum pyr_err err = client_run(session->client, NULL, &list, &call, &error);
+    enum pyr_err err = client_run(session->client, nullptr, &list, &call, &error);
     if (err == PYR_OK) {
-        uint32_t count = select_defaults(&call.response.as.config_response, NULL, defaults);
+        uint32_t count = select_defaults(&call.response.as.config_response, nullptr, defaults);
         err = print_followers(session, name, defaults, count, &error);
     }
     if (err != PYR_OK) {
@@ -250,9 +250,9 @@ static void print_settings(struct cli_session *session,
                            const struct wire_config_alter *alter)
 {
     static const struct listing_column columns[] = {
-        {"name", "SETTING", -39, CELL_TEXT}, {"kafka_name", NULL, 0, CELL_TEXT},
-        {"value", "VALUE", -19, CELL_TEXT},  {"source", "SOURCE", -8, CELL_TEXT},
-        {NULL, "APPLIES TO", 0, CELL_TEXT},  {0},
+        {"name", "SETTING", -39, CELL_TEXT},   {"kafka_name", nullptr, 0, CELL_TEXT},
+        {"value", "VALUE", -19, CELL_TEXT},    {"source", "SOURCE", -8, CELL_TEXT},
+        {nullptr, "APPLIES TO", 0, CELL_TEXT}, {0},
     };
     const struct listing listing = listing_begin(stdout, cli_json(session), "settings", columns);
 
@@ -269,7 +269,7 @@ static void print_settings(struct cli_session *session,
         struct topic_default defaults[TOPIC_CONFIG_COUNT];
         struct pyr_error error;
         uint32_t count = select_defaults(settings, alter, defaults);
-        if (print_followers(session, NULL, defaults, count, &error) != PYR_OK) {
+        if (print_followers(session, nullptr, defaults, count, &error) != PYR_OK) {
             warn_of_unlisted_topics(&error);
         }
     }
@@ -342,7 +342,7 @@ static enum pyr_err list_settings(struct cli_session *session,
     struct wire_message list = {.kind = WIRE_CONFIG_LIST};
     struct client_call call = {0};
 
-    enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
+    enum pyr_err err = client_run(session->client, nullptr, &list, &call, reterr);
     if (err == PYR_OK) {
         print_settings(session, &call.response.as.config_response, alter);
     }
@@ -359,9 +359,9 @@ static enum pyr_err alter_settings(struct cli_session *session,
     const struct wire_config_alter *alter = &request->as.config_alter;
     struct wire_message check = *request;
 
-    TRY(CONFIRM_CHECK(session, client_run(session->client, NULL, &check, NULL, reterr)));
+    TRY(CONFIRM_CHECK(session, client_run(session->client, nullptr, &check, nullptr, reterr)));
     TRY(confirm_settings(session, before, alter, reterr));
-    TRY(client_run(session->client, NULL, request, NULL, reterr));
+    TRY(client_run(session->client, nullptr, request, nullptr, reterr));
     TRY(list_settings(session, alter, reterr));
     if (changes_deleting_default(before, alter) && !session->is_json) {
         (void)putchar('\n');
@@ -373,7 +373,7 @@ static enum pyr_err alter_settings(struct cli_session *session,
 static enum pyr_err run_settings_list(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
-    return list_settings(session, NULL, reterr);
+    return list_settings(session, nullptr, reterr);
 }
 
 static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_error *reterr)
@@ -386,7 +386,7 @@ static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_e
         const char *operand = session->args.operands[index];
         const char *equals = strchr(operand, '=');
         if (session->command == &config_unset_command) {
-            changes[index] = topic_config_pair(operand, NULL);
+            changes[index] = topic_config_pair(operand, nullptr);
         } else if (equals) {
             changes[index] = topic_config_pair(operand, equals + 1);
             changes[index].name.count = (size_t)(equals - operand);
@@ -399,7 +399,7 @@ static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_e
     TRY(cli_connect(session, reterr));
     struct wire_message list = {.kind = WIRE_CONFIG_LIST};
     struct client_call before = {0};
-    enum pyr_err err = client_run(session->client, NULL, &list, &before, reterr);
+    enum pyr_err err = client_run(session->client, nullptr, &list, &before, reterr);
     if (err == PYR_OK) {
         err = alter_settings(session, &before.response.as.config_response, &alter, reterr);
     }

@@ -38,7 +38,7 @@ static void merge(cJSON *list, cJSON *page, const char *name, const char *key, i
 {
     cJSON *rows = cJSON_GetObjectItem(page, name);
 
-    for (cJSON *row; (row = cJSON_DetachItemFromArray(rows, 0)) != NULL;) {
+    for (cJSON *row; (row = cJSON_DetachItemFromArray(rows, 0)) != nullptr;) {
         int at = 0;
         for (cJSON *other = list->child; other; other = other->next) {
             at += number_of(other, key) >= number_of(row, key);
@@ -57,7 +57,7 @@ static cJSON *fetch_page(const struct view_node *node, const struct cli_session 
         http_port_of(session->client, given ? given : node->status.http_address);
     struct pyr_error error = {.message = "the response is not a slow log"};
     struct http_page body;
-    cJSON *page = NULL;
+    cJSON *page = nullptr;
 
     if (node->is_up &&
         http_port_get(&port, "/debug/slow", client_wait_ms(session->client, session->timeout_ms),
@@ -85,7 +85,7 @@ static void print_stages(const cJSON *row, uint64_t total_ns)
     if (number_of(row, "slowest_follower") > 0) {
         (void)printf(" (node %d)", (int)number_of(row, "slowest_follower"));
     }
-    for (const cJSON *stage = stages ? stages->child : NULL; stage; stage = stage->next) {
+    for (const cJSON *stage = stages ? stages->child : nullptr; stage; stage = stage->next) {
         uint64_t stage_ns = number_of(stages, stage->string);
         if (stage_ns > total_ns / 100) {
             (void)printf("%s%s %s", separator, stage->string, format_duration(stage_ns).text);
@@ -97,7 +97,7 @@ static void print_stages(const cJSON *row, uint64_t total_ns)
 
 static void print_request(const cJSON *row)
 {
-    const cJSON *follower = NULL;
+    const cJSON *follower = nullptr;
 
     (void)printf("%s", format_time((int64_t)number_of(row, "time_ms")).text);
     print_stages(row, number_of(row, "duration_ns"));
@@ -122,7 +122,7 @@ static void print_request(const cJSON *row)
     /* The label, such as the text of a query, comes from a client and may have control bytes. */
     if (text_of(row, "label")[0]) {
         (void)printf("    label ");
-        json_put_text(&(struct json){.file = stdout}, NULL, text_of(row, "label"));
+        json_put_text(&(struct json){.file = stdout}, nullptr, text_of(row, "label"));
         (void)putchar('\n');
     }
 }
@@ -189,7 +189,7 @@ static enum pyr_err read_requests(struct cli_session *session,
     const struct slow_options *options = session->options;
     bool has_page = false;
 
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     if (options->http_address && session->view->response->node_count > 1) {
         return err_set(reterr, PYR_ERR_INVALID, "--http works only for a cluster of one node");
     }
@@ -216,7 +216,7 @@ static void put_all(struct json *json, const cJSON *requests, const struct pyr_s
     json_put_uint(json, "nodes_missing", queries->nodes_missing);
     json_begin_array(json, "queries");
     for (size_t index = 0; index < queries->count; index++) {
-        query_put_json(json, NULL, &queries->queries[index]);
+        query_put_json(json, nullptr, &queries->queries[index]);
     }
     json_end(json);
 }
@@ -228,8 +228,8 @@ static enum pyr_err show_slow_log(struct cli_session *session,
                                   struct pyr_error *reterr)
 {
     bool has_requests = !((const struct slow_options *)session->options)->is_sql_only;
-    cJSON *latest = has_requests ? cJSON_AddArrayToObject(requests, "latest") : NULL;
-    cJSON *top = has_requests ? cJSON_AddArrayToObject(requests, "top") : NULL;
+    cJSON *latest = has_requests ? cJSON_AddArrayToObject(requests, "latest") : nullptr;
+    cJSON *top = has_requests ? cJSON_AddArrayToObject(requests, "top") : nullptr;
 
     TRY(has_requests ? read_requests(session, latest, top, reterr) : cli_connect(session, reterr));
     TRY(pyr_sql_cluster_top(session->api, queries, reterr));
@@ -265,10 +265,10 @@ static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *rete
 static const struct args_option slow_table[] = {
     {"count", "N", "10", "how many of the latest slow requests to show", ARGS_NUMBER, FIELD(count),
      .short_name = 'c', .range = {1, 1000}},
-    {"sql", NULL, NULL,
+    {"sql", nullptr, nullptr,
      "show only SQL statements; a user who may not describe the cluster sees only its own",
      ARGS_FLAG, FIELD(is_sql_only)},
-    {"http", "ADDRESS", NULL, "the HTTP address of a single node, if it is behind a mapped port",
+    {"http", "ADDRESS", nullptr, "the HTTP address of a single node, if it is behind a mapped port",
      ARGS_TEXT, FIELD(http_address)},
     CONNECT_ROWS("print one JSON object"),
 };

@@ -67,11 +67,11 @@ static void print_status(const struct diagnosis *diagnosis, const struct finding
     } else {
         (void)printf("none\n\n");
     }
-    view_list_nodes(stdout, NULL, view);
+    view_list_nodes(stdout, nullptr, view);
     topics_print(diagnosis);
     if (diagnosis->forwarders.count > 0) {
         (void)putchar('\n');
-        forwarders_put(stdout, NULL, &diagnosis->forwarders);
+        forwarders_put(stdout, nullptr, &diagnosis->forwarders);
     }
     verdict_print(findings);
     view_print_reassignments(stdout, view, 0, view->partition_count);
@@ -89,7 +89,7 @@ static void status_json(struct json *json, const struct diagnosis *diagnosis)
         json_put_null(json, "is_healthy");
     }
     view_put_partitions(json, view);
-    forwarders_put(NULL, json, &diagnosis->forwarders);
+    forwarders_put(nullptr, json, &diagnosis->forwarders);
 }
 
 static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
@@ -100,10 +100,10 @@ static enum pyr_err status_run(struct cli_session *session, struct pyr_error *re
         session->client, (struct diagnosis_options){.pause_ms = PAUSE_MS}, diagnosis, reterr);
     if (err == PYR_ERR_DENIED && diagnosis->before) {
         /* The user may not see the verdict. */
-        TRY(view_open(session->client, NULL, &diagnosis->now, reterr));
+        TRY(view_open(session->client, nullptr, &diagnosis->now, reterr));
     } else {
         TRY(err);
-        TRY(diagnose(session->client, diagnosis, NULL, reterr));
+        TRY(diagnose(session->client, diagnosis, nullptr, reterr));
         diagnose_forwarders(session->api, diagnosis);
         session->status = diagnosis->findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
     }

@@ -29,7 +29,7 @@ static enum pyr_err read_cluster(const struct cli_session *session,
                                  struct view **ret_view,
                                  struct pyr_error *reterr)
 {
-    TRY(view_open(session->client, NULL, ret_view, reterr));
+    TRY(view_open(session->client, nullptr, ret_view, reterr));
     (*ret_view)->hides_internal = !session->args.common.lists_internal;
     return PYR_OK;
 }
@@ -46,7 +46,7 @@ struct sampler {
 static void sleep_ns(int64_t ns)
 {
     const struct timespec pause = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, nullptr);
 }
 
 static void *sampler_run(void *ctx)
@@ -54,19 +54,19 @@ static void *sampler_run(void *ctx)
     struct sampler *sampler = ctx;
     for (;;) {
         struct pyr_error error = {.code = PYR_OK};
-        struct view *view = NULL;
+        struct view *view = nullptr;
         if (read_cluster(sampler->session, &view, &error) != PYR_OK) {
-            view = NULL;
+            view = nullptr;
         }
         (void)pthread_mutex_lock(&sampler->lock);
         struct view *late = sampler->fresh;
         sampler->fresh = view ? view : late;
         sampler->error = error;
         (void)pthread_mutex_unlock(&sampler->lock);
-        view_close(sampler->session->client, view ? late : NULL);
+        view_close(sampler->session->client, view ? late : nullptr);
         sleep_ns(sampler->interval_ns);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* If there is a new cluster snapshot, store it in views[1] and move the previous one to views[0].
@@ -78,7 +78,7 @@ static bool take_snapshot(struct sampler *sampler,
     (void)pthread_mutex_lock(&sampler->lock);
     struct view *fresh = sampler->fresh;
     bool has_changed = fresh || sampler->error.code != ret_error->code;
-    sampler->fresh = NULL;
+    sampler->fresh = nullptr;
     *ret_error = sampler->error;
     (void)pthread_mutex_unlock(&sampler->lock);
     if (fresh) {
@@ -94,10 +94,10 @@ static void draw(struct view *const views[2],
                  const struct pyr_error *error,
                  struct terminal_extent extent)
 {
-    char *page = NULL;
+    char *page = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&page, &bytes);
-    ASSERT(out != NULL);
+    ASSERT(out != nullptr);
     if (views[0]) {
         top_print(&(struct diagnosis){.before = views[0], .now = views[1]}, out);
     } else {
@@ -123,7 +123,7 @@ static void draw(struct view *const views[2],
 /* Redraw until the user quits. */
 static void show(struct sampler *sampler, const struct signals *signals)
 {
-    struct view *views[2] = {NULL, NULL};
+    struct view *views[2] = {nullptr, nullptr};
     struct pyr_error error = {.code = PYR_OK};
     struct terminal_extent extent = {.rows = 0};
     int key = TERMINAL_NO_KEY;
@@ -147,10 +147,10 @@ static void show(struct sampler *sampler, const struct signals *signals)
     struct sampler *sampler = calloc(1, sizeof *sampler);
     struct terminal terminal;
     pthread_t thread;
-    ASSERT(sampler != NULL);
+    ASSERT(sampler != nullptr);
     *sampler = (struct sampler){.session = session, .interval_ns = options->interval_ns};
-    (void)pthread_mutex_init(&sampler->lock, NULL);
-    if (terminal_open(&terminal) && pthread_create(&thread, NULL, sampler_run, sampler) == 0) {
+    (void)pthread_mutex_init(&sampler->lock, nullptr);
+    if (terminal_open(&terminal) && pthread_create(&thread, nullptr, sampler_run, sampler) == 0) {
         show(sampler, signals);
     }
     terminal_close(&terminal);
@@ -186,7 +186,7 @@ static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reter
 static const struct args_option top_table[] = {
     {"interval", "TIME", "1s", "refresh interval", ARGS_DURATION, FIELD(interval_ns),
      .range = {100000000, 3600 * NS_PER_S}},
-    {"once", NULL, NULL, "print once after one interval and exit; implied without a terminal",
+    {"once", nullptr, nullptr, "print once after one interval and exit; implied without a terminal",
      ARGS_FLAG, FIELD(is_once)},
     INTERNAL_ROW,
     CONNECT_ROWS("print one JSON object, once"),

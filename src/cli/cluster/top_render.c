@@ -59,7 +59,7 @@ static struct partition_rates partition_rates_of(const struct diagnosis *top,
 {
     const struct snapshot_partition *then = view_find_partition(top->before, partition->name);
     const struct view_replica *leader = view_find_leader(partition);
-    const struct view_replica *leader_then = then ? view_find_leader(then) : NULL;
+    const struct view_replica *leader_then = then ? view_find_leader(then) : nullptr;
     struct partition_rates rates = {.partition = partition,
                                     .end = leader ? leader->status.end : -1};
     uint64_t span_ns = top->now->time_ns - top->before->time_ns;
@@ -143,7 +143,7 @@ static void list_nodes(const struct diagnosis *top, FILE *out, struct json *json
         {"append_ns_p99", "P99", 8, CELL_DURATION},
         {"flush_ns_p99", "FSYNC P99", 9, CELL_DURATION},
         {"cache_bytes", "CACHE", 5, CELL_BYTES},
-        {"cache_bytes_max", NULL, 0, CELL_BYTES},
+        {"cache_bytes_max", nullptr, 0, CELL_BYTES},
         {0},
     };
     const struct listing listing = listing_begin(out, json, "nodes", columns);
@@ -210,7 +210,7 @@ static void list_partitions(const struct diagnosis *top, FILE *out, struct json 
     const struct view *view = top->now;
     struct partition_rates *rows = calloc((size_t)view->partition_count + 1, sizeof *rows);
     size_t count = 0;
-    ASSERT(rows != NULL);
+    ASSERT(rows != nullptr);
     for (uint32_t index = 0; index < view->partition_count; index++) {
         if (view_lists(view, view->partitions[index].topic)) {
             rows[count++] = partition_rates_of(top, &view->partitions[index]);
@@ -223,7 +223,7 @@ static void list_partitions(const struct diagnosis *top, FILE *out, struct json 
     for (const struct partition_rates *row = rows; row < rows + count; row++) {
         int32_t leader = row->partition->leader.value;
         LISTING_ROW(&listing, {.text = row->partition->name},
-                    {.number = leader, .text = leader > 0 ? NULL : "none"},
+                    {.number = leader, .text = leader > 0 ? nullptr : "none"},
                     {.number = row->end < 0 ? -1 : (int64_t)row->records}, {.number = row->end},
                     {.number = row->max_lag});
     }
@@ -235,11 +235,11 @@ void top_print(const struct diagnosis *top, FILE *out)
 {
     put_totals(top, out);
     (void)fputc('\n', out);
-    list_nodes(top, out, NULL);
+    list_nodes(top, out, nullptr);
     (void)fputc('\n', out);
-    list_memory(top, out, NULL);
+    list_memory(top, out, nullptr);
     (void)fputc('\n', out);
-    list_partitions(top, out, NULL);
+    list_partitions(top, out, nullptr);
 }
 
 void top_print_json(const struct diagnosis *top)

@@ -23,7 +23,7 @@ static void moves_print(const struct leader_moves *moves, struct json *json)
         const struct leader_move *move = &moves->rows[index];
         const char *error = move->is_done ? "" : move->error.message;
         if (json) {
-            json_begin_object(json, NULL);
+            json_begin_object(json, nullptr);
             json_put_text(json, "log", move->name);
             json_put_int(json, "from", move->from.value);
             json_put_int(json, "to", move->to.value);
@@ -54,7 +54,7 @@ static enum pyr_err transfer_run(struct cli_session *session, struct pyr_error *
         return err_set(reterr, PYR_ERR_INVALID,
                        "nothing to transfer: name a topic, a partition, or --from=NODE");
     }
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     TRY(transfer_leaders(session->client, session->view, options, &moves, reterr));
     moves_print(&moves, cli_json(session));
     for (uint32_t index = 0; index < moves.count; index++) {
@@ -69,9 +69,9 @@ static enum pyr_err transfer_run(struct cli_session *session, struct pyr_error *
 #define FIELD(name) .field = offsetof(struct transfer_options, name)
 
 static const struct args_option transfer_table[] = {
-    {"from", "NODE", NULL, "transfer only partitions led by this node", ARGS_NUMBER, FIELD(from),
+    {"from", "NODE", nullptr, "transfer only partitions led by this node", ARGS_NUMBER, FIELD(from),
      .range = {1, EPOCH_NODES - 1}},
-    {"to", "NODE", NULL,
+    {"to", "NODE", nullptr,
      "the new leader (default: the in-sync follower that leads the fewest partitions)", ARGS_NUMBER,
      FIELD(to), .range = {1, EPOCH_NODES - 1}},
     CONNECT_ROWS("print one JSON object"),

@@ -34,7 +34,7 @@ static enum pyr_err upgrade_run(struct cli_session *session, struct pyr_error *r
                                    .as.cluster_upgrade.is_dry_run = options->is_dry_run};
     TRY(cli_connect(session, reterr));
 
-    enum pyr_err err = client_run(session->client, NULL, &message, &call, reterr);
+    enum pyr_err err = client_run(session->client, nullptr, &message, &call, reterr);
     const struct wire_cluster_upgrade_response *result = &call.response.as.cluster_upgrade_response;
     if (err == PYR_OK && result->level_max < FEATURE_LEVEL_MAX) {
         err = err_set(reterr, PYR_ERR_VERSION,
@@ -49,8 +49,8 @@ static enum pyr_err upgrade_run(struct cli_session *session, struct pyr_error *r
 }
 
 static const struct args_option upgrade_table[] = {
-    {"dry-run", NULL, NULL, "only print the level, and check that it can be raised", ARGS_FLAG,
-     .field = offsetof(struct upgrade_options, is_dry_run)},
+    {"dry-run", nullptr, nullptr, "only print the level, and check that it can be raised",
+     ARGS_FLAG, .field = offsetof(struct upgrade_options, is_dry_run)},
     CONNECT_ROWS("print one JSON object"),
 };
 

@@ -114,7 +114,7 @@ static void print_copies(const struct diagnosis *diagnosis)
 /* Print the summary for a group without problems. */
 static void print_group_summary(const struct pyr_group *group, const char *name)
 {
-    const struct pyr_group_partition *oldest = group_next_waiting(group, NULL);
+    const struct pyr_group_partition *oldest = group_next_waiting(group, nullptr);
     struct phrase text = {""};
     int64_t lag = 0;
     uint64_t uncommitted_count = 0;
@@ -165,14 +165,14 @@ static void print_diagnosis(struct cli_session *session)
         (void)printf("And %" PRIu32 " more.\n\n", findings->omitted);
     }
     if (diagnosis->group) {
-        if (group_stuck_ms(diagnosis->group, NULL) == 0) {
+        if (group_stuck_ms(diagnosis->group, nullptr) == 0) {
             print_group_summary(diagnosis->group, name);
         }
-        why_print_next_records(session, NULL, &options->schemas);
+        why_print_next_records(session, nullptr, &options->schemas);
     }
     if (diagnosis->now) {
         if (findings->problem_count == 0) {
-            print_healthy(diagnosis, diagnosis->is_for_group ? NULL : name);
+            print_healthy(diagnosis, diagnosis->is_for_group ? nullptr : name);
         }
         print_copies(diagnosis);
         print_append_stats(&stats);
@@ -238,7 +238,7 @@ static enum pyr_err diagnose_unreadable(struct cli_session *session, struct pyr_
     if (!is_not_formed && diagnosis->readings->count < CONFIG_NODES_MAX) {
         diagnosis->readings->nodes[diagnosis->readings->count++].error = error;
     }
-    TRY(diagnose(session->client, diagnosis, NULL, reterr));
+    TRY(diagnose(session->client, diagnosis, nullptr, reterr));
     if (is_not_formed) {
         REPORT(diagnosis, RULE_NOT_FORMED, (struct node_id){0}, error.message);
     }
@@ -259,9 +259,9 @@ static enum pyr_err run_diagnosis(struct cli_session *session, struct pyr_error 
     if (options->addresses.count > 0 || options->files.count > 0) {
         TRY(add_named_nodes(session, reterr));
         if (options->files.count == 0) {
-            TRY(diagnosis_open(NULL, polling, diagnosis, reterr));
+            TRY(diagnosis_open(nullptr, polling, diagnosis, reterr));
         }
-        return diagnose(NULL, diagnosis, NULL, reterr);
+        return diagnose(nullptr, diagnosis, nullptr, reterr);
     }
     session->fails_if_not_formed = true;
     if (cli_connect(session, reterr) != PYR_OK ||
@@ -281,7 +281,7 @@ static enum pyr_err write_archive(const struct cli_session *session, struct pyr_
 
     (void)fflush(stdout);
     (void)strftime(name, sizeof name, "pyralog-bundle-%Y%m%dT%H%M%SZ.tar.gz",
-                   gmtime_r(&(time_t){time(NULL)}, &utc));
+                   gmtime_r(&(time_t){time(nullptr)}, &utc));
     const char *path = options->output ? options->output : name;
     TRY(bundle_write(path, &session->diagnosis, reterr));
     (void)fprintf(stderr, "Wrote %s.\n", path);
@@ -293,7 +293,7 @@ static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reter
     struct why_options *options = session->options;
     const struct diagnosis *diagnosis = &session->diagnosis;
 
-    options->is_bundle |= options->output != NULL;
+    options->is_bundle |= options->output != nullptr;
     options->is_deep |= options->is_bundle || options->seconds > 0 || options->addresses.count > 0;
     TRY(run_diagnosis(session, reterr));
     if (session->is_json) {
@@ -315,21 +315,21 @@ static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reter
 #define FIELD(name) .field = offsetof(struct why_options, name)
 
 static const struct args_option why_table[] = {
-    {"deep", NULL, NULL,
+    {"deep", nullptr, nullptr,
      "also examine each node's metrics, configuration, host and object store, and recommend "
      "changes; the next five options imply it",
      ARGS_FLAG, FIELD(is_deep)},
-    {"seconds", "N", NULL, "how long to watch the nodes (default: 5)", ARGS_NUMBER, FIELD(seconds),
-     .range = {1, READINGS_SECONDS_MAX}},
-    {"bundle", NULL, NULL,
+    {"seconds", "N", nullptr, "how long to watch the nodes (default: 5)", ARGS_NUMBER,
+     FIELD(seconds), .range = {1, READINGS_SECONDS_MAX}},
+    {"bundle", nullptr, nullptr,
      "also write a support archive, pyralog-bundle-TIME.tar.gz; it contains no records", ARGS_FLAG,
      FIELD(is_bundle)},
-    {"output", "FILE", NULL, "write the support archive to this new file; implies --bundle",
+    {"output", "FILE", nullptr, "write the support archive to this new file; implies --bundle",
      ARGS_TEXT, FIELD(output)},
-    {"http", "ADDRESS", NULL,
+    {"http", "ADDRESS", nullptr,
      "examine only the node at this HTTP address, without asking the cluster; may be repeated",
      ARGS_LIST, FIELD(addresses)},
-    {"metrics", "FILE", NULL,
+    {"metrics", "FILE", nullptr,
      "examine only saved metrics, such as those of an embedded store; give it twice, the older "
      "file first",
      ARGS_LIST, FIELD(files)},

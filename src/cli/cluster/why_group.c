@@ -56,7 +56,7 @@ static void show_next_record(struct cli_session *session,
                              struct cli_schemas *schemas,
                              const struct pyr_group_partition *row)
 {
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     struct pyr_batch batch;
     struct pyr_error error;
 
@@ -77,7 +77,7 @@ void why_print_next_records(struct cli_session *session,
                             const struct schema_options *options)
 {
     const struct pyr_group *group = session->diagnosis.group;
-    const struct pyr_group_partition *row = group_next_waiting(group, NULL);
+    const struct pyr_group_partition *row = group_next_waiting(group, nullptr);
     struct cli_schemas schemas;
 
     cli_schemas_open(&schemas, session, options);

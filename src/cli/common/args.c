@@ -21,9 +21,9 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
 {
     size_t word_count = strlen(word);
     if (word_count == 0 || word_count > WORD_BYTES_MAX) {
-        return NULL;
+        return nullptr;
     }
-    const char *best = NULL;
+    const char *best = nullptr;
     /* Allow edits in a third of the characters, but at most three. */
     size_t steps_max = (word_count + 2) / 3;
     size_t best_distance = MIN(3, steps_max) + 1;
@@ -48,7 +48,7 @@ static bool name_equals(const char *known, const char *name, size_t name_bytes)
 static const struct args_option *option_find(const struct args_command *command, const char *word)
 {
     if (word[0] != '-' || word[1] == '\0') {
-        return NULL;
+        return nullptr;
     }
     const char *name = word + 2;
     size_t bytes = strcspn(name, "=");
@@ -61,7 +61,7 @@ static const struct args_option *option_find(const struct args_command *command,
             return option;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 int args_count_leading(const struct args_command *command, int argc, const char *const *argv)
@@ -73,7 +73,7 @@ int args_count_leading(const struct args_command *command, int argc, const char 
         if (!option) {
             return count;
         }
-        bool has_value = word[1] == '-' ? strchr(word, '=') != NULL : word[2] != '\0';
+        bool has_value = word[1] == '-' ? strchr(word, '=') != nullptr : word[2] != '\0';
         count += option->kind == ARGS_FLAG || has_value ? 1 : 2;
     }
     return argc;
@@ -87,7 +87,7 @@ size_t args_unescape(const char *text, uint8_t *ret_byte)
         return 0;
     }
     if (text[1] == 'x' && strspn(text + 2, "0123456789abcdefABCDEF") >= 2) {
-        *ret_byte = (uint8_t)strtoul((const char[]){text[2], text[3], '\0'}, NULL, 16);
+        *ret_byte = (uint8_t)strtoul((const char[]){text[2], text[3], '\0'}, nullptr, 16);
         return 4;
     }
     const char *match = strchr(escapes, text[1]);
@@ -161,7 +161,7 @@ static enum pyr_err option_set(const struct args_option *option,
                                struct values values,
                                struct pyr_error *reterr)
 {
-    ASSERT(option->kind == ARGS_FLAG || text != NULL);
+    ASSERT(option->kind == ARGS_FLAG || text != nullptr);
 
     char *field = (char *)(option->is_common ? values.common : values.own) + option->field;
     int64_t number = 0;
@@ -236,7 +236,7 @@ static enum pyr_err parse_long_option(const struct args_command *command,
     if (!option) {
         return option_unknown(command, typed, (int)name_bytes, reterr);
     }
-    const char *text = equals ? equals + 1 : NULL;
+    const char *text = equals ? equals + 1 : nullptr;
     if (option->kind == ARGS_FLAG && text) {
         return err_set(reterr, PYR_ERR_INVALID, "--%s takes no value", option->name);
     }
@@ -289,7 +289,7 @@ static const char *operand_after(const struct args_command *command, size_t coun
     const char *name = command->operand;
     for (size_t index = 0; index < count && name; index++) {
         const char *blank = strchr(name, ' ');
-        name = blank ? blank + 1 : NULL;
+        name = blank ? blank + 1 : nullptr;
     }
     return name;
 }
@@ -317,14 +317,14 @@ static void defaults_set(const struct args_command *command, struct values value
 {
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
-        const char *text = option->variable ? getenv(option->variable) : NULL;
+        const char *text = option->variable ? getenv(option->variable) : nullptr;
         /* Text values cannot fail to parse. */
         ASSERT(!option->variable || option->kind == ARGS_TEXT);
         if (!text || text[0] == '\0') {
             text = option->default_value;
         }
         if (text) {
-            enum pyr_err err = option_set(option, text, values, NULL);
+            enum pyr_err err = option_set(option, text, values, nullptr);
             ASSERT(err == PYR_OK); /* ARG-1: the defaults in the table are valid. */
         }
     }
@@ -431,7 +431,7 @@ static void print_paragraph(FILE *out, const char *const *lines)
 }
 
 static const char *const statuses[] = {"0  success", "1  failed", "2  usage error",
-                                       "3  corrupt data", NULL};
+                                       "3  corrupt data", nullptr};
 
 void args_help(const struct args_command *command, FILE *out)
 {

@@ -78,7 +78,7 @@ struct args_option {
 #define COMMON_OPTIONS(table) .options = (table), .option_count = COUNT_OF(table)
 
 /* In a command: a NULL-terminated array of lines. */
-#define LINES(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define LINES(...) ((const char *const[]){__VA_ARGS__, nullptr})
 
 struct cli_session;
 

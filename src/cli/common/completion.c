@@ -101,7 +101,7 @@ void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
 static void put_option(const struct args_option *option, FILE *out)
 {
     bool is_flag = option->kind == ARGS_FLAG;
-    ASSERT(is_flag || option->value != NULL);
+    ASSERT(is_flag || option->value != nullptr);
     (void)fprintf(out, "      '%s--%s%s[", option->kind == ARGS_LIST ? "*" : "", option->name,
                   is_flag ? "" : "=");
     completion_zsh_quote(option->help, "[]:\\", out);

@@ -27,7 +27,7 @@ enum pyr_err config_args_load(const struct args_command *command,
                               struct settings **ret_settings,
                               struct pyr_error *reterr)
 {
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     struct settings_sources sources = {.file = args.file,
                                        .environment = (const char *const *)environ,
                                        .assignments = args.assignments->texts,

@@ -23,7 +23,7 @@ FILE *confirm_preview(const struct cli_session *session)
     if (session->args.common.is_dry_run) {
         return session->is_json ? stderr : stdout;
     }
-    return needs_answer(session) ? stderr : NULL;
+    return needs_answer(session) ? stderr : nullptr;
 }
 
 bool confirm_check_begin(struct cli_session *session)
@@ -97,15 +97,15 @@ enum pyr_err confirm_change(struct cli_session *session,
 static const char *given_connection_value(const struct cli_session *session,
                                           const struct args_option *option)
 {
-    const char *value = NULL;
+    const char *value = nullptr;
 
     if (!option->is_common || option->kind != ARGS_TEXT) {
-        return NULL;
+        return nullptr;
     }
     memcpy((void *)&value, (const char *)&session->args.common + option->field, sizeof value);
-    const char *inherited = option->variable ? getenv(option->variable) : NULL;
+    const char *inherited = option->variable ? getenv(option->variable) : nullptr;
     bool is_inherited = value && inherited && strcmp(value, inherited) == 0;
-    return is_inherited || value == option->default_value ? NULL : value;
+    return is_inherited || value == option->default_value ? nullptr : value;
 }
 
 const char *undo_begin(struct cli_session *session, const char *what)

@@ -16,9 +16,9 @@
 /* Option table rows. */
 /* clang-format off */
 #define CONFIRM_ROWS                                                                               \
-    {"dry-run", NULL, NULL, "only check the change, and show what it would do",                    \
+    {"dry-run", nullptr, nullptr, "only check the change, and show what it would do",              \
      ARGS_FLAG, COMMON(is_dry_run)},                                                               \
-    {"yes", NULL, NULL, "do not ask for confirmation on a terminal", ARGS_FLAG,                    \
+    {"yes", nullptr, nullptr, "do not ask for confirmation on a terminal", ARGS_FLAG,              \
      COMMON(is_confirmed), .short_name = 'y'}
 
 /* clang-format on */

@@ -14,7 +14,8 @@ enum pyr_err connect_resolve(struct client_profile *profile,
                              struct profile_storage *storage,
                              struct pyr_error *reterr)
 {
-    profile->addresses = profile->addresses == connect_default_address ? NULL : profile->addresses;
+    profile->addresses =
+        profile->addresses == connect_default_address ? nullptr : profile->addresses;
     TRY(client_profile_load(profile, storage, reterr));
     profile->addresses = profile->addresses ? profile->addresses : connect_default_address;
     if (!profile->login.user || profile->login.password) {
@@ -53,7 +54,7 @@ static enum pyr_err probe_cluster(struct client *client,
         struct client_call call = {.target = CLIENT_ANY,
                                    .is_idempotent = true,
                                    .deadline_ns = is_last ? deadline_ns : probe_ns};
-        enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
+        enum pyr_err err = client_call_sync(client, &call, &message, nullptr, reterr);
         client_call_release(client, &call);
         if (err != PYR_ERR_TIMEOUT && err != PYR_ERR_BUSY) {
             return err;
@@ -88,8 +89,8 @@ enum pyr_err connect_open(const struct client_profile *profile,
                           struct pyr_client **ret_client,
                           struct pyr_error *reterr)
 {
-    struct tls_context *tls = NULL;
-    struct pyr_client *client = NULL;
+    struct tls_context *tls = nullptr;
+    struct pyr_client *client = nullptr;
     TRY(tls_context_open(&(struct tls_options){.files = profile->tls}, &tls, reterr));
     enum pyr_err err =
         api_client_open(profile->addresses, options, &profile->login, tls, &client, reterr);

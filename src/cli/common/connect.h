@@ -43,22 +43,22 @@ extern const char connect_default_address[];
 /* clang-format off */
 #define COMMON(name) .field = offsetof(struct common_options, name), .is_common = true
 #define PROFILE_ROWS                                                                               \
-    {"profile", "FILE", NULL, "read the servers, TLS files and login from this client profile",    \
+    {"profile", "FILE", nullptr, "read the servers, TLS files and login from this client profile", \
      ARGS_TEXT, COMMON(profile.path), .variable = PROFILE_VARIABLE},                               \
-    {"tls-ca", "FILE", NULL, "use TLS, and trust these CA certificates", ARGS_TEXT,                \
+    {"tls-ca", "FILE", nullptr, "use TLS, and trust these CA certificates", ARGS_TEXT,             \
      COMMON(profile.tls.ca), .variable = "PYRALOG_CLIENT_CA"},                                     \
-    {"tls-cert", "FILE", NULL, "client certificate for TLS", ARGS_TEXT,                            \
+    {"tls-cert", "FILE", nullptr, "client certificate for TLS", ARGS_TEXT,                         \
      COMMON(profile.tls.cert), .variable = "PYRALOG_CLIENT_CERT"},                                 \
-    {"tls-key", "FILE", NULL, "private key of the client certificate", ARGS_TEXT,                  \
+    {"tls-key", "FILE", nullptr, "private key of the client certificate", ARGS_TEXT,               \
      COMMON(profile.tls.key), .variable = "PYRALOG_CLIENT_KEY"},                                   \
-    {"user", "NAME", NULL, "log in as this user", ARGS_TEXT, COMMON(profile.login.user)},          \
-    {"password-file", "FILE", NULL, "read the password of --user here, instead of prompting",      \
+    {"user", "NAME", nullptr, "log in as this user", ARGS_TEXT, COMMON(profile.login.user)},       \
+    {"password-file", "FILE", nullptr, "read the password of --user here, instead of prompting",   \
      ARGS_TEXT, COMMON(profile.password_file)},                                                    \
-    {"mechanism", "NAME", NULL, "SCRAM-SHA-256 (the default) or SCRAM-SHA-512", ARGS_TEXT,         \
+    {"mechanism", "NAME", nullptr, "SCRAM-SHA-256 (the default) or SCRAM-SHA-512", ARGS_TEXT,      \
      COMMON(profile.login.mechanism)},                                                             \
-    {"token-file", "FILE", NULL, "log in with the token in this file", ARGS_TEXT,                  \
+    {"token-file", "FILE", nullptr, "log in with the token in this file", ARGS_TEXT,               \
      COMMON(profile.token_file)}
-#define JSON_ROW(help) {"json", NULL, NULL, (help), ARGS_FLAG, COMMON(is_json)}
+#define JSON_ROW(help) {"json", nullptr, nullptr, (help), ARGS_FLAG, COMMON(is_json)}
 #define SERVER_ROWS                                                                                \
     {"server", "ADDRESS", connect_default_address,                                                 \
      "comma-separated host:port of one or more nodes", ARGS_TEXT, COMMON(profile.addresses),       \
@@ -71,7 +71,7 @@ extern const char connect_default_address[];
     JSON_ROW(json_help)
 #define CONNECT_ROWS_LONG(json_help)                                                               \
     SERVER_ROWS,                                                                                   \
-    {"timeout", "TIME", NULL, "how long the command may take (default: 30s for each request)",     \
+    {"timeout", "TIME", nullptr, "how long the command may take (default: 30s for each request)",  \
      ARGS_DURATION, COMMON(limit_ns), .range = {1000000, 168 * CONNECT_TIMEOUT_NS_MAX}},           \
     JSON_ROW(json_help)
 #define CONNECT_ROWS_STREAM(json_help)                                                             \
@@ -80,7 +80,7 @@ extern const char connect_default_address[];
      COMMON(timeout_ns), .range = {1000000, CONNECT_TIMEOUT_NS_MAX}},                              \
     JSON_ROW(json_help)
 #define INTERNAL_ROW                                                                               \
-    {"internal", NULL, NULL, "also list internal topics, such as __offsets", ARGS_FLAG,            \
+    {"internal", nullptr, nullptr, "also list internal topics, such as __offsets", ARGS_FLAG,      \
      COMMON(lists_internal), .short_name = 'i'}
 /* clang-format on */
 

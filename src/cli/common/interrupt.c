@@ -24,7 +24,7 @@ static void *second_wait(void *ctx)
             _exit(1);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void force_exit_arm(struct force_exit *force_exit, struct signals *signals, const char *message)
@@ -41,7 +41,7 @@ void force_exit_disarm(struct force_exit *force_exit)
     atomic_store(&force_exit->is_over, true);
     if (force_exit->has_thread) {
         signals_wake(force_exit->signals);
-        int error = pthread_join(force_exit->thread, NULL);
+        int error = pthread_join(force_exit->thread, nullptr);
         ASSERT(error == 0);
     }
 }
@@ -60,7 +60,7 @@ static void *first_wait(void *ctx)
         ASSERT(count == (ssize_t)sizeof one);
         force_exit_arm(&interrupt->force_exit, &interrupt->signals, interrupt->message);
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err interrupt_begin(struct interrupt *interrupt,
@@ -85,7 +85,7 @@ void interrupt_end(struct interrupt *interrupt)
     atomic_store(&interrupt->is_over, true);
     if (interrupt->has_thread) {
         signals_wake(&interrupt->signals);
-        int error = pthread_join(interrupt->thread, NULL);
+        int error = pthread_join(interrupt->thread, nullptr);
         ASSERT(error == 0);
     }
     if (interrupt_is_requested(interrupt)) {

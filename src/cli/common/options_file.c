@@ -117,7 +117,7 @@ static enum pyr_err check_last_word(const struct options_reader *reader, struct 
     if (file->word_count == 0) {
         return PYR_OK;
     }
-    const char *const words[] = {file->words[file->word_count - 1], NULL};
+    const char *const words[] = {file->words[file->word_count - 1], nullptr};
     void *values = calloc(1, reader->command->values_bytes);
     ASSERT(values);
     enum pyr_err err = args_parse(reader->command, 1, words, values, &found, reterr);
@@ -129,7 +129,7 @@ static enum pyr_err add_member_words(struct options_reader *reader,
                                      const struct json_node *member,
                                      struct pyr_error *reterr)
 {
-    const struct args_option *option = NULL;
+    const struct args_option *option = nullptr;
 
     TRY(find_option_of_key(reader->command, member->name, &option, reterr));
     if (option->kind != ARGS_LIST || member->kind != JSON_ARRAY) {

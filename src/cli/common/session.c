@@ -59,13 +59,13 @@ struct json *cli_json(struct cli_session *session)
     if (session->is_json && session->json.depth == 0) {
         session->json = json_start(stdout);
     }
-    return session->is_json ? &session->json : NULL;
+    return session->is_json ? &session->json : nullptr;
 }
 
 uint64_t cli_limit_from_now(const struct cli_session *session)
 {
     int64_t limit_ns = session->args.common.limit_ns;
-    return limit_ns > 0 ? kernel_now_mono_ns(NULL) + (uint64_t)limit_ns : 0;
+    return limit_ns > 0 ? kernel_now_mono_ns(nullptr) + (uint64_t)limit_ns : 0;
 }
 
 enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
@@ -101,7 +101,7 @@ enum pyr_err cli_catch_interrupt(struct cli_session *session,
 {
     enum pyr_err err = interrupt_begin(&session->interrupt, message, reterr);
     if (err != PYR_OK) {
-        session->interrupt.message = NULL;
+        session->interrupt.message = nullptr;
     }
     return err;
 }
@@ -132,7 +132,7 @@ enum pyr_err cli_get_metadata(struct cli_session *session,
 enum pyr_err cli_open_topic(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
     client_topic_close(session->client, session->topic);
-    session->topic = NULL;
+    session->topic = nullptr;
     enum pyr_err err = client_topic_open(session->client, name, 0, &session->topic, reterr);
     if (err == PYR_ERR_NOT_FOUND && strcmp(name, "__consumer_offsets") == 0) {
         return err_set(reterr, err, "only Kafka clients see topic '%s'; use pyralog group describe",

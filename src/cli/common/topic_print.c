@@ -131,7 +131,7 @@ static void put_resized(const struct wire_topic *topic)
 static void put_segment_bytes(const struct wire_topic *topic)
 {
     const struct topic_setting local = topic_setting_of(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES);
-    int64_t limit = strtoll(local.value.text, NULL, 10);
+    int64_t limit = strtoll(local.value.text, nullptr, 10);
     uint64_t total = topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES);
     uint64_t cap = topic_tiered_segment_bytes(limit < 0 ? total : (uint64_t)MAX(limit, 1), 0);
     uint64_t bytes =

@@ -96,7 +96,7 @@ static bool parse_age_or_time(const char *position, int64_t now_ms, int64_t *ret
 {
     int64_t ago_ns = 0;
 
-    if (parse_duration_ns(position, not_negative, &ago_ns, NULL) != PYR_OK) {
+    if (parse_duration_ns(position, not_negative, &ago_ns, nullptr) != PYR_OK) {
         return consume_parse_time(position, ret_time_ms);
     }
     *ret_time_ms = now_ms - ago_ns / NS_PER_MS;
@@ -123,7 +123,7 @@ static enum pyr_err resolve_position(struct cli_session *session,
     if (strcmp(position, "end") == 0) {
         return client_find_offset(client, partition, session->end, 0, &ret_start->offset, reterr);
     }
-    if (parse_number(position, not_negative, &ret_start->offset, NULL) == PYR_OK) {
+    if (parse_number(position, not_negative, &ret_start->offset, nullptr) == PYR_OK) {
         return PYR_OK;
     }
     if (!parse_age_or_time(position, io_now_wall_ms(session->io), &time_ms)) {
@@ -159,7 +159,7 @@ enum pyr_err positions_resolve(struct cli_session *session,
                                struct pyr_error *reterr)
 {
     uint32_t first = 0;
-    TRY(view_open(session->client, NULL, &session->view, reterr));
+    TRY(view_open(session->client, nullptr, &session->view, reterr));
     TRY(view_scope(session->view, name, &first, &positions->count, reterr));
     const struct snapshot_partition *start = &session->view->partitions[first];
     positions->first = start->row->number;
@@ -558,13 +558,13 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
 {
     static const struct parse_range negative = {-INT64_MAX, -1};
     int64_t relative = 0;
-    if ((options->last > 0) + (options->from != NULL) + options->is_from_beginning > 1) {
+    if ((options->last > 0) + (options->from != nullptr) + options->is_from_beginning > 1) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "use only one of --from, --from-beginning and --last");
     }
-    if (options->from && parse_number(options->from, negative, &relative, NULL) == PYR_OK) {
+    if (options->from && parse_number(options->from, negative, &relative, nullptr) == PYR_OK) {
         options->last = -relative;
-        options->from = NULL;
+        options->from = nullptr;
     }
     if (options->until && options->is_following) {
         return err_set(reterr, PYR_ERR_INVALID, "--until cannot be combined with --follow");
@@ -585,8 +585,8 @@ static bool is_range_reversed(const struct consume_options *options, int64_t now
     if (!options->from || !options->until) {
         return false;
     }
-    bool is_from_offset = parse_number(options->from, not_negative, &from, NULL) == PYR_OK;
-    bool is_until_offset = parse_number(options->until, not_negative, &until, NULL) == PYR_OK;
+    bool is_from_offset = parse_number(options->from, not_negative, &from, nullptr) == PYR_OK;
+    bool is_until_offset = parse_number(options->until, not_negative, &until, nullptr) == PYR_OK;
     if (is_from_offset || is_until_offset) {
         return is_from_offset && is_until_offset && from > until;
     }
@@ -647,33 +647,34 @@ static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *r
 static const char *const level_names[] = {"leader", "local", "quorum"};
 
 static const struct args_option consume_table[] = {
-    {"partition", "N", NULL, "comma-separated partitions to read (default: all)", ARGS_LIST,
+    {"partition", "N", nullptr, "comma-separated partitions to read (default: all)", ARGS_LIST,
      FIELD(partitions), .short_name = 'p'},
-    {"from", "POSITION", NULL,
+    {"from", "POSITION", nullptr,
      "where to start: beginning (or start), end, an offset, -N for the last N offsets of each "
      "partition, an age such as 10m, or a time such as 2026-12-22T17:00:00Z (default: beginning)",
      ARGS_TEXT, FIELD(from), .aliases = {"offset"}, .short_name = 'o'},
-    {"from-beginning", NULL, NULL, "start at the oldest record, which is the default", ARGS_FLAG,
-     FIELD(is_from_beginning)},
-    {"until", "POSITION", NULL,
+    {"from-beginning", nullptr, nullptr, "start at the oldest record, which is the default",
+     ARGS_FLAG, FIELD(is_from_beginning)},
+    {"until", "POSITION", nullptr,
      "stop before this offset in each partition, or before its first record at or after this age "
      "or time (default: end)",
      ARGS_TEXT, FIELD(until)},
-    {"last", "N", NULL, "start N offsets before the end of each partition", ARGS_NUMBER,
+    {"last", "N", nullptr, "start N offsets before the end of each partition", ARGS_NUMBER,
      FIELD(last), .range = {1, INT64_MAX}},
-    {"count", "N", NULL, "stop after N records", ARGS_NUMBER, FIELD(count), .short_name = 'c',
+    {"count", "N", nullptr, "stop after N records", ARGS_NUMBER, FIELD(count), .short_name = 'c',
      .range = {1, INT64_MAX}},
-    {"follow", NULL, NULL, "keep waiting for new records", ARGS_FLAG, FIELD(is_following)},
-    {"group", "NAME", NULL,
+    {"follow", nullptr, nullptr, "keep waiting for new records", ARGS_FLAG, FIELD(is_following)},
+    {"group", "NAME", nullptr,
      "join this consumer group and resume from its committed offsets; --from applies to partitions "
      "without one",
      ARGS_TEXT, FIELD(group), .short_name = 'G'},
-    {"format", "FORMAT", NULL,
+    {"format", "FORMAT", nullptr,
      "output format: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in ms, %h "
      "headers, %S value size, %K key size, \\n newline",
      ARGS_TEXT, FIELD(format), .short_name = 'f'},
-    {"key-delimiter", "TEXT", NULL, "print each record's key and this delimiter before its value",
-     ARGS_DELIMITER, FIELD(key_delimiter), .short_name = 'K'},
+    {"key-delimiter", "TEXT", nullptr,
+     "print each record's key and this delimiter before its value", ARGS_DELIMITER,
+     FIELD(key_delimiter), .short_name = 'K'},
     {"delimiter", "TEXT", "\\n",
      "print this after each record; \\n, \\t, \\r, \\\\, \\0 and \\xNN are decoded, here and in "
      "--key-delimiter",
@@ -682,7 +683,7 @@ static const struct args_option consume_table[] = {
      "read consistency: leader (every acknowledged record), local (records that one replica knows "
      "are committed), or quorum (confirmed with a quorum on each read)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
-    {"uncommitted", NULL, NULL, "also print the records of open and aborted transactions",
+    {"uncommitted", nullptr, nullptr, "also print the records of open and aborted transactions",
      ARGS_FLAG, FIELD(reads_uncommitted)},
     DECODING_ROWS(offsetof(struct consume_options, schemas)),
     CONNECT_ROWS_STREAM("print a JSON object for each record; a binary key or value is printed "

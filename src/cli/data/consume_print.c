@@ -28,7 +28,7 @@ enum pyr_err format_check(const char *format, struct pyr_error *reterr)
         }
         uint8_t byte = 0;
         bool is_known = is_escape ? args_unescape(at, &byte) > 0
-                                  : at[1] != '\0' && strchr(FORMAT_DIRECTIVES, at[1]) != NULL;
+                                  : at[1] != '\0' && strchr(FORMAT_DIRECTIVES, at[1]) != nullptr;
         at++;
         if (!is_known) {
             return err_set(reterr, PYR_ERR_INVALID,

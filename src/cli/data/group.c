@@ -35,7 +35,7 @@ static enum pyr_err with_hint(const struct cli_session *session,
 {
     const char *name = session->args.operands[0];
     const struct group_options *options =
-        session->command == &group_reset_command ? session->options : NULL;
+        session->command == &group_reset_command ? session->options : nullptr;
     if (err == PYR_ERR_CONDITION && !(options && options->is_share)) {
         return err_set(
             reterr, err,
@@ -62,7 +62,7 @@ static void groups_print(const struct pyr_groups *groups, struct json *json)
 
 static enum pyr_err run_group_list(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     TRY(cli_connect(session, reterr));
     TRY(pyr_groups_read(session->api, &groups, reterr));
     groups_print(groups, cli_json(session));
@@ -73,7 +73,7 @@ static enum pyr_err run_group_list(struct cli_session *session, struct pyr_error
 static enum pyr_err run_group_describe(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     TRY(cli_connect(session, reterr));
     TRY(with_hint(session, pyr_group_read(session->api, name, &group, reterr), reterr));
     group_describe(stdout, session->is_json, name, group);
@@ -96,7 +96,7 @@ static enum pyr_err parse_change(const char *text,
     *ret_change = topic_config_pair(text, equals + 1);
     ret_change->name.count = (size_t)(equals - text);
     if (strstr(text, ".ms=") && parse_duration_ns(equals + 1, (struct parse_range){0, INT64_MAX},
-                                                  &time_ns, NULL) == PYR_OK) {
+                                                  &time_ns, nullptr) == PYR_OK) {
         (void)snprintf(number, NUMBER_BYTES, "%" PRId64, time_ns / (int64_t)NS_PER_MS);
         ret_change->value = bytes_of_text(number);
     }
@@ -142,18 +142,18 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
                          reterr));
     }
     for (size_t index = 0; index < options->unsets.count; index++) {
-        changes[count++] = topic_config_pair(options->unsets.texts[index], NULL);
+        changes[count++] = topic_config_pair(options->unsets.texts[index], nullptr);
     }
     struct wire_message message = {
         .kind = WIRE_GROUP_CONFIG_ALTER,
         .as.group_config_alter = {.group = group, .configs = changes, .config_count = count}};
     TRY(cli_connect(session, reterr));
     if (count > 0) {
-        TRY(client_run(session->client, NULL, &message, NULL, reterr));
+        TRY(client_run(session->client, nullptr, &message, nullptr, reterr));
     }
     message =
         (struct wire_message){.kind = WIRE_GROUP_CONFIG_LIST, .as.group_config_list.group = group};
-    TRY(client_run(session->client, NULL, &message, &session->call, reterr));
+    TRY(client_run(session->client, nullptr, &message, &session->call, reterr));
     const struct wire_group_config_response *list =
         &session->call.response.as.group_config_response;
     if (list->row_count == 0 && !session->is_json) {
@@ -187,7 +187,7 @@ static enum pyr_err plan_reset(struct cli_session *session,
     int64_t distance = 0;
 
     if (is_relative &&
-        parse_number(to + 1, (struct parse_range){1, INT64_MAX}, &distance, NULL) != PYR_OK) {
+        parse_number(to + 1, (struct parse_range){1, INT64_MAX}, &distance, nullptr) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--to: invalid relative position '%s'; use a number such as +1 or -100", to);
     }
@@ -226,7 +226,7 @@ static enum pyr_err make_reset(struct cli_session *session,
     FILE *out = confirm_preview(session);
 
     if (out || !session->is_json) {
-        group_reset_list(out ? out : stdout, NULL, reset);
+        group_reset_list(out ? out : stdout, nullptr, reset);
         if (!reset->before) {
             (void)fprintf(out ? out : stdout, "Group '%s' does not exist, so this creates it.\n",
                           PRINTABLE(reset->name));
@@ -238,7 +238,7 @@ static enum pyr_err make_reset(struct cli_session *session,
     }
     /* Last, so that a dry run shows the new offsets while the consumers still run. */
     TRY(CONFIRM_CHECK(session, group_reset_apply(reset, reterr)));
-    TRY(confirm_change(session, reterr, NULL));
+    TRY(confirm_change(session, reterr, nullptr));
     TRY(group_reset_apply(reset, reterr));
     if (session->is_json) {
         print_reset_json(reset);
@@ -328,7 +328,7 @@ static enum pyr_err delete_described_group(struct cli_session *session,
 
 static enum pyr_err run_group_delete(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
 
     TRY(cli_connect(session, reterr));
     enum pyr_err err = pyr_group_read(session->api, session->args.operands[0], &group, reterr);
@@ -366,8 +366,8 @@ const struct args_command group_describe_command = {
 };
 
 static const struct args_option group_settings_table[] = {
-    {"set", "NAME=VALUE", NULL, "change a setting; may be repeated", ARGS_LIST, FIELD(sets)},
-    {"unset", "NAME", NULL, "return a setting to its default; may be repeated", ARGS_LIST,
+    {"set", "NAME=VALUE", nullptr, "change a setting; may be repeated", ARGS_LIST, FIELD(sets)},
+    {"unset", "NAME", nullptr, "return a setting to its default; may be repeated", ARGS_LIST,
      FIELD(unsets)},
     CONNECT_ROWS("print JSON"),
 };
@@ -386,12 +386,12 @@ const struct args_command group_config_command = {
 };
 
 static const struct args_option reset_table[] = {
-    {"to", "POSITION", NULL,
+    {"to", "POSITION", nullptr,
      "new position (required): start, end, an offset, an age such as 10m, a time, a distance such "
      "as +1 or -100, or PARTITION:OFFSET,...",
      ARGS_TEXT, FIELD(to)},
-    {"share", NULL, NULL, "if the group does not exist, create it as a share group", ARGS_FLAG,
-     FIELD(is_share)},
+    {"share", nullptr, nullptr, "if the group does not exist, create it as a share group",
+     ARGS_FLAG, FIELD(is_share)},
     CONFIRM_ROWS,
     CONNECT_ROWS("print a JSON object for each partition"),
 };

@@ -96,7 +96,7 @@ static enum pyr_err print_value(const struct kv_cli *cli,
 {
     if (!cli->options.is_counter) {
         const struct bytes value = cli_schemas_decode(
-            cli->schemas, FIELD_VALUE, (struct bytes){entry->value, entry->value_bytes}, NULL);
+            cli->schemas, FIELD_VALUE, (struct bytes){entry->value, entry->value_bytes}, nullptr);
         (void)fwrite(value.data, 1, value.count, stdout);
     } else if (entry->value_bytes == sizeof(int64_t)) {
         (void)printf("%" PRId64, (int64_t)get_be64(entry->value));
@@ -138,9 +138,9 @@ static enum pyr_err describe_kv_table(struct kv_cli *cli, struct pyr_error *rete
         {"bytes", "MEMORY", 11, CELL_BYTES},
         {"bytes_max", "MEMORY LIMIT", 13, CELL_BYTES},
         {"version_end", "NEXT VERSION", 14, CELL_NUMBER},
-        {"snapshot_version", NULL, 0, CELL_OFFSET},
-        {"hits", NULL, 0, CELL_COUNT},
-        {"misses", NULL, 0, CELL_COUNT},
+        {"snapshot_version", nullptr, 0, CELL_OFFSET},
+        {"hits", nullptr, 0, CELL_COUNT},
+        {"misses", nullptr, 0, CELL_COUNT},
         {0},
     };
     TRY(api_fetch_metadata(cli->client->client, cli->name, &cli->session->call, reterr));
@@ -168,7 +168,7 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
 {
     struct pyr_kv_key keys[ARGS_OPERANDS_MAX] = {0};
     struct pyr_kv_entry entries[ARGS_OPERANDS_MAX];
-    const char *missing = NULL;
+    const char *missing = nullptr;
 
     for (size_t index = 0; index < cli->operand_count; index++) {
         keys[index] = key_of(cli->operands[index]);
@@ -273,7 +273,7 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the keys to write");
     }
     for (size_t index = 0; index < count; index++) {
-        const char *value = step > 1 ? cli->operands[index * step + 1] : NULL;
+        const char *value = step > 1 ? cli->operands[index * step + 1] : nullptr;
         writes[index] = (struct pyr_kv_write){.key = cli->operands[index * step],
                                               .value = value,
                                               .value_bytes = value ? strlen(value) : 0};
@@ -286,7 +286,7 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
 static enum pyr_err put_keys(struct kv_cli *cli, struct pyr_error *reterr)
 {
     if (cli->operand_count == 1) {
-        return put_one(cli, NULL, reterr);
+        return put_one(cli, nullptr, reterr);
     }
     return write_operands(cli, 2, reterr);
 }
@@ -301,7 +301,7 @@ static enum pyr_err compare_and_swap(struct kv_cli *cli, struct pyr_error *reter
     TRY_WRAP(parse_number(cli->operands[1], (struct parse_range){0, INT64_MAX},
                           &cli->options.if_version, reterr),
              reterr, "VERSION");
-    return put_one(cli, cli->operand_count > 2 ? cli->operands[2] : NULL, reterr);
+    return put_one(cli, cli->operand_count > 2 ? cli->operands[2] : nullptr, reterr);
 }
 
 static enum pyr_err increment_counter(struct kv_cli *cli, struct pyr_error *reterr)
@@ -374,7 +374,7 @@ static void print_position(const struct kv_cli *cli, struct pyr_kv_watch *watch)
 static enum pyr_err watch_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
     const struct pyr_kv_range range = range_of(&cli->options);
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
     int64_t left = cli->options.limit > 0 ? cli->options.limit : INT64_MAX;
 
@@ -450,15 +450,15 @@ static void import_object(struct import *import,
         (void)err_set(error, PYR_ERR_TOO_LARGE, "the key has %zu bytes, but the limit is %zu",
                       key.count, KV_KEY_BYTES_MAX);
     } else {
-        error->code =
-            pyr_producer_start(import->producer, PYR_PARTITION_ANY, &record, NULL, NULL, error);
+        error->code = pyr_producer_start(import->producer, PYR_PARTITION_ANY, &record, nullptr,
+                                         nullptr, error);
         import->records++;
     }
 }
 
 static enum pyr_err import_line(struct import *import, struct bytes line, struct pyr_error *reterr)
 {
-    cJSON *object = NULL;
+    cJSON *object = nullptr;
 
     if (line.count > 0 && line.data[line.count - 1] == '\r') {
         line.count--;
@@ -580,13 +580,13 @@ static const char *const levels[] = {[PYR_LEVEL_LEADER] = "leader",
     {.name = "ttl", .value = "TIME", .kind = ARGS_DURATION, FIELD(ttl_ns),                        \
      .range = {NS_PER_MS, INT64_MAX}, .help = "let the written keys expire after this time"}
 #define VALUE_ROWS                                                                                \
-    {"counter", NULL, NULL, "decode the counters that kv incr writes", ARGS_FLAG,                 \
+    {"counter", nullptr, nullptr, "decode the counters that kv incr writes", ARGS_FLAG,            \
      FIELD(is_counter)},                                                                          \
     DECODING_ROWS(offsetof(struct kv_options, schemas))
 #define RANGE_ROWS                                                                                \
-    {"prefix", "TEXT", NULL, "only keys that start with this text", ARGS_TEXT, FIELD(prefix)},    \
-    {"first", "KEY", NULL, "only this key and later ones", ARGS_TEXT, FIELD(first)},              \
-    {"end", "KEY", NULL, "only keys before this one", ARGS_TEXT, FIELD(end)}
+    {"prefix", "TEXT", nullptr, "only keys that start with this text", ARGS_TEXT, FIELD(prefix)},  \
+    {"first", "KEY", nullptr, "only this key and later ones", ARGS_TEXT, FIELD(first)},            \
+    {"end", "KEY", nullptr, "only keys before this one", ARGS_TEXT, FIELD(end)}
 
 /* Define `pyralog kv @verb`, which has the options in <verb>_rows and runs @action. */
 #define KV_COMMAND(verb, action, operands, most, ...)                                             \
@@ -619,8 +619,8 @@ KV_COMMAND(get, get_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog kv get users ada", "pyralog kv get --json users ada grace"));
 
 static const struct args_option put_rows[] = {
-    TTL_ROW, {"if-absent", NULL, NULL, "fail and write nothing if a key already exists", ARGS_FLAG,
-     FIELD(if_absent)},
+    TTL_ROW, {"if-absent", nullptr, nullptr, "fail and write nothing if a key already exists",
+     ARGS_FLAG, FIELD(if_absent)},
     CONNECT_ROWS("print the receipt as a JSON object")};
 KV_COMMAND(put, put_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .summary = "set keys to values",
@@ -666,12 +666,13 @@ KV_COMMAND(incr, increment_counter, "TABLE KEY", 2,
 
 static const struct args_option scan_rows[] = {
     RANGE_ROWS,
-    {"index", "NAME", NULL,
+    {"index", "NAME", nullptr,
      "scan this secondary index; --prefix, --first and --end then refer to its field",
      ARGS_TEXT, FIELD(index)},
-    {"reverse", NULL, NULL, "scan in descending order", ARGS_FLAG, FIELD(is_backward)},
+    {"reverse", nullptr, nullptr, "scan in descending order", ARGS_FLAG, FIELD(is_backward)},
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
-    {"keys-only", NULL, NULL, "do not read or print the values", ARGS_FLAG, FIELD(is_keys_only)},
+    {"keys-only", nullptr, nullptr, "do not read or print the values", ARGS_FLAG,
+     FIELD(is_keys_only)},
     LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS_STREAM("print one JSON object per key, with its version")};
 KV_COMMAND(scan, scan_table, "TABLE", 1,
     .summary = "print keys and values in order",
@@ -697,7 +698,7 @@ KV_COMMAND(watch, watch_table, "TABLE", 1,
                       "pyralog kv watch --from=120,97,133 users"));
 
 static const struct args_option import_rows[] = {
-    {"key-field", "NAME", NULL,
+    {"key-field", "NAME", nullptr,
      "store each whole line as a value, under the key in this top-level field",
      ARGS_TEXT, FIELD(key_field)},
     TTL_ROW, CONNECT_ROWS_STREAM("print one JSON object")};

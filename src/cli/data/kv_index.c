@@ -52,7 +52,7 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
                                      struct pyr_error *reterr)
 {
     struct client_topic_change change = {.name = session->args.operands[0]};
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     char text[2 * PYR_TABLE_INDEXES_BYTES] = "";
     struct strbuf list = strbuf_of(text, sizeof text);
     const char *dropped = "";
@@ -70,7 +70,7 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
         strbuf_format(&list, "%s%s%s", table.indexes, table.indexes[0] ? "," : "", index);
     }
     TRY(table_indexes_parse(bytes_of_text(text), &(struct table_indexes){0}, reterr));
-    client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, text[0] ? text : NULL);
+    client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, text[0] ? text : nullptr);
     if (is_drop) {
         TRY(CONFIRM_CHECK(session, client_topic_alter(session->client, &change, reterr)));
         TRY(confirm_change(session, reterr,
@@ -120,7 +120,7 @@ static enum pyr_err drop_index_run(struct cli_session *session, struct pyr_error
 }
 
 static const struct args_option add_index_table[] = {
-    {"index", "INDEX", NULL, "NAME:text[:FIELD], NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT",
+    {"index", "INDEX", nullptr, "NAME:text[:FIELD], NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT",
      ARGS_TEXT, .field = offsetof(struct index_options, index)},
     CONNECT_ROWS("print JSON"),
 };
@@ -139,7 +139,7 @@ const struct args_command kv_add_index_command = {
 };
 
 static const struct args_option drop_index_table[] = {
-    {"index", "NAME", NULL, "the name of the index", ARGS_TEXT,
+    {"index", "NAME", nullptr, "the name of the index", ARGS_TEXT,
      .field = offsetof(struct index_options, index)},
     CONFIRM_ROWS,
     CONNECT_ROWS("print JSON"),

@@ -140,13 +140,13 @@ static bool on_delivery(void *ctx, const struct pyr_delivery *delivery)
 static enum pyr_err collect_results(struct produce *produce, bool flushes, struct pyr_error *reterr)
 {
     if (flushes) {
-        (void)!pyr_producer_flush(produce->producer, NULL); /* on_delivery gets the errors. */
+        (void)!pyr_producer_flush(produce->producer, nullptr); /* on_delivery gets the errors. */
     }
     (void)pthread_mutex_lock(&produce->lock);
     const struct pyr_delivery failure = produce->failure;
     struct delivery_tally *list = produce->unprinted;
     size_t count = produce->unprinted_count;
-    produce->unprinted = NULL;
+    produce->unprinted = nullptr;
     produce->unprinted_count = 0;
     (void)pthread_mutex_unlock(&produce->lock);
 
@@ -200,7 +200,7 @@ static void parse_line(const struct produce *produce, struct bytes line, struct 
     const struct args_delimiter *delimiter = &produce->options->key_delimiter;
     const uint8_t *at = delimiter->count > 0
                             ? memmem(line.data, line.count, delimiter->data, delimiter->count)
-                            : NULL;
+                            : nullptr;
     *record = produce->shared;
     if (at) {
         record->key = line.data;
@@ -208,7 +208,7 @@ static void parse_line(const struct produce *produce, struct bytes line, struct 
         line = (struct bytes){at + delimiter->count,
                               line.count - record->key_bytes - delimiter->count};
     }
-    record->value = produce->options->has_tombstones && line.count == 0 ? NULL : line.data;
+    record->value = produce->options->has_tombstones && line.count == 0 ? nullptr : line.data;
     record->value_bytes = line.count;
 }
 
@@ -392,7 +392,7 @@ static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *r
                                      options->is_whole_file ? 0 : options->delimiter.count},
                        .line_bytes_max = BATCH_BYTES_MAX - INPUT_READ_BYTES};
     produce->failure.record_first = UINT64_MAX;
-    (void)pthread_mutex_init(&produce->lock, NULL);
+    (void)pthread_mutex_init(&produce->lock, nullptr);
 
     enum pyr_err err = produce_topic(session, produce, reterr);
     pyr_producer_close(produce->producer);
@@ -405,24 +405,24 @@ static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *r
 #define FIELD(name) .field = offsetof(struct produce_options, name)
 
 static const struct args_option produce_table[] = {
-    {"partition", "N", NULL,
+    {"partition", "N", nullptr,
      "write to this partition (default: by key hash, as Kafka's clients do; records without a key "
      "go to a random partition, then to the next one after each batch)",
      ARGS_NUMBER, FIELD(partition), .short_name = 'p', .range = {0, WIRE_PARTITIONS_MAX - 1}},
-    {"key", "TEXT", NULL, "use this key for every record", ARGS_TEXT, FIELD(key),
+    {"key", "TEXT", nullptr, "use this key for every record", ARGS_TEXT, FIELD(key),
      .short_name = 'k'},
-    {"key-delimiter", "TEXT", NULL,
+    {"key-delimiter", "TEXT", nullptr,
      "split each line into key and value at this delimiter; lines without it have no key",
      ARGS_DELIMITER, FIELD(key_delimiter), .short_name = 'K'},
     {"delimiter", "TEXT", "\\n",
      "split the input into records at this delimiter; \\n, \\t, \\r, \\\\, \\0 and \\xNN are "
      "decoded, here and in --key-delimiter",
      ARGS_DELIMITER, FIELD(delimiter), .short_name = 'D'},
-    {"whole-file", NULL, NULL,
+    {"whole-file", nullptr, nullptr,
      "send each file, or all of standard input, as one record instead of splitting it at "
      "--delimiter",
      ARGS_FLAG, FIELD(is_whole_file)},
-    {"tombstone", NULL, NULL,
+    {"tombstone", nullptr, nullptr,
      "send empty values as null; in a compacted topic, that deletes the key", ARGS_FLAG,
      FIELD(has_tombstones), .short_name = 'Z'},
     {"acks", "ACKS", "all",
@@ -434,23 +434,24 @@ static const struct args_option produce_table[] = {
      "none, lz4, or auto, which chooses LZ4 or zstd from the data; "
      "batches that are small or compress poorly are sent uncompressed",
      ARGS_CHOICE, FIELD(compression), NAMES(adaptive_setting_names), .short_name = 'z'},
-    {"header", "NAME=VALUE", NULL, "add this header to every record; may be repeated", ARGS_LIST,
+    {"header", "NAME=VALUE", nullptr, "add this header to every record; may be repeated", ARGS_LIST,
      FIELD(headers), .short_name = 'H'},
-    {"rate", "N", NULL, "limit to N records per second (default: unlimited)", ARGS_NUMBER,
+    {"rate", "N", nullptr, "limit to N records per second (default: unlimited)", ARGS_NUMBER,
      FIELD(rate), .range = {1, 1000000000}},
-    {"receipts", NULL, NULL,
+    {"receipts", nullptr, nullptr,
      "print each batch's offsets and replica counts instead of a summary per partition", ARGS_FLAG,
      FIELD(has_receipts)},
-    {"value-schema", "SCHEMA", NULL,
+    {"value-schema", "SCHEMA", nullptr,
      "encode JSON values with this schema: latest (of the subject TOPIC-value), another subject, "
      "or an id",
      ARGS_TEXT, FIELD(schema_names[FIELD_VALUE])},
-    {"key-schema", "SCHEMA", NULL, "encode JSON keys with this schema; latest is that of TOPIC-key",
-     ARGS_TEXT, FIELD(schema_names[FIELD_KEY])},
-    {"value-message", "NAME", NULL,
+    {"key-schema", "SCHEMA", nullptr,
+     "encode JSON keys with this schema; latest is that of TOPIC-key", ARGS_TEXT,
+     FIELD(schema_names[FIELD_KEY])},
+    {"value-message", "NAME", nullptr,
      "the Protobuf message of the values (default: the schema's first)", ARGS_TEXT,
      FIELD(messages[FIELD_VALUE])},
-    {"key-message", "NAME", NULL, "the Protobuf message of the keys", ARGS_TEXT,
+    {"key-message", "NAME", nullptr, "the Protobuf message of the keys", ARGS_TEXT,
      FIELD(messages[FIELD_KEY])},
     REGISTRY_ROWS(offsetof(struct produce_options, schemas)),
     CONNECT_ROWS_STREAM("print the results as JSON, one object per line"),

@@ -121,7 +121,7 @@ bool input_next(struct input *input, struct bytes *ret_line)
 {
     const struct bytes delimiter = input->delimiter;
     struct bytes *rest = &input->rest;
-    const uint8_t *end = NULL;
+    const uint8_t *end = nullptr;
     if (interrupt_is_requested(&input->session->interrupt)) {
         return false; /* The signal may have cut the last line short. */
     }

@@ -89,12 +89,12 @@ static enum pyr_err list_subjects(struct schema_cli *cli, struct pyr_error *rete
 {
     const char *deleted = cli->options->with_deleted ? "true" : "false";
     bool is_one = cli->subject.count > 0;
-    struct json_node *schemas = NULL;
+    struct json_node *schemas = nullptr;
 
     if (is_one) { /* This fails for an unknown subject. */
         TRY(remote_get(
             cli->remote,
-            remote_path("/subjects/", cli->subject, "/versions?deleted=%s", deleted).text, NULL,
+            remote_path("/subjects/", cli->subject, "/versions?deleted=%s", deleted).text, nullptr,
             reterr));
     }
     TRY(remote_get(cli->remote,
@@ -141,8 +141,8 @@ static void print_indented(struct bytes text)
 static enum pyr_err get_schema(struct schema_cli *cli, struct pyr_error *reterr)
 {
     const struct schema_command_options *options = cli->options;
-    struct json_node *schema = NULL;
-    struct json_node *tree = NULL;
+    struct json_node *schema = nullptr;
+    struct json_node *tree = nullptr;
 
     if ((cli->subject.count > 0) == (options->id > 0) ||
         (options->id > 0 && options->version > 0)) {
@@ -158,7 +158,7 @@ static enum pyr_err get_schema(struct schema_cli *cli, struct pyr_error *reterr)
         return PYR_OK;
     }
     const struct bytes text = json_text(json_get(schema, "schema"));
-    if (json_tree_parse(text, &cli->remote->region, &tree, NULL) == PYR_OK) {
+    if (json_tree_parse(text, &cli->remote->region, &tree, nullptr) == PYR_OK) {
         json_tree_put(&cli->text, tree);
         print_indented(outbuf_bytes(&cli->text));
     } else if (text.data) {
@@ -223,11 +223,11 @@ static enum pyr_err put_reference_option(struct outbuf *out,
                                          struct pyr_error *reterr)
 {
     const char *equals = strrchr(text, '=');
-    const char *colon = equals ? strrchr(equals, ':') : NULL;
+    const char *colon = equals ? strrchr(equals, ':') : nullptr;
     int64_t version = -1;
 
     if (!equals || (colon && parse_number(colon + 1, (struct parse_range){1, INT32_MAX}, &version,
-                                          NULL) != PYR_OK)) {
+                                          nullptr) != PYR_OK)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--reference: '%s' is not NAME=SUBJECT or NAME=SUBJECT:VERSION", text);
     }
@@ -268,7 +268,7 @@ static enum pyr_err post_schema(struct schema_cli *cli,
 
 static enum pyr_err register_schema(struct schema_cli *cli, struct pyr_error *reterr)
 {
-    struct json_node *response = NULL;
+    struct json_node *response = nullptr;
 
     TRY(post_schema(cli,
                     remote_path("/subjects/", cli->subject, "/versions%s",
@@ -290,7 +290,7 @@ static enum pyr_err register_schema(struct schema_cli *cli, struct pyr_error *re
 static enum pyr_err check_compatibility(struct schema_cli *cli, struct pyr_error *reterr)
 {
     static const char before[] = "/compatibility/subjects/";
-    struct json_node *response = NULL;
+    struct json_node *response = nullptr;
 
     TRY(post_schema(cli,
                     cli->options->version > 0
@@ -303,7 +303,7 @@ static enum pyr_err check_compatibility(struct schema_cli *cli, struct pyr_error
         return PYR_OK;
     }
     struct pyr_error missing;
-    if (remote_get(cli->remote, remote_path("/subjects/", cli->subject, "/versions").text, NULL,
+    if (remote_get(cli->remote, remote_path("/subjects/", cli->subject, "/versions").text, nullptr,
                    &missing) == PYR_ERR_NOT_FOUND) {
         (void)printf("the schema is valid, and would be the first version of '%.*s', which does "
                      "not exist yet\n",
@@ -337,14 +337,14 @@ static enum pyr_err check_deletion(struct schema_cli *cli, struct pyr_error *ret
         return PYR_ERR_VERSION;
     }
     enum pyr_err err = remote_get(
-        cli->remote, path_of_deletion(cli, "/deletion-check/subjects/").text, NULL, reterr);
+        cli->remote, path_of_deletion(cli, "/deletion-check/subjects/").text, nullptr, reterr);
     return err != PYR_OK && cli->remote->refusal == UNKNOWN_PATH ? PYR_ERR_VERSION : err;
 }
 
 static enum pyr_err delete_schemas(struct schema_cli *cli, struct pyr_error *reterr)
 {
     const struct remote_path path = path_of_deletion(cli, "/subjects/");
-    struct json_node *response = NULL;
+    struct json_node *response = nullptr;
 
     TRY(CONFIRM_CHECK(cli->session, check_deletion(cli, reterr)));
     TRY(confirm_change(
@@ -378,7 +378,7 @@ static enum pyr_err apply_setting(struct schema_cli *cli,
     const struct remote_path path = remote_path(before, cli->subject, "%s", "");
     if (cli->options->resets) {
         enum pyr_err err =
-            remote_call(cli->remote, "DELETE", path.text, (struct bytes){0}, NULL, reterr);
+            remote_call(cli->remote, "DELETE", path.text, (struct bytes){0}, nullptr, reterr);
         TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
     }
     if (value) {
@@ -386,7 +386,7 @@ static enum pyr_err apply_setting(struct schema_cli *cli,
         outbuf_format(&cli->text, "{\"%s\":", name);
         outbuf_put_string(&cli->text, bytes_of_text(value));
         outbuf_put_text(&cli->text, "}");
-        TRY(remote_call(cli->remote, "PUT", path.text, outbuf_bytes(&cli->text), NULL, reterr));
+        TRY(remote_call(cli->remote, "PUT", path.text, outbuf_bytes(&cli->text), nullptr, reterr));
     }
     return remote_get(cli->remote, remote_path(before, cli->subject, "?defaultToGlobal=true").text,
                       ret_setting, reterr);
@@ -395,12 +395,12 @@ static enum pyr_err apply_setting(struct schema_cli *cli,
 static enum pyr_err configure_registry(struct schema_cli *cli, struct pyr_error *reterr)
 {
     const struct schema_command_options *options = cli->options;
-    struct json_node *config = NULL;
-    struct json_node *mode = NULL;
+    struct json_node *config = nullptr;
+    struct json_node *mode = nullptr;
     bool freezes = options->mode && strncasecmp(options->mode, "READONLY", strlen("READONLY")) == 0;
 
     /* The level cannot be changed in a read-only mode. */
-    TRY(apply_setting(cli, "mode", "mode", freezes ? NULL : options->mode, &mode, reterr));
+    TRY(apply_setting(cli, "mode", "mode", freezes ? nullptr : options->mode, &mode, reterr));
     TRY(apply_setting(cli, "config", "compatibility", options->compatibility, &config, reterr));
     TRY(freezes ? apply_setting(cli, "mode", "mode", options->mode, &mode, reterr) : PYR_OK);
     const struct bytes level = json_text(json_get(config, "compatibilityLevel"));
@@ -446,11 +446,11 @@ static enum pyr_err schema_run(struct cli_session *session,
 #define LAST_ROWS                                                                                  \
     REGISTRY_ROWS(offsetof(struct schema_command_options, registry)), CONNECT_ROWS("print JSON")
 #define VERSION_ROW(about)                                                                         \
-    {"version", "N", NULL, (about), ARGS_NUMBER, FIELD(version), .range = {1, INT32_MAX}}
+    {"version", "N", nullptr, (about), ARGS_NUMBER, FIELD(version), .range = {1, INT32_MAX}}
 #define FILE_ROWS                                                                                  \
-    {"type", "TYPE", NULL, "avro, protobuf or json (default: by the file's extension)",            \
+    {"type", "TYPE", nullptr, "avro, protobuf or json (default: by the file's extension)",         \
      ARGS_TEXT, FIELD(type)},                                                                      \
-    {"reference", "NAME=SUBJECT", NULL,                                                            \
+    {"reference", "NAME=SUBJECT", nullptr,                                                         \
      "the type, import or $ref NAME is in the latest version of SUBJECT, or in SUBJECT:VERSION; "  \
      "may be repeated", ARGS_LIST, FIELD(references)}
 
@@ -466,7 +466,7 @@ static enum pyr_err schema_run(struct cli_session *session,
         .operands_max = (most), .run = schema_##verb##_run, __VA_ARGS__}
 
 static const struct args_option schema_list_rows[] = {
-    {"deleted", NULL, NULL, "also list what was deleted, but not permanently", ARGS_FLAG,
+    {"deleted", nullptr, nullptr, "also list what was deleted, but not permanently", ARGS_FLAG,
      FIELD(with_deleted)},
     LAST_ROWS};
 SCHEMA_COMMAND(list, list_subjects, "SUBJECT", 1, .is_operand_optional = true,
@@ -478,7 +478,7 @@ SCHEMA_COMMAND(list, list_subjects, "SUBJECT", 1, .is_operand_optional = true,
 
 static const struct args_option schema_get_rows[] = {
     VERSION_ROW("print this version (default: the latest)"),
-    {"id", "N", NULL, "print the schema with this id", ARGS_NUMBER, FIELD(id),
+    {"id", "N", nullptr, "print the schema with this id", ARGS_NUMBER, FIELD(id),
      .range = {1, INT32_MAX}},
     LAST_ROWS};
 SCHEMA_COMMAND(get, get_schema, "SUBJECT", 1, .is_operand_optional = true,
@@ -489,8 +489,8 @@ SCHEMA_COMMAND(get, get_schema, "SUBJECT", 1, .is_operand_optional = true,
 
 static const struct args_option schema_register_rows[] = {
     FILE_ROWS,
-    {"normalize", NULL, NULL, "sort the parts of the schema whose order has no meaning", ARGS_FLAG,
-     FIELD(normalizes)},
+    {"normalize", nullptr, nullptr, "sort the parts of the schema whose order has no meaning",
+     ARGS_FLAG, FIELD(normalizes)},
     LAST_ROWS};
 SCHEMA_COMMAND(register, register_schema, "SUBJECT FILE", 2,
     .summary = "add a schema to a subject",
@@ -512,7 +512,7 @@ SCHEMA_COMMAND(check, check_compatibility, "SUBJECT FILE", 2,
 
 static const struct args_option schema_delete_rows[] = {
     VERSION_ROW("delete only this version"),
-    {"permanent", NULL, NULL,
+    {"permanent", nullptr, nullptr,
      "remove what was deleted before for good; records that use it can no longer be decoded",
      ARGS_FLAG, FIELD(is_permanent)},
     CONFIRM_ROWS,
@@ -525,14 +525,15 @@ SCHEMA_COMMAND(delete, delete_schemas, "SUBJECT", 1,
     .examples = LINES("pyralog schema delete --version=3 payments-value"));
 
 static const struct args_option schema_config_rows[] = {
-    {"compatibility", "LEVEL", NULL,
+    {"compatibility", "LEVEL", nullptr,
      "BACKWARD (a new schema reads the data of the latest one), FORWARD (the reverse), FULL "
      "(both), one of these with _TRANSITIVE (all versions), or NONE",
      ARGS_TEXT, FIELD(compatibility)},
-    {"mode", "MODE", NULL, "READWRITE, READONLY, or IMPORT, in which a new schema brings its id",
+    {"mode", "MODE", nullptr, "READWRITE, READONLY, or IMPORT, in which a new schema brings its id",
      ARGS_TEXT, FIELD(mode)},
-    {"reset", NULL, NULL, "return to the registry's settings or, without SUBJECT, to the defaults",
-     ARGS_FLAG, FIELD(resets)},
+    {"reset", nullptr, nullptr,
+     "return to the registry's settings or, without SUBJECT, to the defaults", ARGS_FLAG,
+     FIELD(resets)},
     LAST_ROWS};
 SCHEMA_COMMAND(config, configure_registry, "SUBJECT", 1, .is_operand_optional = true,
     .summary = "show or change the compatibility level and the mode",

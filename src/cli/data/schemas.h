@@ -16,15 +16,16 @@ struct schema_options {
 /* Option table rows for the struct schema_options at @offset. */
 /* clang-format off */
 #define REGISTRY_ROWS(offset)                                                                      \
-    {"schema-registry", "URL", NULL,                                                               \
+    {"schema-registry", "URL", nullptr,                                                            \
      "use this schema registry, as in https://USER:PASSWORD@HOST, instead of the cluster's own",   \
      ARGS_TEXT, .field = (offset) + offsetof(struct schema_options, url),                          \
      .variable = "PYRALOG_SCHEMA_REGISTRY"},                                                       \
-    {"schema-registry-ca", "FILE", NULL, "trust these CA certificates for --schema-registry",      \
+    {"schema-registry-ca", "FILE", nullptr, "trust these CA certificates for --schema-registry",   \
      ARGS_TEXT, .field = (offset) + offsetof(struct schema_options, ca_file)}
 #define DECODING_ROWS(offset)                                                                      \
-    {"raw", NULL, NULL, "print Avro and Protobuf as bytes, instead of decoding them to JSON",      \
-     ARGS_FLAG, .field = (offset) + offsetof(struct schema_options, is_raw)},                      \
+    {"raw", nullptr, nullptr,                                                                      \
+     "print Avro and Protobuf as bytes, instead of decoding them to JSON", ARGS_FLAG,              \
+     .field = (offset) + offsetof(struct schema_options, is_raw)},                                 \
     REGISTRY_ROWS(offset)
 
 /* clang-format on */

@@ -81,7 +81,7 @@ static struct formatted format_scalar(const struct pyr_sql_value *value, enum fo
         int digits = 15;
         do {
             (void)snprintf(out.text, sizeof out.text, "%.*g", digits++, value->real);
-        } while (digits <= 17 && strtod(out.text, NULL) != value->real);
+        } while (digits <= 17 && strtod(out.text, nullptr) != value->real);
     }
     return out;
 }
@@ -143,7 +143,7 @@ static size_t put_value(const struct pyr_sql_value *value, enum format format, b
         return put_text(data, is_printed);
     }
     if (format == FORMAT_JSON) {
-        json_put_string(&(struct json){.file = stdout}, NULL, data);
+        json_put_string(&(struct json){.file = stdout}, nullptr, data);
     } else {
         put_csv_text(data);
     }
@@ -157,7 +157,7 @@ void sql_put_array(struct json *json,
 {
     json_begin_array(json, name);
     for (size_t index = 0; index < count; index++) {
-        json_put_raw(json, NULL, "");
+        json_put_raw(json, nullptr, "");
         (void)put_value(&values[index], FORMAT_JSON, true);
     }
     json_end(json);
@@ -277,7 +277,7 @@ static void output_free(struct output *output)
         free(output->layouts[column].json_name);
     }
     free(output->layouts);
-    *output = (struct output){.layouts = NULL};
+    *output = (struct output){.layouts = nullptr};
 }
 
 static void erase_progress(void)
@@ -311,7 +311,7 @@ static void on_exit_signal(int)
 static bool has_default_action(int number)
 {
     struct sigaction action;
-    return sigaction(number, NULL, &action) == 0 && action.sa_handler == SIG_DFL;
+    return sigaction(number, nullptr, &action) == 0 && action.sa_handler == SIG_DFL;
 }
 
 /* Catch each exit signal once, so that the statement that it cancels reaches the slow-query log. */
@@ -323,7 +323,7 @@ static void defer_exit(struct shell *shell)
     for (size_t index = 0; index < COUNT_OF(exit_signals); index++) {
         if (has_default_action(exit_signals[index])) {
             (void)sigaddset(&shell->deferred, exit_signals[index]);
-            (void)sigaction(exit_signals[index], &once, NULL);
+            (void)sigaction(exit_signals[index], &once, nullptr);
         }
     }
 }
@@ -346,7 +346,7 @@ static void resume_exit(const struct shell *shell)
 static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     struct shell *shell = ctx;
-    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    uint64_t now_ns = kernel_now_mono_ns(nullptr);
 
     if (now_ns < shell->progress_ns) {
         return true;
@@ -358,7 +358,7 @@ static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
                       format_bar((double)rows, (double)rows_estimated, 30).text);
     }
     return !is_exiting(shell, SIGINT) && !is_exiting(shell, SIGTERM) &&
-           sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0}) != SIGINT;
+           sigtimedwait(&shell->interrupt, nullptr, &(struct timespec){0}) != SIGINT;
 }
 
 /* A parameter is a number if it looks like one, and otherwise a text. Quotes force a text. */
@@ -369,7 +369,7 @@ static struct pyr_sql_value parse_parameter(const char *text)
     struct pyr_sql_value value = {.type = PYR_SQL_TEXT,
                                   .data = text + quotes,
                                   .bytes = bytes - 2 * quotes};
-    char *end = NULL;
+    char *end = nullptr;
 
     if (bytes > 0 && strspn(text, "0123456789+-.eE") == bytes) {
         value.real = strtod(text, &end);
@@ -385,26 +385,26 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
 {
     const struct args_list *given = &shell->options.parameters;
     struct pyr_sql_value parameters[ARGS_LIST_MAX];
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_statement *statement = nullptr;
     struct output *output = &shell->output;
     struct pyr_sql_result result = {.column_count = 0};
     TRY(shell->client ? PYR_OK : sql_store_load(&shell->store, shell->sql, text, reterr));
-    uint64_t start_ns = kernel_now_mono_ns(NULL);
+    uint64_t start_ns = kernel_now_mono_ns(nullptr);
 
     for (size_t index = 0; index < given->count; index++) {
         parameters[index] = parse_parameter(given->texts[index]);
     }
     shell->progress_ns = start_ns + SQL_PROGRESS_MS * NS_PER_MS;
-    (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
+    (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, nullptr);
     defer_exit(shell);
     enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
     if (err == PYR_OK) {
         err = pyr_sql_execute(statement, parameters, given->count, &result, reterr);
     }
     resume_exit(shell);
-    (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
-    (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
-    uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
+    (void)sigtimedwait(&shell->interrupt, nullptr, &(struct timespec){0});
+    (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, nullptr);
+    uint64_t duration_ns = kernel_now_mono_ns(nullptr) - start_ns;
     erase_progress();
     if (output->error.code != PYR_OK) {
         *reterr = output->error;
@@ -429,7 +429,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
 
 static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
 {
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
 
     if (!shell->client) {
         for (size_t index = 0; index < shell->store.list->count; index++) {
@@ -437,7 +437,7 @@ static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
         }
         return PYR_OK;
     }
-    TRY(pyr_cluster_read(shell->client, NULL, &cluster, reterr));
+    TRY(pyr_cluster_read(shell->client, nullptr, &cluster, reterr));
     for (size_t index = 0; index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
         if (!topic_is_own(bytes_of_text(topic->name))) {
@@ -585,11 +585,11 @@ done:
 static const struct args_option sql_table[] = {
     {"format", "FORMAT", "table", "output format: table, csv or json", ARGS_CHOICE, FIELD(format),
      .short_name = 'f', .names = (const char *const[]){"table", "csv", "json"}, .name_count = 3},
-    {"param", "VALUE", NULL,
+    {"param", "VALUE", nullptr,
      "value for the next ? in the statement; may be repeated. Digits are a number; for text, write "
      "-p \"'007'\"",
      ARGS_LIST, FIELD(parameters), .short_name = 'p'},
-    {"store", "DIR", NULL,
+    {"store", "DIR", nullptr,
      "query the tables of the embedded store in DIR, which may be in use, instead of a cluster",
      ARGS_TEXT, FIELD(store)},
     {"level", "LEVEL", "leader",

@@ -41,7 +41,7 @@ static enum pyr_err reload_table(struct sql_store *store,
 {
     const char *name = store->list->names[index];
     struct pyr_kv_options options;
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
 
     pyr_kv_options_init(&options);
     options.is_ordered = true;

@@ -38,7 +38,7 @@ static bool on_worker_progress(void *ctx, uint64_t, uint64_t)
 {
     const struct worker *worker = ctx;
 
-    return kernel_now_mono_ns(NULL) < worker->deadline_ns &&
+    return kernel_now_mono_ns(nullptr) < worker->deadline_ns &&
            poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0) <= 0;
 }
 
@@ -54,14 +54,14 @@ static enum pyr_err read_job(struct worker *worker, struct pyr_error *reterr)
 /* Have SQLite read /dev/urandom and the time zone while it still can. */
 static void load_system_files(void)
 {
-    struct pyr_sql *sql = NULL;
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql *sql = nullptr;
+    struct pyr_sql_statement *statement = nullptr;
     struct pyr_sql_result result;
 
-    if (pyr_sql_open(NULL, NULL, &sql, NULL) == PYR_OK &&
-        pyr_sql_prepare(sql, "SELECT random(), time('now', 'localtime')", &statement, NULL) ==
+    if (pyr_sql_open(nullptr, nullptr, &sql, nullptr) == PYR_OK &&
+        pyr_sql_prepare(sql, "SELECT random(), time('now', 'localtime')", &statement, nullptr) ==
             PYR_OK) {
-        (void)!pyr_sql_execute(statement, NULL, 0, &result, NULL);
+        (void)!pyr_sql_execute(statement, nullptr, 0, &result, nullptr);
     }
     pyr_sql_finalize(statement);
     pyr_sql_close(sql);
@@ -111,7 +111,7 @@ static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr
     options.name = "http-sql";
     load_system_files();
     TRY(sandbox_enter(WORKER_FD_END, &sandbox, reterr));
-    TRY(api_client_open(job->addresses, &options, &login, NULL, &worker->client, reterr));
+    TRY(api_client_open(job->addresses, &options, &login, nullptr, &worker->client, reterr));
     TRY(pyr_sql_open(worker->client, &limits, &worker->sql, reterr));
     if (job->has_service) {
         sql_use_schemas(worker->sql, (struct schema_source){.fetch = fetch_from_node});
@@ -139,7 +139,7 @@ static struct pyr_sql_value parameter_of(const cJSON *item)
 static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
 {
     struct pyr_sql_value parameters[SQL_PARAMETERS_MAX] = {0};
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_statement *statement = nullptr;
     size_t count = 0;
 
     TRY(read_job(worker, reterr));
@@ -148,7 +148,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
     const char *text = body_take_text(worker->body, "statement", reterr);
     const cJSON *list = body_take(worker->body, "parameters", cJSON_Array, reterr);
     TRY(reterr->code);
-    for (const cJSON *item = list ? list->child : NULL; item && count < SQL_PARAMETERS_MAX;
+    for (const cJSON *item = list ? list->child : nullptr; item && count < SQL_PARAMETERS_MAX;
          item = item->next) {
         if (cJSON_IsArray(item) || cJSON_IsObject(item)) {
             return err_set(reterr, PYR_ERR_INVALID,
@@ -156,7 +156,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         }
         parameters[count++] = parameter_of(item);
     }
-    worker->deadline_ns = kernel_now_mono_ns(NULL) + worker->header.timeout_ms * NS_PER_MS;
+    worker->deadline_ns = kernel_now_mono_ns(nullptr) + worker->header.timeout_ms * NS_PER_MS;
     enum pyr_err err = pyr_sql_prepare(worker->sql, text, &statement, reterr);
     if (err == PYR_OK) {
         err = pyr_sql_execute(statement, parameters, count, &worker->result, reterr);
@@ -189,7 +189,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         sql_put_array(&json, "columns", result->columns, result->column_count);
         json_begin_array(&json, "rows");
         for (size_t row = 0; row < result->row_count; row++) {
-            sql_put_array(&json, NULL, &result->values[row * result->column_count],
+            sql_put_array(&json, nullptr, &result->values[row * result->column_count],
                           result->column_count);
         }
         json_end(&json);

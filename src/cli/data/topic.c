@@ -74,7 +74,7 @@ static enum pyr_err take_named(const struct topic_options *options,
     struct wire_config_change flags[TOPIC_CONFIG_COUNT];
     memcpy(flags, change->configs, sizeof flags);
     for (size_t index = 0; index < options->resets.count; index++) {
-        TRY(client_topic_set_named(change, bytes_of_text(options->resets.texts[index]), NULL,
+        TRY(client_topic_set_named(change, bytes_of_text(options->resets.texts[index]), nullptr,
                                    reterr));
     }
     for (size_t index = 0; index < options->configs.count; index++) {
@@ -130,7 +130,7 @@ static enum pyr_err take_options(const struct cli_session *session,
         }
     }
     if (is_table || options->drops_table) {
-        client_topic_set(change, TOPIC_CONFIG_TABLE, options->drops_table ? NULL : "true");
+        client_topic_set(change, TOPIC_CONFIG_TABLE, options->drops_table ? nullptr : "true");
     }
     return take_named(options, change, reterr);
 }
@@ -177,7 +177,7 @@ static void warn_about_quorums(const char *name, const struct wire_topic *topic)
                                        .unclean_election = topic->unclean_election};
     char buffer[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
-    if (quorum_rules_check(&rules, NULL) == PYR_OK && quorum_put_warning(&rules, &text)) {
+    if (quorum_rules_check(&rules, nullptr) == PYR_OK && quorum_put_warning(&rules, &text)) {
         (void)fprintf(stderr, "pyralog: warning: topic '%s': %s\n", name, buffer);
     }
 }
@@ -253,7 +253,7 @@ static void warn_about_factor(const struct client_topic_change *change,
         uint32_t limit = key == TOPIC_CONFIG_MIN_IN_SYNC ? count : count / 2 + 1;
         int64_t number = 0;
         if (old.is_set && !topic_setting_of(&named, key).is_set &&
-            topic_config_parse(key, old.value.text, &number, NULL) == PYR_OK && number > limit) {
+            topic_config_parse(key, old.value.text, &number, nullptr) == PYR_OK && number > limit) {
             (void)fprintf(
                 stderr,
                 "pyralog: warning: --replication-factor lowers the effective %s from %s to %u\n",
@@ -482,36 +482,39 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
 enum { CREATE_ONLY_ROWS = 2, ALTER_ONLY_ROWS = 4 };
 
 static const struct args_option change_table[] = {
-    {"if-not-exists", NULL, NULL,
+    {"if-not-exists", nullptr, nullptr,
      "succeed if the topic already exists, and leave its settings unchanged", ARGS_FLAG,
      FIELD(if_not_exists)},
-    {"unclean-election", NULL, NULL,
+    {"unclean-election", nullptr, nullptr,
      "if write quorum + read quorum <= replicas, let a majority elect a leader even if that loses "
      "acknowledged records",
      ARGS_FLAG, FIELD(is_unclean)},
-    {"partitions", "N", NULL,
+    {"partitions", "N", nullptr,
      "number of partitions, 1 for a new topic; it can only be increased, which maps some keys to "
      "another partition",
      ARGS_NUMBER, FIELD(partitions), .range = {1, WIRE_PARTITIONS_MAX}, .short_name = 'p'},
-    {"replication-factor", "N", NULL,
+    {"replication-factor", "N", nullptr,
      "number of replicas of each partition; the quorums become majorities unless you give them too",
      ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}, .aliases = {"replicas"},
      .short_name = 'r'},
-    {"config", "NAME=VALUE", NULL, "set any setting, with Kafka's name and syntax; may be repeated",
-     ARGS_LIST, FIELD(configs), .short_name = 'c'},
+    {"config", "NAME=VALUE", nullptr,
+     "set any setting, with Kafka's name and syntax; may be repeated", ARGS_LIST, FIELD(configs),
+     .short_name = 'c'},
 #include "wire/topic_config.def"
-    {"table", NULL, NULL, "serve the topic as a table; implied by the other --table-* options",
-     ARGS_FLAG, FIELD(is_table)},
-    {"compact", NULL, NULL,
+    {"table", nullptr, nullptr,
+     "serve the topic as a table; implied by the other --table-* options", ARGS_FLAG,
+     FIELD(is_table)},
+    {"compact", nullptr, nullptr,
      "set --cleanup-policy to compact, or to compact,delete if retention is limited", ARGS_FLAG,
      FIELD(is_compacted)},
-    {"keep-all", NULL, NULL, "turn off retention and compaction; explicit options still apply",
-     ARGS_FLAG, FIELD(keeps_all)},
+    {"keep-all", nullptr, nullptr,
+     "turn off retention and compaction; explicit options still apply", ARGS_FLAG,
+     FIELD(keeps_all)},
     CONNECT_ROWS("print one JSON object"),
-    {"reset", "NAME", NULL, "return this setting to its default; may be repeated", ARGS_LIST,
+    {"reset", "NAME", nullptr, "return this setting to its default; may be repeated", ARGS_LIST,
      FIELD(resets), .aliases = {"delete-config"}},
-    {"no-table", NULL, NULL, "stop serving the topic as a table; its records are kept", ARGS_FLAG,
-     FIELD(drops_table)},
+    {"no-table", nullptr, nullptr, "stop serving the topic as a table; its records are kept",
+     ARGS_FLAG, FIELD(drops_table)},
     CONFIRM_ROWS,
 };
 
@@ -585,7 +588,7 @@ const struct args_command topic_delete_command = {
 };
 
 static const struct args_option restore_table[] = {
-    {"id", "ID", NULL, "restore this deleted topic instead of the latest one that had the name",
+    {"id", "ID", nullptr, "restore this deleted topic instead of the latest one that had the name",
      ARGS_TEXT, FIELD(id)},
     CONNECT_ROWS("print one JSON object")};
 

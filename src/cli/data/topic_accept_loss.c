@@ -114,7 +114,7 @@ static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_erro
                        "This drops the damaged records of %s that have no other copy; pyralog why "
                        "lists them. " NO_UNDO,
                        name));
-    TRY(cli_catch_interrupt(session, NULL, reterr));
+    TRY(cli_catch_interrupt(session, nullptr, reterr));
 
     for (uint32_t index = 0; index < starts.count; index++) {
         TRY(accept_partition(session, starts.first + index, &record_count, reterr));

@@ -16,7 +16,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     bool only_tables = session->command == &kv_list_command;
     uint32_t listed = 0;
     uint32_t first = 0;
-    TRY(cli_open_view(session, NULL, reterr));
+    TRY(cli_open_view(session, nullptr, reterr));
     const struct view *view = session->view;
     struct json *json = cli_json(session);
     if (json) {
@@ -31,7 +31,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
             continue;
         }
         if (json) {
-            json_begin_object(json, NULL);
+            json_begin_object(json, nullptr);
             topic_put_json(json, topic);
             json_put_known(json, "bytes", !tally.are_sums_unknown, tally.bytes);
             json_end(json);
@@ -142,7 +142,7 @@ static const struct args_option list_table[] = {
 static const struct args_option kv_list_table[] = {CONNECT_ROWS("print one JSON object")};
 
 static const struct args_option describe_table[] = {
-    {"settings", NULL, NULL,
+    {"settings", nullptr, nullptr,
      "list only the settings, all of them, by the names that --config takes", ARGS_FLAG,
      .field = offsetof(struct describe_options, lists_settings)},
     CONNECT_ROWS("print one JSON object"),

@@ -24,14 +24,14 @@ static enum pyr_err confirm_trim(struct cli_session *session,
                                  struct pyr_error *reterr)
 {
     static const struct listing_column columns[] = {
-        {NULL, "PARTITION", -32, CELL_TEXT},
-        {NULL, "OLD START", 13, CELL_OFFSET},
-        {NULL, "NEW START", 13, CELL_OFFSET},
+        {nullptr, "PARTITION", -32, CELL_TEXT},
+        {nullptr, "OLD START", 13, CELL_OFFSET},
+        {nullptr, "NEW START", 13, CELL_OFFSET},
         {0},
     };
     FILE *out = confirm_preview(session);
     const struct listing listing =
-        out ? listing_begin(out, NULL, NULL, columns) : (struct listing){0};
+        out ? listing_begin(out, nullptr, nullptr, columns) : (struct listing){0};
     uint64_t count = 0;
 
     for (uint32_t index = 0; index < starts->count; index++) {
@@ -72,7 +72,7 @@ static enum pyr_err trim(struct cli_session *session,
     int64_t offset = 0;
     TRY(positions_resolve(session, session->args.operands[0], "--before", before, starts, reterr));
     if (starts->count > 1 &&
-        parse_number(before, (struct parse_range){0, INT64_MAX}, &offset, NULL) == PYR_OK) {
+        parse_number(before, (struct parse_range){0, INT64_MAX}, &offset, nullptr) == PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--before: a numeric offset requires a single partition, such as %s-0",
                        client_topic_name(session->topic));
@@ -106,7 +106,7 @@ static enum pyr_err trim_run(struct cli_session *session, struct pyr_error *rete
 #define FIELD(name) .field = offsetof(struct trim_options, name)
 
 static const struct args_option trim_table[] = {
-    {"before", "POSITION", NULL,
+    {"before", "POSITION", nullptr,
      "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, an age "
      "such as 24h, or end for all records",
      ARGS_TEXT, FIELD(before)},

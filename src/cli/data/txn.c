@@ -97,8 +97,8 @@ static enum pyr_err run_txn_delete(struct cli_session *session, struct pyr_error
 }
 
 static const struct args_option txn_list_table[] = {
-    {"all", NULL, NULL, "also list the transactional ids that have no open transaction", ARGS_FLAG,
-     .field = offsetof(struct txn_options, lists_all)},
+    {"all", nullptr, nullptr, "also list the transactional ids that have no open transaction",
+     ARGS_FLAG, .field = offsetof(struct txn_options, lists_all)},
     CONNECT_ROWS("print JSON"),
 };
 

@@ -149,7 +149,7 @@ static enum pyr_err wait_for_site(struct cli_session *session, struct pyr_error 
         }
         if (is_first) {
             err_wrap(reterr, "cannot reach the site");
-            print_forward_notice(NULL, NOTICE_RETRY, reterr);
+            print_forward_notice(nullptr, NOTICE_RETRY, reterr);
         }
         interrupt_wait(&session->interrupt, -1, FORWARD_RECONNECT_MS);
     }

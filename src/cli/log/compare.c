@@ -25,7 +25,7 @@ static void range_json(struct json *json, const char *name, const struct compare
 
 static void print_result_json(struct json *json, const struct compare_result *result)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "log", result->log);
     json_put_uint(json, "same_batches", result->same);
     range_json(json, "first", &result->ranges[0]);
@@ -35,7 +35,7 @@ static void print_result_json(struct json *json, const struct compare_result *re
     }
     json_begin_array(json, "findings");
     for (size_t index = 0; index < result->finding_count; index++) {
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "text", result->findings[index]);
         json_end(json);
     }
@@ -101,8 +101,8 @@ static enum pyr_err directories_compare(struct cli_session *session,
                                         struct offline directories[COMPARE_SIDES],
                                         struct pyr_error *reterr)
 {
-    TRY(offline_open_batches(NULL, session->args.operands[0], &directories[0], reterr));
-    TRY(offline_open_batches(NULL, session->args.operands[1], &directories[1], reterr));
+    TRY(offline_open_batches(nullptr, session->args.operands[0], &directories[0], reterr));
+    TRY(offline_open_batches(nullptr, session->args.operands[1], &directories[1], reterr));
 
     struct compare_printer printer = {.json = cli_json(session)};
     const struct reporter reporter = {.ctx = &printer, .on_result = print_comparison};

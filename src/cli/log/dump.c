@@ -95,7 +95,7 @@ static void internal_count_load(struct dump *dump,
     const struct segment_identity identity = {log->id, base};
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info info;
-    if (segment_probe(dump->offline->io, dir, &identity, &status, &info, NULL) == PYR_OK &&
+    if (segment_probe(dump->offline->io, dir, &identity, &status, &info, nullptr) == PYR_OK &&
         status != SEGMENT_STATUS_BAD) {
         dump->internal_count = info.start.internal_count;
     }
@@ -226,7 +226,7 @@ static enum pyr_err entry_dump(struct dump *dump,
                                struct pyr_error *reterr)
 {
     const struct wal_entry *entry = &view->entry;
-    const struct offline_log *log = offline_log_find(dump->offline, NULL, &entry->log);
+    const struct offline_log *log = offline_log_find(dump->offline, nullptr, &entry->log);
     const char *name = log ? log->name : "-";
     bool is_other = dump->options->log && strcmp(dump->options->log, name) != 0;
     bool has_offset = log && entry->kind != WAL_ENTRY_CLOCK;
@@ -332,7 +332,7 @@ static enum pyr_err flushes_dump(struct dump *dump,
                                  bool *ret_is_damage,
                                  struct pyr_error *reterr)
 {
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     bool shows_flush = !dump->options->log && !dump->options->shows_records;
     while (!dump_is_full(dump)) {
         enum pyr_err err = next(inspect, &header, reterr);
@@ -403,7 +403,7 @@ static enum pyr_err wal_dump(struct dump *dump, uint32_t index, struct pyr_error
 static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
 {
     struct offline *offline = dump->offline;
-    if (dump->options->log && !offline_log_find(offline, dump->options->log, NULL)) {
+    if (dump->options->log && !offline_log_find(offline, dump->options->log, nullptr)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "--log: log '%s' not found; see pyralog log stat",
                        dump->options->log);
     }
@@ -423,7 +423,7 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
 static enum pyr_err dump_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct offline offline;
-    TRY(offline_open_batches(NULL, session->args.operands[0], &offline, reterr));
+    TRY(offline_open_batches(nullptr, session->args.operands[0], &offline, reterr));
     struct dump dump = {.options = session->options,
                         .offline = &offline,
                         .batch = malloc(BATCH_BYTES_MAX)};
@@ -439,15 +439,15 @@ static enum pyr_err dump_run(struct cli_session *session, struct pyr_error *rete
 #define FIELD(name) .field = offsetof(struct dump_options, name)
 
 static const struct args_option dump_table[] = {
-    {"log", "NAME", NULL, "only this log, such as orders-0", ARGS_TEXT, FIELD(log)},
+    {"log", "NAME", nullptr, "only this log, such as orders-0", ARGS_TEXT, FIELD(log)},
     {"from", "OFFSET", "0", "start at the batch or record with this offset", ARGS_NUMBER,
      FIELD(from), .range = {0, INT64_MAX}},
-    {"limit", "N", NULL, "stop after N lines (default: no limit)", ARGS_NUMBER, FIELD(limit),
+    {"limit", "N", nullptr, "stop after N lines (default: no limit)", ARGS_NUMBER, FIELD(limit),
      .range = {1, INT64_MAX}},
-    {"records", NULL, NULL, "show each record: offset, time, key = value, [headers]", ARGS_FLAG,
-     FIELD(shows_records)},
-    {"wal", NULL, NULL, "show the WAL instead of the segments", ARGS_FLAG, FIELD(shows_wal)},
-    {"json", NULL, NULL, "print one JSON object per line", ARGS_FLAG, FIELD(is_json)},
+    {"records", nullptr, nullptr, "show each record: offset, time, key = value, [headers]",
+     ARGS_FLAG, FIELD(shows_records)},
+    {"wal", nullptr, nullptr, "show the WAL instead of the segments", ARGS_FLAG, FIELD(shows_wal)},
+    {"json", nullptr, nullptr, "print one JSON object per line", ARGS_FLAG, FIELD(is_json)},
 };
 
 const struct args_command log_dump_command = {

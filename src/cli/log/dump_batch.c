@@ -61,7 +61,7 @@ static void record_json(const char *log, const struct record_view *view)
     struct bytes rest = view->headers;
     struct record_header header;
     while (record_header_next(&rest, &header)) {
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_bytes(&json, "key", header.key);
         json_put_bytes(&json, "value", header.value);
         json_end(&json);
@@ -93,7 +93,7 @@ static enum pyr_err records_print(struct dump *dump,
                                   const struct batch_header *header,
                                   struct pyr_error *reterr)
 {
-    struct bytes records = {NULL, 0};
+    struct bytes records = {nullptr, 0};
     TRY(offline_decompress_records(&dump->decompressed, data, header, &records, reterr));
     struct record_iter walk;
     struct record_view view;
@@ -194,7 +194,7 @@ static void batch_print(int64_t position, struct bytes data, const struct batch_
                  position, offsets, header->epoch, header->record_count, header->bytes,
                  batch_codec_name(batch_codec(header)), format_time(header->max_timestamp).text,
                  batch_kind(header) == BATCH_INTERNAL ? "  internal" : "");
-    put_tier_mark(NULL, data);
+    put_tier_mark(nullptr, data);
     if (batch_is_transactional(header)) {
         (void)printf("  transaction %s, producer %" PRId64, transaction_role(data, header),
                      header->producer_id);

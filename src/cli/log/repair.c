@@ -99,12 +99,13 @@ static enum pyr_err repair_store_log(struct cli_session *session,
 {
     const char *dash = strrchr(name, '-');
     char topic[LOG_NAME_BYTES_MAX];
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_repair repair = {0};
     ASSERT(dash);
 
     (void)snprintf(topic, sizeof topic, "%.*s", (int)(dash - name), name);
-    TRY(pyr_store_log(store, topic, (uint32_t)strtoul(dash + 1, NULL, 10), NULL, &log, reterr));
+    TRY(pyr_store_log(store, topic, (uint32_t)strtoul(dash + 1, nullptr, 10), nullptr, &log,
+                      reterr));
     enum pyr_err err = pyr_log_repair(log, session->options, &repair, reterr);
     pyr_log_close(log);
 
@@ -120,7 +121,7 @@ static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error
 {
     const char *path = session->args.operands[0];
     struct log_names names = {0};
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct offline offline;
 
     TRY(offline_open(path, &offline, reterr));
@@ -129,7 +130,7 @@ static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error
                                         : list_store_logs(&offline, &names, reterr);
     offline_close(&offline);
     if (err == PYR_OK && !has_lost_wal_dir) {
-        err = pyr_store_open(path, NULL, &store, reterr);
+        err = pyr_store_open(path, nullptr, &store, reterr);
     }
     for (size_t index = 0; err == PYR_OK && index < names.count; index++) {
         struct pyr_error error;
@@ -143,10 +144,10 @@ static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error
 }
 
 static const struct args_option log_repair_table[] = {
-    {"backup", "DIR", NULL, "take damaged records from this backup of the store", ARGS_TEXT,
+    {"backup", "DIR", nullptr, "take damaged records from this backup of the store", ARGS_TEXT,
      .field = offsetof(struct pyr_repair_options, backup)},
-    {"accept-loss", NULL, NULL, "drop the damaged records of which there is no copy", ARGS_FLAG,
-     .field = offsetof(struct pyr_repair_options, accept_loss)},
+    {"accept-loss", nullptr, nullptr, "drop the damaged records of which there is no copy",
+     ARGS_FLAG, .field = offsetof(struct pyr_repair_options, accept_loss)},
     JSON_ROW("print a JSON object for each log"),
 };
 

@@ -26,7 +26,7 @@ static void stat_json(const struct offline *offline)
     json_begin_array(&json, "wals");
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         const struct offline_wal *wal = &offline->wals[index];
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_uint(&json, "shard", index);
         json_put_uint(&json, "files", wal->info.files);
         json_put_uint(&json, "file_bytes", wal->info.file_bytes);
@@ -45,7 +45,7 @@ static void stat_json(const struct offline *offline)
     json_begin_array(&json, "logs");
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
-        json_begin_object(&json, NULL);
+        json_begin_object(&json, nullptr);
         json_put_text(&json, "name", log->name);
         json_put_hex(&json, "log_id", (struct bytes){log->id.value, LOG_ID_BYTES});
         json_put_uint(&json, "shard", log->shard);

@@ -17,7 +17,7 @@ struct verify_printer {
 static void print_verify_finding(struct json *json, const char *log, const char *text)
 {
     if (json) {
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "log", log ? log : "");
         json_put_text(json, "text", text);
         json_end(json);

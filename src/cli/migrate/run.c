@@ -156,7 +156,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
                                       .on_progress = print_migrate_progress,
                                       .on_result = print_migrate_result,
                                       .is_interrupted =
-                                          arguments->pauses ? has_pressed_enter : NULL};
+                                          arguments->pauses ? has_pressed_enter : nullptr};
 
     TRY(cli_connect(session, reterr));
     struct migration *migration = migrate_create(session->api, &options, reporter);

@@ -17,7 +17,7 @@ enum pyr_err client_access_list(struct client *client,
     *ret_call = (struct client_call){.target = request.only_caller ? CLIENT_ANY : CLIENT_CONTROLLER,
                                      .is_idempotent = true,
                                      .is_read_only = true};
-    return client_call_sync(client, ret_call, &message, NULL, reterr);
+    return client_call_sync(client, ret_call, &message, nullptr, reterr);
 }
 
 /* Wait until @node has applied the metadata log up to the offset @end. Give up at @until_ns, or if
@@ -29,7 +29,7 @@ static void await_node(struct client *client, struct node_id node, int64_t end, 
         struct wire_message message = {.kind = WIRE_ACCESS_LIST,
                                        .as.access_list.only_caller = true};
         struct client_call call = {.target = CLIENT_NODE, .node = node, .deadline_ns = until_ns};
-        is_behind = client_call_sync(client, &call, &message, NULL, NULL) == PYR_OK &&
+        is_behind = client_call_sync(client, &call, &message, nullptr, nullptr) == PYR_OK &&
                     call.response.as.access_response.metadata_end < end;
         client_call_release(client, &call);
         uint64_t next_ns = io_now_mono_ns(client_io(client)) + SPREAD_POLL_MS * NS_PER_MS;
@@ -54,7 +54,7 @@ static enum pyr_err alter_and_await(struct client *client,
             .kind = WIRE_ACCESS_ALTER,
             .as.access_alter = {.changes = changes.entries + first, .change_count = count}};
         struct client_call call;
-        enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+        enum pyr_err err = client_run(client, nullptr, &message, &call, reterr);
         end = call.response.as.access_response.metadata_end;
         client_call_release(client, &call);
         TRY(err);
@@ -79,7 +79,7 @@ enum pyr_err client_access_alter(struct client *client,
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &no_topic, .topic_count = 1}};
     struct client_call nodes;
-    enum pyr_err err = client_run(client, NULL, &message, &nodes, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, &nodes, reterr);
     if (err == PYR_OK) {
         err = alter_and_await(client, (struct access_table){entries, count},
                               &nodes.response.as.metadata_response, reterr);

@@ -133,12 +133,12 @@ static enum pyr_err open_log(struct pyr_client *client,
                              struct pyr_error *reterr)
 {
     const char *log = wire_take_argument(&named->arguments, "log=");
-    const char *dash = log ? strrchr(log, '-') : NULL;
+    const char *dash = log ? strrchr(log, '-') : nullptr;
     char topic[TOPIC_NAME_BYTES_MAX + 2];
     int64_t number = 0;
 
     if (!dash ||
-        parse_number(dash + 1, (struct parse_range){0, INT32_MAX}, &number, NULL) != PYR_OK) {
+        parse_number(dash + 1, (struct parse_range){0, INT32_MAX}, &number, nullptr) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the argument 'log' must name a partition, such as orders-0");
     }
@@ -154,7 +154,7 @@ static enum pyr_err run_named(struct pyr_client *client,
                               struct pyr_error *reterr)
 {
     struct wire_arena arena = {.data = (uint8_t *)named->rows, .bytes = sizeof named->rows};
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
 
     named->message.kind = op->request;

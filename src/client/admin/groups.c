@@ -131,7 +131,7 @@ static enum pyr_err group_listing_fetch(struct pyr_client *client,
                                         struct pyr_error *reterr)
 {
     struct client *core = client->client;
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     enum pyr_err err = PYR_OK;
 
     TRY(groups_topic_open(client, &topic, reterr));
@@ -200,7 +200,7 @@ enum pyr_err client_group_configs_visit(struct client *client,
     for (bool has_more = true; has_more;) {
         struct client_call call = {0};
         const struct wire_group_config_response *page = &call.response.as.group_config_response;
-        enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+        enum pyr_err err = client_run(client, nullptr, &message, &call, reterr);
         if (err == PYR_OK) {
             err = visit(ctx, page, reterr);
         }
@@ -222,7 +222,7 @@ static bool is_share_group(struct client *client, struct bytes name)
 {
     struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
     struct client_call call = {0};
-    bool is_share = client_run(client, NULL, &message, &call, NULL) == PYR_OK &&
+    bool is_share = client_run(client, nullptr, &message, &call, nullptr) == PYR_OK &&
                     call.response.as.group_describe_response.kind == PYR_GROUP_SHARE;
 
     client_call_release(client, &call);
@@ -279,11 +279,11 @@ enum pyr_err client_group_reset(struct client *client,
     if (targets->is_logged) {
         message.as.offsets.generation = WIRE_GENERATION_RESET;
     }
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, nullptr, reterr);
     if (err == PYR_ERR_CONDITION && !targets->is_share &&
         is_share_group(client, message.as.offsets.group)) {
         message.kind = WIRE_SHARE_RESET;
-        err = client_run(client, NULL, &message, NULL, reterr);
+        err = client_run(client, nullptr, &message, nullptr, reterr);
     }
     free(rows);
     return err;
@@ -302,8 +302,8 @@ static enum pyr_err group_reset(struct pyr_client *client,
     bool is_all = partition == PYR_PARTITION_ALL;
     struct client_group_offsets targets = {.first = is_all ? 0 : (uint32_t)partition,
                                            .is_logged = true};
-    struct client_partition *log = NULL;
-    int64_t *offsets = NULL;
+    struct client_partition *log = nullptr;
+    int64_t *offsets = nullptr;
 
     enum pyr_err err =
         api_partition_open(client, name, targets.first, &targets.topic, &log, reterr);
@@ -372,7 +372,7 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 
     struct wire_message message = {.kind = WIRE_GROUP_DELETE,
                                    .as.group_request.group = bytes_of_text(group)};
-    return client_run(client->client, NULL, &message, NULL, reterr);
+    return client_run(client->client, nullptr, &message, nullptr, reterr);
 }
 
 /* -- Describing one group -- */
@@ -460,7 +460,7 @@ static const struct wire_topic *topic_by_id(const struct wire_metadata_response 
             return topic;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the topic called @name, or NULL. @last, the previous result or NULL, is checked first. */
@@ -477,12 +477,12 @@ static const struct wire_topic *topic_by_name(const struct wire_metadata_respons
             return topic;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void rows_add_committed(struct description *description)
 {
-    const struct wire_topic *topic = NULL;
+    const struct wire_topic *topic = nullptr;
     for (uint32_t index = 0; index < description->offsets->offset_count; index++) {
         const struct wire_group_offset *row = &description->offsets->offsets[index];
         topic = topic_by_id(description->cluster, &row->topic, topic);
@@ -496,7 +496,7 @@ static void rows_add_committed(struct description *description)
 
 static void rows_add_assigned(struct description *description, uint32_t index)
 {
-    const struct wire_topic *topic = NULL;
+    const struct wire_topic *topic = nullptr;
     struct subscription_walk walk;
     struct subscription_part part;
     assignment_begin(&walk, description->group->members[index].assignment);
@@ -529,7 +529,7 @@ static void rows_merge(struct description *description)
     qsort(description->rows, description->row_count, sizeof *description->rows, rows_compare);
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
-        struct row *last = count > 0 ? &description->rows[count - 1] : NULL;
+        struct row *last = count > 0 ? &description->rows[count - 1] : nullptr;
         if (last && last->topic == row->topic && last->number == row->number) {
             /* The row with the committed offset sorts first, so add this row's member to it. */
             last->member_number = row->member_number;
@@ -549,7 +549,7 @@ static void rows_merge(struct description *description)
 static size_t group_bytes(const struct description *description)
 {
     const struct wire_group_describe_response *group = description->group;
-    const struct wire_topic *topic = NULL;
+    const struct wire_topic *topic = nullptr;
     size_t bytes = sizeof(struct pyr_group) + group->protocol.count + 1;
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct wire_group_member *member = &group->members[index];
@@ -574,7 +574,7 @@ static struct pyr_group *group_of(const struct description *description)
     size_t bytes = group_bytes(description);
     uint8_t *memory = malloc(bytes);
     if (!memory) {
-        return NULL;
+        return nullptr;
     }
     struct result_arena arena = {memory, memory + bytes};
     struct pyr_group *group = result_arena_alloc(&arena, 1, sizeof *group);
@@ -610,7 +610,7 @@ static struct pyr_group *group_of(const struct description *description)
             .dead_letters = -1,
             .assignees = assignees,
             .assignee_count = row->assignee_count,
-            .member = has_owner ? &members[row->member_number - 1] : NULL};
+            .member = has_owner ? &members[row->member_number - 1] : nullptr};
         assignees += row->assignee_count;
     }
     *group = (struct pyr_group){.state = (enum pyr_group_state)response->state,
@@ -659,7 +659,7 @@ static void add_time_lags(struct client *client,
                                            .timeout_ms = CLIENT_DESCRIBE_MS_MAX};
         struct wire_message message = {.kind = WIRE_LAG, .as.lag.offset = row->offset};
         struct client_call call = {0};
-        if (client_run(client, &route, &message, &call, NULL) == PYR_OK) {
+        if (client_run(client, &route, &message, &call, nullptr) == PYR_OK) {
             const struct wire_lag_response *lag = &call.response.as.lag_response;
             row->lag_ms = lag->age_ms;
             row->deleted = MAX(lag->log_start, row->offset) - row->offset;
@@ -688,7 +688,7 @@ static void add_share_stats(struct client *client,
                                            .timeout_ms = CLIENT_DESCRIBE_MS_MAX};
         struct wire_message message = {.kind = WIRE_SHARE_STAT, .as.share_stat.group = ends->group};
         struct client_call call = {0};
-        enum pyr_err err = client_run(client, &route, &message, &call, NULL);
+        enum pyr_err err = client_run(client, &route, &message, &call, nullptr);
         const struct wire_share_stat_response stat = call.response.as.share_stat_response;
         client_call_release(client, &call);
         if (err != PYR_OK) {
@@ -718,7 +718,7 @@ static enum pyr_err ends_find(struct client *client,
         }
     }
     if (client_topics_open(client, ends->names, topics, CLIENT_DESCRIBE_MS_MAX, ends->topics,
-                           NULL) != PYR_OK) {
+                           nullptr) != PYR_OK) {
         return PYR_OK;
     }
     for (uint32_t index = 0, topic = 0; index < count; index++) {
@@ -757,7 +757,7 @@ static enum pyr_err description_build_result(struct client *client,
                                              struct pyr_error *reterr)
 {
     const struct wire_group_describe_response *response = description->group;
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     description->rows = calloc(rows_max(description) + 1, sizeof *description->rows);
     description->assignees = calloc(rows_max(description) + 1, sizeof *description->assignees);
     if (description->rows && description->assignees) {
@@ -813,9 +813,9 @@ static enum pyr_err description_fetch(struct client *client,
     description->group = &calls[CALL_MEMBERS].response.as.group_describe_response;
     description->offsets = &calls[CALL_OFFSETS].response.as.offsets_response;
     description->cluster = &calls[CALL_TOPICS].response.as.metadata_response;
-    TRY(client_run(client, NULL, &members, &calls[CALL_MEMBERS], reterr));
-    TRY(client_run(client, NULL, &offsets, &calls[CALL_OFFSETS], reterr));
-    return api_fetch_metadata(client, NULL, &calls[CALL_TOPICS], reterr);
+    TRY(client_run(client, nullptr, &members, &calls[CALL_MEMBERS], reterr));
+    TRY(client_run(client, nullptr, &offsets, &calls[CALL_OFFSETS], reterr));
+    return api_fetch_metadata(client, nullptr, &calls[CALL_TOPICS], reterr);
 }
 
 static enum pyr_err group_read(struct pyr_client *client,
@@ -824,7 +824,7 @@ static enum pyr_err group_read(struct pyr_client *client,
                                struct pyr_error *reterr)
 {
     struct client_call calls[CALL_COUNT] = {0};
-    struct client_topic *topic = NULL; /* Keeps the coordinator cached between the requests. */
+    struct client_topic *topic = nullptr; /* Keeps the coordinator cached between the requests. */
 
     TRY(groups_topic_open(client, &topic, reterr));
     enum pyr_err err = description_fetch(client->client, &description, calls, reterr);

@@ -72,7 +72,7 @@ enum pyr_err client_find_offset(struct client *client,
                                .is_idempotent = true};
     struct wire_message message = list_offsets_request(client, partition, position, timestamp_ms);
 
-    call.error.code = client_call_sync(client, &call, &message, NULL, &call.error);
+    call.error.code = client_call_sync(client, &call, &message, nullptr, &call.error);
     enum pyr_err err = list_offsets_result(&call, ret_offset, reterr);
     client_call_release(client, &call);
     return err;
@@ -123,7 +123,7 @@ static void lookups_run(struct client *client,
     client_call_sync_all(client, requests, lookups.count);
     for (uint32_t index = 0; index < lookups.count; index++) {
         struct client_call *call = &requests[index].call;
-        if (list_offsets_result(call, &ret_offsets[index], NULL) != PYR_OK) {
+        if (list_offsets_result(call, &ret_offsets[index], nullptr) != PYR_OK) {
             ret_offsets[index] = -1;
         }
         client_call_release(client, call);
@@ -183,6 +183,6 @@ enum pyr_err client_trim(struct client *client,
                          struct pyr_error *reterr)
 {
     struct wire_message message = {.kind = WIRE_LOG_TRIM, .as.log_trim.offset = offset};
-    return client_run(client, &(struct client_route){.partition = partition}, &message, NULL,
+    return client_run(client, &(struct client_route){.partition = partition}, &message, nullptr,
                       reterr);
 }

@@ -55,7 +55,7 @@ static const struct wire_fetch_response *probe_result(const struct probes *probe
 
     bool has_status =
         call->error.code == PYR_ERR_OUT_OF_RANGE && call->response.kind == WIRE_FETCH_RESPONSE;
-    return has_status ? &call->response.as.fetch_response : NULL;
+    return has_status ? &call->response.as.fetch_response : nullptr;
 }
 
 /* Return the number of replicas that name @node as their leader. */
@@ -75,7 +75,7 @@ static uint32_t count_followers(const struct probes *probes, struct node_id node
 /* Return the status that the leader reported, or NULL if no leader responded. */
 static const struct wire_fetch_response *leader_find(const struct probes *probes)
 {
-    const struct wire_fetch_response *leader = NULL;
+    const struct wire_fetch_response *leader = nullptr;
     uint32_t most = 0;
 
     for (uint32_t index = 0; index < probes->count; index++) {
@@ -97,7 +97,7 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
     struct pyr_replicas *replicas =
         malloc(sizeof *replicas + (probes->count * sizeof(struct pyr_replica)));
     if (!replicas) {
-        return NULL;
+        return nullptr;
     }
     struct pyr_replica *rows = (void *)(replicas + 1);
     for (uint32_t index = 0; index < probes->count; index++) {
@@ -132,7 +132,7 @@ static enum pyr_err replicas_read(struct client *client,
                                   struct pyr_error *reterr)
 {
     struct probes *probes = calloc(1, sizeof *probes);
-    struct pyr_replicas *replicas = NULL;
+    struct pyr_replicas *replicas = nullptr;
 
     if (probes) {
         probes->row = row;
@@ -183,7 +183,7 @@ enum pyr_err pyr_replicas_read(struct pyr_client *client,
                                struct pyr_error *reterr)
 {
     struct client_call call;
-    const struct wire_partition *row = NULL;
+    const struct wire_partition *row = nullptr;
     TRY(partition_metadata_fetch(client, topic, partition, &call, &row, reterr));
     ASSERT(row);
     enum pyr_err err =
@@ -214,7 +214,7 @@ enum pyr_err client_replicas_move(struct client *client,
                                                          .bytes_per_s = bytes_per_s}};
     ASSERT(count <= WIRE_REPLICAS_MAX);
 
-    return client_run(client, NULL, &message, NULL, reterr);
+    return client_run(client, nullptr, &message, nullptr, reterr);
 }
 
 enum pyr_err pyr_replicas_move(struct pyr_client *client,
@@ -226,7 +226,7 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
 {
     struct client_call call;
     struct wire_replica_node rows[WIRE_REPLICAS_MAX];
-    const struct wire_partition *row = NULL;
+    const struct wire_partition *row = nullptr;
 
     if (node_count > COUNT_OF(rows)) {
         return err_set(reterr, PYR_ERR_INVALID, "too many replicas for one partition: %zu",
@@ -255,14 +255,14 @@ enum pyr_err client_transfer_leadership(struct client *client,
     struct wire_message message = {.kind = WIRE_LEADER_MOVE,
                                    .shard = shard,
                                    .as.leader_move = {log, node}};
-    return client_run(client, &(struct client_route){.node = leader}, &message, NULL, reterr);
+    return client_run(client, &(struct client_route){.node = leader}, &message, nullptr, reterr);
 }
 
 /* Choose the next leader: the replica on @node or, if @node is 0, the follower with the least lag.
  * Return NULL if there is none. */
 static const struct pyr_replica *successor_of(const struct pyr_replicas *replicas, int32_t node)
 {
-    const struct pyr_replica *best = NULL;
+    const struct pyr_replica *best = nullptr;
 
     for (size_t index = 0; index < replicas->replica_count; index++) {
         const struct pyr_replica *replica = &replicas->replicas[index];
@@ -287,7 +287,7 @@ static enum pyr_err transfer_step(struct client *client,
                                   uint64_t *ret_requested_ns,
                                   struct pyr_error *reterr)
 {
-    struct pyr_replicas *replicas = NULL;
+    struct pyr_replicas *replicas = nullptr;
     uint64_t now_ns = io_now_mono_ns(client_io(client));
     TRY(replicas_read(client, row, shard, &replicas, reterr));
     ASSERT(replicas);
@@ -326,7 +326,7 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
 {
     const struct timespec pause = {.tv_nsec = CLIENT_TRANSFER_POLL_NS};
     struct client_call call;
-    const struct wire_partition *row = NULL;
+    const struct wire_partition *row = nullptr;
     uint64_t requested_ns = 0;
     TRY(partition_metadata_fetch(client, topic, partition, &call, &row, reterr));
     uint64_t deadline_ns = client_deadline_ns(client->client, 0);
@@ -336,7 +336,7 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
     do {
         err = transfer_step(client->client, row, shard, &node, &requested_ns, reterr);
         if (err == PYR_ERR_BUSY) {
-            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, nullptr);
         }
     } while (err == PYR_ERR_BUSY && io_now_mono_ns(client->io) < deadline_ns);
     if (err == PYR_ERR_BUSY) {

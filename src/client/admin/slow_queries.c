@@ -12,10 +12,10 @@ void client_report_query(struct pyr_client *client, const struct pyr_sql_profile
     struct wire_message report = {.kind = WIRE_QUERY_LOG,
                                   .as.query_log = {.reports = &row, .report_count = 1}};
 
-    if (api_check_fork(client, NULL) == PYR_OK) {
+    if (api_check_fork(client, nullptr) == PYR_OK) {
         struct client_call call = {.target = CLIENT_ANY,
                                    .deadline_ns = client_deadline_ns(client->client, REPORT_MS)};
-        enum pyr_err ignored = client_call_sync(client->client, &call, &report, NULL, NULL);
+        enum pyr_err ignored = client_call_sync(client->client, &call, &report, nullptr, nullptr);
         (void)ignored;
         client_call_release(client->client, &call);
     }
@@ -50,11 +50,11 @@ enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
                                  struct pyr_sql_top *ret_top,
                                  struct pyr_error *reterr)
 {
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     enum pyr_err err = PYR_OK;
     size_t missing = 0;
 
-    TRY(pyr_cluster_read(client, NULL, &cluster, reterr));
+    TRY(pyr_cluster_read(client, nullptr, &cluster, reterr));
     struct query_log *log = io_alloc(client->io, sizeof *log, alignof(struct query_log));
     if (!log) {
         pyr_cluster_free(cluster);
@@ -103,7 +103,7 @@ void query_print_top(FILE *out, const struct pyr_sql_top *top)
     json_put_uint(&json, "nodes_missing", top->nodes_missing);
     json_begin_array(&json, "queries");
     for (size_t index = 0; index < top->count; index++) {
-        query_put_json(&json, NULL, &top->queries[index]);
+        query_put_json(&json, nullptr, &top->queries[index]);
     }
     json_finish(&json);
 }

@@ -257,7 +257,7 @@ enum pyr_err client_topic_create(struct client *client,
                             .config_count = change->config_count}};
 
     TRY(api_check_topic(change->name, reterr));
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, nullptr, &message, nullptr, reterr);
     if (err != PYR_OK && !(err == PYR_ERR_EXISTS && change->may_exist)) {
         return err;
     }
@@ -283,7 +283,7 @@ static enum pyr_err probe_index(struct client *client,
         struct wire_message message = {
             .kind = WIRE_TABLE_SCAN,
             .as.table_scan = {.query = query, .index = bytes_of_text(index), .is_estimate = true}};
-        enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
+        enum pyr_err err = client_call_sync(client, &call, &message, nullptr, reterr);
         client_call_release(client, &call);
         TRY(err);
     }
@@ -298,7 +298,7 @@ static enum pyr_err probe_indexes(struct client *client,
                                   struct pyr_error *reterr)
 {
     struct table_indexes indexes = {.count = 0};
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     struct client_call call;
     const struct wire_metadata_response *response = &call.response.as.metadata_response;
 
@@ -324,7 +324,7 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
     enum pyr_err err = probe_indexes(client, name, deadline_ns, &error);
     while (err == PYR_ERR_NOT_FOUND &&
            io_now_mono_ns(client_io(client)) + (INDEX_POLL_MS * NS_PER_MS) < deadline_ns) {
-        kernel_sleep_until(kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
+        kernel_sleep_until(kernel_now_mono_ns(nullptr) + INDEX_POLL_MS * NS_PER_MS);
         err = probe_indexes(client, name, deadline_ns, &error);
     }
     if (err == PYR_OK || err == PYR_ERR_DENIED) {
@@ -355,7 +355,7 @@ static enum pyr_err request_alter(struct client *client,
                                                  .count = change->config_count};
     bool sets_indexes = topic_config_is_named(&configs, TOPIC_CONFIG_TABLE_INDEXES);
 
-    TRY(client_run(client, NULL, &message, NULL, reterr));
+    TRY(client_run(client, nullptr, &message, nullptr, reterr));
     if (message.as.topic_alter.is_dry_run) {
         return PYR_OK;
     }
@@ -484,7 +484,7 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
                               const struct pyr_topic_options *options,
                               struct pyr_error *reterr)
 {
-    return pyr_topic_create_with(client, name, options, NULL, 0, reterr);
+    return pyr_topic_create_with(client, name, options, nullptr, 0, reterr);
 }
 
 /* Alter the existing @topic, which is called @name, so that it has all of the @options. */
@@ -611,7 +611,7 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
     TRY(api_check_fork(client, reterr));
     TRY(api_check_topic(name, reterr));
     struct wire_message message = {.kind = kind, .as.topic_selector.name = bytes_of_text(name)};
-    return client_run(client->client, NULL, &message, NULL, reterr);
+    return client_run(client->client, nullptr, &message, nullptr, reterr);
 }
 
 enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)
@@ -628,7 +628,7 @@ enum pyr_err client_topic_delete_by_id(struct client *client,
                                    .as.topic_selector.name = bytes_of_text(name)};
 
     memcpy(message.as.topic_selector.topic.value, id->value, sizeof id->value);
-    return client_run(client, NULL, &message, NULL, reterr);
+    return client_run(client, nullptr, &message, nullptr, reterr);
 }
 
 enum pyr_err pyr_topic_restore(struct pyr_client *client,
@@ -653,9 +653,9 @@ enum pyr_err client_topic_restore_by_id(struct client *client,
     }
     for (size_t index = 0; index < TOPIC_ID_BYTES; index++) {
         const char digits[] = {id[2 * index], id[(2 * index) + 1], '\0'};
-        message.as.topic_selector.topic.value[index] = (uint8_t)strtoul(digits, NULL, 16);
+        message.as.topic_selector.topic.value[index] = (uint8_t)strtoul(digits, nullptr, 16);
     }
-    TRY(client_run(client, NULL, &message, NULL, reterr));
+    TRY(client_run(client, nullptr, &message, nullptr, reterr));
     return client_topic_await_leaders(client, name, reterr);
 }
 
@@ -665,8 +665,8 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                      int64_t offset,
                                      struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
-    struct client_partition *log = NULL;
+    struct client_topic *topic = nullptr;
+    struct client_partition *log = nullptr;
 
     TRY(api_check_fork(client, reterr));
     if (offset < 0) {

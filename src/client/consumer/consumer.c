@@ -40,7 +40,7 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     }
     consumer->client = client;
     consumer->options = *given;
-    (void)pthread_mutex_init(&consumer->lock, NULL);
+    (void)pthread_mutex_init(&consumer->lock, nullptr);
     client_cond_init(&consumer->wakeup);
     *ret_consumer = consumer;
     return PYR_OK;
@@ -54,7 +54,7 @@ static void source_close(struct pyr_consumer *consumer, struct source *source)
 
 void pyr_consumer_close(struct pyr_consumer *consumer)
 {
-    if (!consumer || api_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (!consumer || api_check_fork(consumer->client, nullptr) != PYR_OK) {
         return;
     }
     consumer_group_close(consumer);
@@ -244,7 +244,7 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
                                    const struct position *place,
                                    struct pyr_error *reterr)
 {
-    struct client_topic *open = NULL;
+    struct client_topic *open = nullptr;
     TRY(api_topic_open(consumer->client, topic, &open, reterr));
     uint32_t count = client_topic_partitions(consumer->client->client, open);
     uint32_t first = partition == PYR_PARTITION_ALL ? 0 : (uint32_t)partition;
@@ -296,7 +296,7 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
     uint32_t kept = 0;
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        if (name ? source_matches(source, name, partition) : source->assignment != NULL) {
+        if (name ? source_matches(source, name, partition) : source->assignment != nullptr) {
             source_close(consumer, source);
         } else {
             consumer->sources[kept++] = *source;
@@ -308,7 +308,7 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
 
 void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
-    if (api_check_fork(consumer->client, NULL) == PYR_OK) {
+    if (api_check_fork(consumer->client, nullptr) == PYR_OK) {
         sources_remove(consumer, topic, partition);
         consumer_notify(consumer);
     }
@@ -319,7 +319,7 @@ static void sources_pause(struct pyr_consumer *consumer,
                           int32_t partition,
                           bool is_paused)
 {
-    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (api_check_fork(consumer->client, nullptr) != PYR_OK) {
         return;
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {

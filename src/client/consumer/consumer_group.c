@@ -73,7 +73,7 @@ static bool on_revoked(void *ctx,
     if (!consumer_commits_advance(consumer)) {
         return false;
     }
-    sources_remove(consumer, NULL, PYR_PARTITION_ALL);
+    sources_remove(consumer, nullptr, PYR_PARTITION_ALL);
     membership->added = 0;
     membership->is_assignment_pending = false;
     membership->is_revoking = false;
@@ -219,9 +219,9 @@ void consumer_group_close(struct pyr_consumer *consumer)
 {
     if (consumer->membership) {
         client_group_close(consumer->membership->group);
-        sources_remove(consumer, NULL, PYR_PARTITION_ALL);
+        sources_remove(consumer, nullptr, PYR_PARTITION_ALL);
         free(consumer->membership);
-        consumer->membership = NULL;
+        consumer->membership = nullptr;
     }
 }
 
@@ -254,6 +254,6 @@ enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
 void pyr_consumer_leave(struct pyr_consumer *consumer)
 {
     /* After a failed commit, the partitions' next owner rereads some records. */
-    enum pyr_err err = pyr_consumer_leave_within(consumer, -1, NULL);
+    enum pyr_err err = pyr_consumer_leave_within(consumer, -1, nullptr);
     ASSERT(err != PYR_ERR_TIMEOUT);
 }

@@ -106,7 +106,7 @@ static enum pyr_err reader_send(struct client_reader *reader,
         .ctx = reader,
     };
     reader->is_fetching = true;
-    enum pyr_err err = client_call_start(reader->client, &reader->fetch, message, NULL, reterr);
+    enum pyr_err err = client_call_start(reader->client, &reader->fetch, message, nullptr, reterr);
     reader->is_fetching = err == PYR_OK;
     return err;
 }
@@ -227,7 +227,7 @@ static void decompressed_free(struct client_reader *reader)
         io_discard_pages((struct bytes_mut){reader->decompressed, bytes});
     }
     io_free(reader->client->io, reader->decompressed);
-    reader->decompressed = NULL;
+    reader->decompressed = nullptr;
     (void)reader_charge(reader, -reader->charged_bytes);
 }
 
@@ -235,7 +235,7 @@ static void response_release(struct client_reader *reader)
 {
     transport_buffer_release(reader->frame);
     decompressed_free(reader);
-    reader->frame = NULL;
+    reader->frame = nullptr;
     reader->rest = (struct bytes){0};
     reader->is_walking = false;
 }
@@ -341,7 +341,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     if (fetch->response.payload.count > 0) {
         reader->frame = fetch->response_frame;
         reader->rest = fetch->response.payload;
-        fetch->response_frame = NULL;
+        fetch->response_frame = nullptr;
     } else {
         reader->offset = reader->offset_next;
     }
@@ -391,7 +391,7 @@ static enum pyr_err batches_fill(struct client_reader *reader,
         TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
         if (reader->frame && !is_past_end(reader, reader->offset_next)) {
             /* If the prefetch cannot start, the next read starts it. */
-            (void)fetch_start(reader, NULL);
+            (void)fetch_start(reader, nullptr);
         }
     }
     return PYR_OK;
@@ -405,7 +405,7 @@ void client_reader_prefetch(struct client_reader *reader)
     (void)pthread_mutex_lock(&reader->lock);
     bool has_response = reader->has_ended && reader->fetch.error.code == PYR_OK;
     (void)pthread_mutex_unlock(&reader->lock);
-    if (has_response && batches_fill(reader, 0, NULL) != PYR_OK) {
+    if (has_response && batches_fill(reader, 0, nullptr) != PYR_OK) {
         /* There are no records yet, or the response is invalid, which the next read finds again. */
     }
 }
@@ -712,7 +712,7 @@ enum pyr_err client_reader_open(struct client *client,
         epoch_history_record(&reader->history, options->epoch, options->offset - 1);
     }
     client_cond_init(&reader->ended);
-    (void)pthread_mutex_init(&reader->lock, NULL);
+    (void)pthread_mutex_init(&reader->lock, nullptr);
     *ret_reader = reader;
     return PYR_OK;
 }

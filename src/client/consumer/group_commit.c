@@ -65,7 +65,7 @@ enum pyr_err client_group_fetch_rows(struct client_group *group,
                              .partition = group->coordinator.partition,
                              .is_idempotent = true,
                              .deadline_ns = client_deadline_ns(group->client, CLIENT_STEP_MS_MORE)};
-    TRY(client_call_sync(group->client, ret_call, &message, NULL, reterr));
+    TRY(client_call_sync(group->client, ret_call, &message, nullptr, reterr));
     return check_offset_count(ret_call, count, reterr);
 }
 

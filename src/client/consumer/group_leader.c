@@ -265,7 +265,7 @@ static enum pyr_err assignments_encode(struct table *table,
     table->parts = CLIENT_NEW(table->io, struct subscription_part, table->assign.partition_count);
     size_t bytes = 0;
     for (uint32_t member = 0; table->parts && member < assignments->count; member++) {
-        bytes += assignment_put(table->parts, parts_of(table, member), NULL);
+        bytes += assignment_put(table->parts, parts_of(table, member), nullptr);
     }
     assignments->texts = CLIENT_NEW(table->io, uint8_t, bytes);
     uint8_t *place = assignments->texts;

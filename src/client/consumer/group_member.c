@@ -23,7 +23,7 @@ static enum pyr_err groups_topic_create(struct client *client,
     const struct client_route route = {.timeout_ms = timeout_ms};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create.name = bytes_of_text(OFFSETS_TOPIC)};
-    enum pyr_err err = client_run(client, &route, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, &route, &message, nullptr, reterr);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 
@@ -45,7 +45,7 @@ enum pyr_err client_find_coordinator(struct client *client,
                                      struct client_coordinator *ret_coordinator,
                                      struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     enum pyr_err err = client_topic_open(client, OFFSETS_TOPIC, timeout_ms, &topic, reterr);
     if (err == PYR_ERR_NOT_FOUND && should_create) {
         TRY(groups_topic_create(client, timeout_ms, reterr));
@@ -180,7 +180,7 @@ enum pyr_err group_request_send(struct group_request *request,
     request->is_in_flight = true;
     (void)pthread_mutex_unlock(&group->lock);
 
-    enum pyr_err err = client_call_start(group->client, &request->call, message, NULL, reterr);
+    enum pyr_err err = client_call_start(group->client, &request->call, message, nullptr, reterr);
     if (err != PYR_OK) {
         (void)pthread_mutex_lock(&group->lock);
         request->is_in_flight = false;
@@ -236,7 +236,7 @@ static void heartbeat_run(struct client_timer *timer)
 
     if (is_due) {
         /* If the heartbeat cannot be sent, the next one may be. */
-        (void)group_request_send(&group->heartbeat, &message, group->options.session_ms, NULL);
+        (void)group_request_send(&group->heartbeat, &message, group->options.session_ms, nullptr);
     }
     client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
 }
@@ -261,7 +261,7 @@ uint64_t client_group_due_ns(struct client_group *group)
 static const char *text_copy(char **place, const char *text)
 {
     if (!text) {
-        return NULL;
+        return nullptr;
     }
     char *copy = *place;
     *place = stpcpy(copy, text) + 1;
@@ -285,7 +285,7 @@ static enum pyr_err group_init(struct client_group *group,
     }
     char *place = group->texts;
     group->options = *options;
-    group->options.topics = NULL;
+    group->options.topics = nullptr;
     group->options.name = text_copy(&place, options->name);
     group->options.instance = text_copy(&place, options->instance);
     for (uint32_t index = 0; index < options->topic_count; index++) {
@@ -381,7 +381,7 @@ enum pyr_err client_group_open(struct client *client,
     group->request.group = group;
     group->heartbeat.group = group;
     group->commit.group = group;
-    (void)pthread_mutex_init(&group->lock, NULL);
+    (void)pthread_mutex_init(&group->lock, nullptr);
     client_cond_init(&group->changed);
     enum pyr_err err = group_init(group, options, reterr);
     if (err != PYR_OK) {

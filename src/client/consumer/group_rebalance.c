@@ -37,7 +37,7 @@ static bool has_assignment(const struct client_group *group)
 static void assignment_free(struct client_group *group)
 {
     io_free(group->io, group->assignments);
-    group->assignments = NULL;
+    group->assignments = nullptr;
     group->assignment_count = 0;
 }
 
@@ -143,7 +143,7 @@ static uint8_t *subscription_make(struct client_group *group,
     uint32_t topics = group->options.topic_count;
     struct bytes *names = CLIENT_NEW(group->io, struct bytes, topics);
     if (!names) {
-        return NULL;
+        return nullptr;
     }
     for (uint32_t index = 0; index < topics; index++) {
         names[index] = bytes_of_text(group->topics[index].name);
@@ -153,7 +153,7 @@ static uint8_t *subscription_make(struct client_group *group,
                                               .parts = group->owned,
                                               .part_count = owned_count,
                                               .generation = group->owned_generation};
-    uint8_t *data = io_alloc(group->io, subscription_put(&subscription, NULL), 1);
+    uint8_t *data = io_alloc(group->io, subscription_put(&subscription, nullptr), 1);
     if (data) {
         *ret_bytes = subscription_put(&subscription, data);
     }
@@ -326,7 +326,7 @@ static uint32_t assignment_read(struct client_group *group,
     while (subscription_part(&walk, &part)) {
         uint32_t index = topic_named(group, part.topic);
         struct client_topic *topic =
-            index < group->options.topic_count ? group->topics[index].topic : NULL;
+            index < group->options.topic_count ? group->topics[index].topic : nullptr;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
             /* Skip a partition that this client does not know, because its metadata is older than
              * the group leader's. The member rejoins when its metadata has caught up. */
@@ -482,14 +482,14 @@ static const struct {
     enum pyr_err (*send)(struct client_group *group, struct pyr_error *reterr);
     enum pyr_err (*finish)(struct client_group *group, struct pyr_error *reterr);
 } phases[] = {
-    [GROUP_PHASE_RESOLVING] = {NULL, topics_resolve},
+    [GROUP_PHASE_RESOLVING] = {nullptr, topics_resolve},
     [GROUP_PHASE_CREATING] = {create_send, create_finish},
-    [GROUP_PHASE_UNJOINED] = {NULL, member_id_choose},
+    [GROUP_PHASE_UNJOINED] = {nullptr, member_id_choose},
     [GROUP_PHASE_JOINING] = {join_send, join_finish},
-    [GROUP_PHASE_ASSIGNING] = {NULL, assignments_compute},
+    [GROUP_PHASE_ASSIGNING] = {nullptr, assignments_compute},
     [GROUP_PHASE_SYNCING] = {sync_send, sync_finish},
     [GROUP_PHASE_FETCHING] = {group_offsets_request, fetch_finish},
-    [GROUP_PHASE_REVOKING] = {NULL, assignment_revoke},
+    [GROUP_PHASE_REVOKING] = {nullptr, assignment_revoke},
     [GROUP_PHASE_LEAVING] = {leave_send, leave_finish},
 };
 
@@ -617,12 +617,12 @@ bool client_group_leave(struct client_group *group)
         if (group->phase == GROUP_PHASE_STABLE) {
             revoke_if_needed(group);
         }
-        if (group->phase == GROUP_PHASE_REVOKING && phase_run(group, NULL) != PYR_OK) {
+        if (group->phase == GROUP_PHASE_REVOKING && phase_run(group, nullptr) != PYR_OK) {
             return false;
         }
         group->phase = must_send_leave(group) ? GROUP_PHASE_LEAVING : GROUP_PHASE_LEFT;
     }
-    if (group->phase == GROUP_PHASE_LEAVING && phase_run(group, NULL) == PYR_ERR_TIMEOUT) {
+    if (group->phase == GROUP_PHASE_LEAVING && phase_run(group, nullptr) == PYR_ERR_TIMEOUT) {
         return false;
     }
     group->phase = GROUP_PHASE_LEFT;

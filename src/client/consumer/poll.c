@@ -70,7 +70,7 @@ bool consumer_wait(struct pyr_consumer *consumer,
 
 void pyr_consumer_wake(struct pyr_consumer *consumer)
 {
-    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (api_check_fork(consumer->client, nullptr) != PYR_OK) {
         return;
     }
     (void)pthread_mutex_lock(&consumer->lock);
@@ -150,21 +150,21 @@ static size_t records_collect(struct pyr_consumer *consumer,
         struct pyr_record *record = &consumer->records[count++];
         size_t wanted = MIN((size_t)view->header_count, POLL_HEADERS_MAX);
         if (wanted > RECORD_HEADERS_MAX &&
-            headers_reserve(consumer, used + wanted, NULL) != PYR_OK) {
+            headers_reserve(consumer, used + wanted, nullptr) != PYR_OK) {
             wanted = RECORD_HEADERS_MAX;
         }
         *record = public_record_from_view(view, consumer->headers + used, wanted);
         used += record->header_count;
         bytes += record->key_bytes + record->value_bytes;
     } while (count < consumer->options.records_max && used < POLL_HEADERS_MAX &&
-             headers_reserve(consumer, used + RECORD_HEADERS_MAX, NULL) == PYR_OK &&
+             headers_reserve(consumer, used + RECORD_HEADERS_MAX, nullptr) == PYR_OK &&
              client_reader_more(source->reader, view));
     /* Point the records at their headers only now, because the array of headers may have been
      * reallocated while the records were collected. */
     const struct pyr_header *headers = consumer->headers;
     for (size_t index = 0; index < count; index++) {
         struct pyr_record *record = &consumer->records[index];
-        record->headers = record->header_count > 0 ? headers : NULL;
+        record->headers = record->header_count > 0 ? headers : nullptr;
         headers += record->header_count;
     }
     ASSERT(headers == consumer->headers + used);

@@ -123,10 +123,10 @@ static void batches_move(struct list *from, struct list *to)
 void accumulator_report(struct pyr_producer *producer)
 {
     struct list batches = {0};
-    struct list_node *node = NULL;
+    struct list_node *node = nullptr;
 
     batches_move(&producer->completed, &batches);
-    while ((node = list_pop_front(&batches)) != NULL) {
+    while ((node = list_pop_front(&batches)) != nullptr) {
         struct producer_batch *pending = container_of(node, struct producer_batch, node);
         (void)pthread_mutex_unlock(&producer->lock);
         batch_report(pending);
@@ -151,7 +151,7 @@ static bool batch_send(struct producer_batch *pending)
 
     /* From here on, only the local copy `batch` owns the request buffer. Another thread may
      * complete and free @pending before the send returns. */
-    pending->batch.frame = NULL;
+    pending->batch.frame = nullptr;
     if (producer->options.compression != PYR_COMPRESSION_NONE && !producer->is_canceled) {
         queue->adaptive.is_auto = producer->options.compression == PYR_COMPRESSION_AUTO;
         client_batch_compress(client, &batch, &queue->adaptive);
@@ -215,16 +215,16 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     ASSERT(!queue->first == !queue->last);
 
     if (!pending || queue->in_flight >= producer->options.batches_max) {
-        return NULL;
+        return nullptr;
     }
     if (is_lingering(pending)) {
-        return NULL;
+        return nullptr;
     }
     pending->is_closed = true;
     pending->is_dequeued = true;
     queue->first = pending->queue_next;
     if (!queue->first) {
-        queue->last = NULL;
+        queue->last = nullptr;
     }
     queue->in_flight++;
     bool is_sticky = producer->options.partitioner != PYR_PARTITIONER_ROUND_ROBIN;
@@ -242,11 +242,11 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
 static void queue_send_ready(struct partition_queue *queue)
 {
     struct pyr_producer *producer = queue->producer;
-    struct producer_batch *pending = NULL;
+    struct producer_batch *pending = nullptr;
     if (queue->sending_number != 0) {
         return; /* The thread that is already sending will recheck the queue (PRO-2). */
     }
-    while ((pending = queue_pop_ready(queue)) != NULL) {
+    while ((pending = queue_pop_ready(queue)) != nullptr) {
         queue->sending_number = pending->number;
         producer->senders++;
         (void)pthread_mutex_unlock(&producer->lock);
@@ -352,10 +352,10 @@ void accumulator_want_space(struct pyr_producer *producer)
 static void failures_complete(struct pyr_producer *producer)
 {
     struct list batches = {0};
-    struct list_node *node = NULL;
+    struct list_node *node = nullptr;
 
     batches_move(&producer->failed, &batches);
-    while ((node = list_pop_front(&batches)) != NULL) {
+    while ((node = list_pop_front(&batches)) != nullptr) {
         struct producer_batch *failed = container_of(node, struct producer_batch, node);
         ASSERT(failed->append.error.code != PYR_OK);
         (void)pthread_mutex_unlock(&producer->lock);
@@ -441,8 +441,8 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
         .partition = client_topic_partition(client, producer->topic, number),
         .acks = options->acks,
         .is_plain = !options->is_idempotent,
-        .number = options->is_idempotent ? &producer->number : NULL,
-        .token = options->token >= 0 ? &options->token : NULL,
+        .number = options->is_idempotent ? &producer->number : nullptr,
+        .token = options->token >= 0 ? &options->token : nullptr,
         .lane = number,
         .timeout_ms = options->timeout_ms};
     struct partition_queue *queue = calloc(1, sizeof *queue);
@@ -516,7 +516,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     pending->append.ctx = pending;
     pending->append.deadline_ns = args->deadline_ns;
     pending->expected_end = args->expected_end;
-    pending->append.expected_end = args->expected_end >= 0 ? &pending->expected_end : NULL;
+    pending->append.expected_end = args->expected_end >= 0 ? &pending->expected_end : nullptr;
     /* Linger for at most half of the remaining time, to leave time for delivery. */
     uint64_t now_ns = now_ns_of(producer);
     uint64_t half_ns = args->deadline_ns > now_ns ? (args->deadline_ns - now_ns) / 2 : 0;

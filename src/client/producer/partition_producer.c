@@ -105,7 +105,7 @@ void client_batch_drop(struct client_batch *batch)
     ASSERT(batch->frame);
 
     transport_buffer_release(batch->frame);
-    batch->frame = NULL;
+    batch->frame = nullptr;
 }
 
 /* -- Producers -- */
@@ -125,7 +125,7 @@ enum pyr_err client_producer_id_start(struct client *client,
 {
     struct wire_message message = producer_id_prepare(call);
 
-    return client_call_start(client, call, &message, NULL, reterr);
+    return client_call_start(client, call, &message, nullptr, reterr);
 }
 
 enum pyr_err client_producer_id_finish(struct client *client,
@@ -154,7 +154,7 @@ enum pyr_err client_producer_id_request(struct client *client,
     struct wire_message message = producer_id_prepare(&call);
     struct pyr_error error;
 
-    if (client_call_sync(client, &call, &message, NULL, &error) != PYR_OK) {
+    if (client_call_sync(client, &call, &message, nullptr, &error) != PYR_OK) {
         call.error = error;
     }
     return client_producer_id_finish(client, &call, ret_number, reterr);
@@ -193,7 +193,7 @@ enum pyr_err client_producer_open(struct client *client,
     producer->stamp = BATCH_IDENTITY_NONE;
     /* With acks=0 nothing is ever retried, so turn off idempotence (that is, set is_plain). */
     producer->options.is_plain = options->is_plain || options->acks == PYR_ACKS_NONE;
-    (void)pthread_mutex_init(&producer->lock, NULL);
+    (void)pthread_mutex_init(&producer->lock, nullptr);
     producer->token = options->token ? *options->token : WIRE_NONE;
     producer->owns_id = !options->number;
     enum pyr_err err = PYR_OK;
@@ -320,7 +320,7 @@ static enum pyr_err append_start(struct client_producer *producer,
     append->call = (struct client_call){
         .target = CLIENT_LEADER,
         .partition = options->partition,
-        .stream = options->is_plain ? NULL : &producer->stream,
+        .stream = options->is_plain ? nullptr : &producer->stream,
         .lane = lane_of(options->lane, false),
         .is_idempotent = !options->is_plain,
         .is_one_way = options->acks == PYR_ACKS_NONE,
@@ -353,7 +353,7 @@ enum pyr_err client_produce_start(struct client_producer *producer,
         transport_buffer_release(batch->frame);
     }
     (void)pthread_mutex_unlock(&producer->lock);
-    batch->frame = NULL;
+    batch->frame = nullptr;
     return err;
 }
 

@@ -108,7 +108,7 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
     producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
     producer->opening.timer = (struct client_timer){.run = opening_on_timer, .ctx = producer};
-    (void)pthread_mutex_init(&producer->lock, NULL);
+    (void)pthread_mutex_init(&producer->lock, nullptr);
     client_cond_init(&producer->ended);
     enum pyr_err err = producer_init(producer, topic, reterr);
     if (err != PYR_OK) {
@@ -149,7 +149,7 @@ static uint64_t producer_drain(struct pyr_producer *producer, uint64_t deadline_
 
 void pyr_producer_close(struct pyr_producer *producer)
 {
-    if (!producer || api_check_fork(producer->client, NULL) != PYR_OK) {
+    if (!producer || api_check_fork(producer->client, nullptr) != PYR_OK) {
         return;
     }
     (void)pthread_mutex_lock(&producer->lock);
@@ -168,7 +168,7 @@ void pyr_producer_close(struct pyr_producer *producer)
 
 void pyr_producer_cancel(struct pyr_producer *producer)
 {
-    if (api_check_fork(producer->client, NULL) != PYR_OK) {
+    if (api_check_fork(producer->client, nullptr) != PYR_OK) {
         return;
     }
     (void)pthread_mutex_lock(&producer->lock);
@@ -187,7 +187,7 @@ void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stat *
 {
     struct pyr_producer_stat stat = {0};
 
-    if (api_check_fork(producer->client, NULL) == PYR_OK) {
+    if (api_check_fork(producer->client, nullptr) == PYR_OK) {
         (void)pthread_mutex_lock(&producer->lock);
         stat = producer->counters;
         stat.memory_bytes = producer->bytes;
@@ -447,7 +447,7 @@ enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
 
 enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
 {
-    return pyr_producer_flush_within(producer, -1, NULL, reterr);
+    return pyr_producer_flush_within(producer, -1, nullptr, reterr);
 }
 
 /* -- In an event loop -- */
@@ -509,7 +509,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
         .partition = client_topic_partition(client, producer->topic, partition)};
     struct wire_message message = {.kind = WIRE_RAISE_TOKEN,
                                    .as.raise_token.token = producer->options.token};
-    TRY_WRAP(client_run(client, &route, &message, NULL, reterr), reterr, "%s-%" PRIu32,
+    TRY_WRAP(client_run(client, &route, &message, nullptr, reterr), reterr, "%s-%" PRIu32,
              producer->topic->name, partition);
     return PYR_OK;
 }

@@ -24,7 +24,7 @@ static struct held_change *last_of_key(const struct held_changes *held, struct b
             return change;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool held_has_key(const struct held_changes *held, const struct pyr_record *record)
@@ -35,7 +35,7 @@ bool held_has_key(const struct held_changes *held, const struct pyr_record *reco
 /* Copy @data, unless it is NULL, to *@at. Advance *@at, and return the copy. */
 static const void *copy_field(const void *data, size_t bytes, uint8_t **at)
 {
-    const void *copy = data ? memcpy(*at, data, bytes) : NULL;
+    const void *copy = data ? memcpy(*at, data, bytes) : nullptr;
     *at += bytes;
     return copy;
 }
@@ -50,16 +50,16 @@ static struct held_change *change_create(struct io *io,
         bytes += sizeof *header + header->key_bytes + header->value_bytes;
     }
     struct held_change *change =
-        bytes <= bytes_max ? io_alloc(io, bytes, alignof(struct held_change)) : NULL;
+        bytes <= bytes_max ? io_alloc(io, bytes, alignof(struct held_change)) : nullptr;
     if (!change) {
-        return NULL;
+        return nullptr;
     }
     uint8_t *at = (uint8_t *)(change->headers + record->header_count);
     change->bytes = bytes;
     change->record = *record;
     change->record.key = copy_field(record->key, record->key_bytes, &at);
     change->record.value = copy_field(record->value, record->value_bytes, &at);
-    change->record.headers = record->header_count > 0 ? change->headers : NULL;
+    change->record.headers = record->header_count > 0 ? change->headers : nullptr;
     for (size_t index = 0; index < record->header_count; index++) {
         struct pyr_header *header = &change->headers[index];
         *header = record->headers[index];
@@ -78,7 +78,7 @@ size_t held_add(struct held_changes *held,
     if (!held->buckets) {
         held->buckets = io_alloc(io, BUCKET_COUNT * sizeof *held->buckets, alignof(struct list));
     }
-    struct held_change *change = held->buckets ? change_create(io, record, bytes_max) : NULL;
+    struct held_change *change = held->buckets ? change_create(io, record, bytes_max) : nullptr;
     if (!change) {
         return 0;
     }
@@ -111,7 +111,7 @@ static void release_key(struct held_changes *held, struct held_change *change)
 void held_resolve(struct held_changes *held, const struct marker *marker)
 {
     int64_t first = marker->first.record.value;
-    struct list_node *node = first >= 0 ? list_last(&held->order) : NULL;
+    struct list_node *node = first >= 0 ? list_last(&held->order) : nullptr;
 
     /* Find the transaction's first held change by searching backward from the newest one. A forward
      * search would be slow for every marker while an old transaction keeps many changes held. */

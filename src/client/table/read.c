@@ -141,7 +141,7 @@ void served_release(struct served_reader *reader)
 {
     served_scan_end(reader);
     pages_free(reader->io, reader->found);
-    reader->found = NULL;
+    reader->found = nullptr;
 }
 
 /* -- Requests and responses -- */
@@ -288,7 +288,7 @@ static struct page *page_copy(struct io *io,
     }
     struct page *page = io_alloc_raw(io, sizeof *page + bytes, alignof(struct page));
     if (!page) {
-        return NULL;
+        return nullptr;
     }
     struct result_arena arena = {(uint8_t *)(page->rows + response->row_count),
                                  (uint8_t *)page->rows + bytes};
@@ -325,7 +325,7 @@ static struct wire_table_query *lookup_prepare(struct served_reader *reader,
     const struct cursor *cursor = &reader->cursors[partition];
     uint32_t count = (uint32_t)MIN(cursor->key_end - cursor->key_next, REQUEST_KEYS_MAX);
     if (count == 0) {
-        return NULL;
+        return nullptr;
     }
     *message = (struct wire_message){
         .kind = WIRE_TABLE_READ,
@@ -418,7 +418,7 @@ enum pyr_err served_get_many(struct served_reader *reader,
     /* Free the results of the previous lookup only after this one, because the caller's keys may
      * point into them. */
     struct page *previous = reader->found;
-    reader->found = NULL;
+    reader->found = nullptr;
     enum pyr_err err = PYR_OK;
     while (lookup.pending > 0 && err == PYR_OK) {
         err = read_partitions(reader, &steps, &lookup, reterr);
@@ -458,7 +458,7 @@ static struct wire_table_query *scan_prepare(struct served_reader *reader,
     const struct cursor *cursor = &reader->cursors[partition];
     const struct pyr_kv_range *range = &reader->range;
     if (!cursor->has_more || cursor_has_row(cursor)) {
-        return NULL;
+        return nullptr;
     }
     struct bytes after =
         cursor->page ? cursor->page->resume : (struct bytes){range->after.data, range->after.bytes};
@@ -468,11 +468,11 @@ static struct wire_table_query *scan_prepare(struct served_reader *reader,
                           .prefix = {range->prefix.data, range->prefix.bytes},
                           .first = {range->first.data, range->first.bytes},
                           .end = {range->end.data, range->end.bytes},
-                          .has_after = after.data != NULL,
+                          .has_after = after.data != nullptr,
                           .after = after,
                           .is_backward = range->is_backward,
                           .is_keys_only = range->is_keys_only,
-                          .is_estimate = arg != NULL,
+                          .is_estimate = arg != nullptr,
                           .rows_max = cursor->rows_max,
                           .bytes_max = SCAN_BYTES_MAX / reader->table->partition_count}};
     return &message->as.table_scan.query;
@@ -491,7 +491,7 @@ static enum pyr_err scan_accept(struct served_reader *reader,
         *(uint64_t *)arg += response->estimate;
         return PYR_OK;
     }
-    struct page *page = page_copy(reader->io, response, NULL);
+    struct page *page = page_copy(reader->io, response, nullptr);
     if (!page) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a page of a scan");
     }
@@ -513,9 +513,9 @@ static enum pyr_err scan_begin(struct served_reader *reader,
 {
     /* Keep the current page of the previous scan for now, because the bounds in @range may point
      * into the last entry that it returned. */
-    struct page *previous = reader->current ? reader->current->page : NULL;
+    struct page *previous = reader->current ? reader->current->page : nullptr;
     if (previous) {
-        reader->current->page = NULL;
+        reader->current->page = nullptr;
     }
     served_scan_end(reader);
     reader->range = *range;
@@ -537,7 +537,7 @@ enum pyr_err served_scan(struct served_reader *reader,
                          const struct pyr_kv_range *range,
                          struct pyr_error *reterr)
 {
-    return scan_begin(reader, range, NULL, reterr);
+    return scan_begin(reader, range, nullptr, reterr);
 }
 
 enum pyr_err served_estimate(struct served_reader *reader,
@@ -553,19 +553,19 @@ enum pyr_err served_estimate(struct served_reader *reader,
 
 const struct wire_table_entry *served_next(struct served_reader *reader, struct pyr_error *reterr)
 {
-    const struct wire_table_entry *best = NULL;
-    reader->current = NULL;
+    const struct wire_table_entry *best = nullptr;
+    reader->current = nullptr;
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
         struct cursor *cursor = &reader->cursors[index];
         /* Fetch more entries if this partition has none left. That replaces only the pages whose
          * entries have all been returned, so the pointer `best` stays valid. */
         enum pyr_err err = PYR_OK;
         while (err == PYR_OK && cursor->has_more && !cursor_has_row(cursor)) {
-            err = read_partitions(reader, &scan_steps, NULL, reterr);
+            err = read_partitions(reader, &scan_steps, nullptr, reterr);
         }
         if (err != PYR_OK) {
             served_scan_end(reader);
-            return NULL;
+            return nullptr;
         }
         if (!cursor_has_row(cursor)) {
             continue;
@@ -591,7 +591,7 @@ void served_scan_end(struct served_reader *reader)
                                   .version = cursor->version,
                                   .open_span = cursor->open_span};
     }
-    reader->current = NULL;
+    reader->current = nullptr;
 }
 
 struct bytes served_scan_position(const struct served_reader *reader)
@@ -654,8 +654,8 @@ enum pyr_err served_versions(struct served_reader *reader,
                              int64_t *ret_versions,
                              struct pyr_error *reterr)
 {
-    static const struct read_steps steps = {version_prepare, NULL};
-    TRY(read_partitions(reader, &steps, NULL, reterr));
+    static const struct read_steps steps = {version_prepare, nullptr};
+    TRY(read_partitions(reader, &steps, nullptr, reterr));
     for (uint32_t index = 0; ret_versions && index < reader->table->partition_count; index++) {
         const struct cursor *cursor = &reader->cursors[index];
         ret_versions[index] = served_snapshot_encode(cursor->version, cursor->open_span);
@@ -676,7 +676,7 @@ int64_t served_pin(struct served_reader *reader)
 {
     struct pyr_error error;
     served_set_pinned(reader, true);
-    if (served_versions(reader, NULL, &error) != PYR_OK) {
+    if (served_versions(reader, nullptr, &error) != PYR_OK) {
         reader->pin_error = error;
         /* Pinning has failed. Version 0 is a safe result, because an application that watches for
          * changes from there misses none. */
@@ -709,7 +709,7 @@ enum pyr_err served_stat(struct served_table *table,
     struct wire_message message = served_stat_request(table, partition, level);
     struct client_call call;
     TRY(served_call_init(table, partition, &call, reterr));
-    enum pyr_err err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(table->client->client, &call, &message, nullptr, reterr);
     if (err == PYR_OK) {
         *ret_stat = call.response.as.table_stat_response;
         served_observe(table, partition, ret_stat->version_end);
@@ -732,7 +732,7 @@ enum pyr_err served_events_done(struct served_table *table,
     TRY(served_call_init(table, partition, &call, reterr));
     /* Send the request to the leader first. Doing so also fills in message.shard, which the
      * requests to the other replicas below need. */
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &message, nullptr, reterr);
     client_call_release(client, &call);
     /* Also tell the other replicas that these events are processed and may be removed, because each
      * replica compacts its own log. If one misses this request, the next such request covers the
@@ -746,7 +746,7 @@ enum pyr_err served_events_done(struct served_table *table,
                                     .node = nodes[index],
                                     .is_idempotent = true,
                                     .deadline_ns = client_deadline_ns(client, RELEASE_WAIT_MS)};
-        enum pyr_err ignored = client_call_sync(client, &call, &message, NULL, NULL);
+        enum pyr_err ignored = client_call_sync(client, &call, &message, nullptr, nullptr);
         (void)ignored;
         client_call_release(client, &call);
     }

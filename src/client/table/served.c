@@ -57,7 +57,7 @@ enum pyr_err served_connect(struct pyr_client *client,
                             struct served_table **ret_table,
                             struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     struct client_call call;
     TRY(api_check_fork(client, reterr));
     TRY(api_check_topic(name, reterr));

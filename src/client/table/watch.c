@@ -106,14 +106,14 @@ static void check_start(struct served_watch *watch, uint32_t partition)
     ASSERT(!watch->is_checking);
 
     watch->is_checking = true;
-    if (served_call_init(watch->table, partition, &watch->check, NULL) != PYR_OK) {
+    if (served_call_init(watch->table, partition, &watch->check, nullptr) != PYR_OK) {
         return;
     }
     watch->check.deadline_ns = client_deadline_ns(client, 0);
     watch->check.done = check_done;
     watch->check.ctx = watch;
     watch->is_check_in_flight = true;
-    if (client_call_start(client, &watch->check, &message, NULL, NULL) != PYR_OK) {
+    if (client_call_start(client, &watch->check, &message, nullptr, nullptr) != PYR_OK) {
         watch->is_check_in_flight = false;
     }
 }
@@ -366,19 +366,19 @@ static enum pyr_err replay_finish(struct served_watch *watch,
 static const struct pyr_record *batch_next_change(struct served_watch *watch)
 {
     struct watched_partition *state = &watch->partitions[watch->batch.partition];
-    const struct pyr_record *next = NULL;
+    const struct pyr_record *next = nullptr;
 
     while (!next && !watch->is_checking) {
         struct held_change *ready = LIST_FRONT(&state->held.ready, struct held_change, link);
         if (ready) {
             change_take(watch, ready);
             bool is_hidden = ready->is_aborted || ready->is_seen || state->is_replaying;
-            next = is_hidden ? NULL : &ready->record;
+            next = is_hidden ? nullptr : &ready->record;
         } else if (state->is_replaying && state->read_end >= state->snapshot.end) {
             check_start(watch, watch->batch.partition);
         } else if (watch->returned < watch->batch.record_count) {
             const struct pyr_record *record = &watch->batch.records[watch->returned++];
-            next = record_accept(watch, record) ? record : NULL;
+            next = record_accept(watch, record) ? record : nullptr;
         } else {
             break;
         }

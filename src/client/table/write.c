@@ -174,7 +174,7 @@ static enum pyr_err write_send(struct served_table *table,
         request->epoch = session.epoch;
         request->sequence = session.sequence;
         struct client_call call = blank;
-        err = client_call_sync(client, &call, message, NULL, reterr);
+        err = client_call_sync(client, &call, message, nullptr, reterr);
         const struct wire_table_write_response *result = &call.response.as.table_write_response;
         bool has_result = call.response.kind == WIRE_TABLE_WRITE_RESPONSE;
         is_final = has_result && result->sequence_next >= 0;

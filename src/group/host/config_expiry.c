@@ -130,7 +130,7 @@ static void stop_config_expiry(struct task *task)
     struct config_expiry *expiry = (struct config_expiry *)task;
 
     kv_map_clear(&expiry->deletions);
-    expiry->groups->config_expiry = NULL;
+    expiry->groups->config_expiry = nullptr;
 }
 
 static const struct task_kind config_expiry_task = {
@@ -164,6 +164,6 @@ void config_expiry_restart(struct groups *groups, struct bytes name)
     if (groups->config_expiry && view_group_config(view, name).overrides.count > 0) {
         /* Without memory, the settings expire as if the group had not been deleted. */
         (void)!kv_map_put(&groups->config_expiry->deletions, name, (struct bytes){0},
-                          partition_now_ms(groups->hosted->partition), NULL);
+                          partition_now_ms(groups->hosted->partition), nullptr);
     }
 }

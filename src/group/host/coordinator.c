@@ -62,7 +62,7 @@ static void resign_groups(struct coordinator_host *host, enum status status, con
     memberships_clear(&groups->memberships);
     coordinator_clear(groups->coordinator);
     groups->save_count = 0;
-    groups->unsaved = NULL;
+    groups->unsaved = nullptr;
     groups->is_pausing = false;
     groups->growth_end = 0;
     groups->load_cursor_bytes = 0;
@@ -152,7 +152,7 @@ static void start_saves(struct groups *groups)
         if (!save->group || !group_write(groups, save->group, save)) {
             return;
         }
-        groups->unsaved = NULL;
+        groups->unsaved = nullptr;
         groups->save_count++;
     }
 }
@@ -265,9 +265,9 @@ static void expire_idle_group(struct groups *groups)
     struct offsets_batch batch = {0};
     struct replica_response response;
     if (memory.data &&
-        offsets_expire(groups->offsets, name, now_ms, memory, &batch, NULL) == PYR_OK) {
+        offsets_expire(groups->offsets, name, now_ms, memory, &batch, nullptr) == PYR_OK) {
         enum pyr_err err =
-            hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
+            hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, nullptr);
         groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
         if (err == PYR_OK && offsets_may_expire(groups->offsets, name)) {
             log_expiry(groups, name);

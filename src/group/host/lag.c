@@ -106,7 +106,7 @@ uint32_t groups_stuck_s(const struct groups *groups,
 void groups_end_stalls(const struct groups *groups, struct bytes name)
 {
     struct group_shard *shard = feature_shard_state(groups->hosted->broker, &group_feature);
-    const struct row_key prefix = offsets_row_key(name, NULL);
+    const struct row_key prefix = offsets_row_key(name, nullptr);
 
     time_lags_end_stalls(&shard->time_lags, row_key_bytes(&prefix));
 }
@@ -119,7 +119,7 @@ static uint32_t collect_group(const struct groups *groups,
 {
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
-    const struct view_topic *previous = NULL;
+    const struct view_topic *previous = nullptr;
     struct wire_group_offset offset = {.partition = -1};
     struct stats_group row = start_group_row(groups, name);
     bool may_be_forwarder = kv_has_prefix(name, bytes_of_text(FORWARDER_GROUP_PREFIX));

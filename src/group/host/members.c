@@ -80,7 +80,7 @@ bool members_load(struct groups *groups, struct bytes name)
     }
     const struct group_commit commit = {.group = name,
                                         .owner = offsets_owner(groups->offsets, name)};
-    return load_group(groups, &commit, head.kind) != NULL;
+    return load_group(groups, &commit, head.kind) != nullptr;
 }
 
 /* -- Saving -- */
@@ -98,11 +98,11 @@ static void save_group(struct groups *groups, struct membership *group)
     const struct bytes classic_record =
         group->is_downgrading ? members_downgrade(groups, group, &scratch) : (struct bytes){0};
     struct bytes_mut memory = {.count = group->bytes + classic_record.count};
-    memory.data = scratch.has_failed ? NULL : io_alloc_raw(hosted->broker->io, memory.count, 1);
+    memory.data = scratch.has_failed ? nullptr : io_alloc_raw(hosted->broker->io, memory.count, 1);
     if (memory.data) {
         struct bytes_mut batch = membership_build_batch(
             group, classic_record, partition_now_ms(hosted->partition), memory);
-        if (hosted_append(hosted, batch, -1, &response, NULL) == PYR_OK) {
+        if (hosted_append(hosted, batch, -1, &response, nullptr) == PYR_OK) {
             ASSERT(response.proposal.offset_end > group->saved_end);
             membership_appended(group, response.proposal.offset_end);
         }
@@ -115,7 +115,7 @@ static void save_group(struct groups *groups, struct membership *group)
 static bool has_become_leader(const struct groups *groups, const struct group_op *op)
 {
     const struct group *classic =
-        op->op.kind == OP_GROUP_JOIN ? coordinator_find(groups->coordinator, op->group) : NULL;
+        op->op.kind == OP_GROUP_JOIN ? coordinator_find(groups->coordinator, op->group) : nullptr;
 
     return classic && group_get_description(classic).state == GROUP_STATE_STABLE &&
            bytes_equal(group_get_description(classic).leader, op->member);
@@ -297,7 +297,7 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
 {
     const struct bytes pattern = work->wanted.regex;
     int64_t metadata_end = service_metadata(work->broker)->applied_end;
-    struct topic_regex *regex = NULL;
+    struct topic_regex *regex = nullptr;
     char rights[SESSION_NAME_BYTES] = "";
     struct strbuf text = strbuf_of(rights, sizeof rights);
 
@@ -325,7 +325,7 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
     if (scan->is_running) {
         TRY(continue_scan(work, regex, reterr));
     }
-    work->scan = scan_of(work->group)->is_running ? NULL : scan_of(work->group);
+    work->scan = scan_of(work->group)->is_running ? nullptr : scan_of(work->group);
     return PYR_OK;
 }
 
@@ -457,7 +457,7 @@ static enum group_result serve_heartbeat(struct groups *groups,
                                          struct membership *group,
                                          struct member_heartbeat_op *op)
 {
-    struct membership_member *member = NULL;
+    struct membership_member *member = nullptr;
     enum group_result result = membership_identify(group, &op->request, &member);
 
     return result != GROUP_OK
@@ -479,7 +479,7 @@ static bool serve_upgrade(struct groups *groups, struct member_heartbeat_op *op)
     }
     group_load(groups, base->group, offsets_owner(groups->offsets, base->group));
     const struct group *classic = coordinator_find(groups->coordinator, base->group);
-    struct membership *group = classic ? load_group(groups, &commit, op->kind) : NULL;
+    struct membership *group = classic ? load_group(groups, &commit, op->kind) : nullptr;
     if (!group) {
         return members_finish(groups, base, GROUP_PENDING);
     }

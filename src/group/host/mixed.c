@@ -46,8 +46,8 @@ struct bytes members_encode_classic(const struct metadata_view *view,
     const struct subscription subscription = {.topics = names,
                                               .topic_count = count,
                                               .generation = -1};
-    size_t bytes = is_subscription ? subscription_put(&subscription, NULL)
-                                   : assignment_put(parts, count, NULL);
+    size_t bytes = is_subscription ? subscription_put(&subscription, nullptr)
+                                   : assignment_put(parts, count, nullptr);
     uint8_t *data = region_alloc(region, bytes, 1);
     if (!data) {
         return (struct bytes){0};
@@ -119,7 +119,8 @@ static bool read_subscription(const struct metadata_view *view,
     while (names && subscription_topic(&walk, &name)) {
         names[count++] = name;
     }
-    uint8_t *data = names ? region_alloc(region, member_names_put(names, count, NULL), 1) : NULL;
+    uint8_t *data =
+        names ? region_alloc(region, member_names_put(names, count, nullptr), 1) : nullptr;
     if (data) {
         member_names_sort(names, count);
         subscription_parts(&walk);
@@ -187,7 +188,7 @@ static enum group_result join_classic(struct groups *groups,
                                       const struct group_join_request *joining,
                                       struct region *scratch)
 {
-    uint8_t *data = region_alloc(scratch, protocols_put(joining, NULL), 1);
+    uint8_t *data = region_alloc(scratch, protocols_put(joining, nullptr), 1);
     const struct bytes protocols = {data, protocols_put(joining, data)};
     struct classic_subscription subscription = {0};
     enum group_result result =
@@ -215,7 +216,7 @@ static enum group_result join_classic(struct groups *groups,
                                      .account = op->op.account,
                                      .owns_group = joining->caller.owns_group};
     struct member_response response = {0};
-    struct membership_member *member = NULL;
+    struct membership_member *member = nullptr;
     result = mixed_identify(group, &request, &member);
     if (member) { /* A static member that is identified by its member id alone stays static. */
         request.given.instance = region_copy(scratch, member->record.instance);
@@ -272,7 +273,7 @@ bool members_serve_classic(struct groups *groups, struct membership *group, stru
         .given = {.epoch = op->generation, .rebalance_ms = -1, .instance = op->instance},
         .account = op->op.account};
     struct member_response response = {0};
-    struct membership_member *member = NULL;
+    struct membership_member *member = nullptr;
 
     if (!view_is_ready(view) || (is_sync && !members_knows_topics(groups, group))) {
         return false;

@@ -106,7 +106,7 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct wire_group_offset *rows =
         view_is_ready(view) && view->is_current
             ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row, alignof(struct wire_group_offset))
-            : NULL;
+            : nullptr;
     struct group_commit stale = {.group = name,
                                  .rows = rows,
                                  .now_ms = partition_now_ms(groups->hosted->partition)};
@@ -120,13 +120,13 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct bytes_mut memory = {.count = batch_bytes(&stale)};
     struct offsets_batch batch;
     struct replica_response response;
-    memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
-    if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
+    memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : nullptr;
+    if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, nullptr) == PYR_OK) {
         /* Append only if every batch in the log has been applied to the in-memory table of consumer
          * offsets. So a retry cannot append a duplicate while this batch is still waiting to be
          * applied. */
         enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
-                                         &response, NULL);
+                                         &response, nullptr);
         (void)err;
     }
     io_free(broker->io, memory.data);
@@ -194,7 +194,7 @@ bool groups_write_offsets(struct groups *groups,
     } else if (err == PYR_ERR_TOO_LARGE && drop_deleted_topics(groups, op->group)) {
         is_handled = false;
     } else if (err == PYR_ERR_BUSY) {
-        is_handled = group_refuse(groups, op, GROUP_NO_SPACE, NULL);
+        is_handled = group_refuse(groups, op, GROUP_NO_SPACE, nullptr);
     } else {
         op_fail(broker, &op->op, &error, (struct node_id){0});
     }
@@ -211,11 +211,11 @@ bool groups_delete_offsets(struct groups *groups, struct group_op *op)
     const struct membership *membership = groups_find_membership(groups, op->group);
 
     if (groups_presence(groups, op->group).kind == GROUP_KIND_SHARE) {
-        return group_refuse(groups, op, GROUP_WRONG_KIND, NULL);
+        return group_refuse(groups, op, GROUP_WRONG_KIND, nullptr);
     }
     if (has_members ? !group_has_consumers(group)
                     : !offsets_has_group(groups->offsets, op->group)) {
-        return group_refuse(groups, op, has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND, NULL);
+        return group_refuse(groups, op, has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND, nullptr);
     }
     region_clear(&op->op.results); /* Free the results of an earlier attempt. */
     op->is_subscribed = region_alloc(&op->op.results, args->offset_count, sizeof(bool));
@@ -242,12 +242,12 @@ bool groups_delete_offsets(struct groups *groups, struct group_op *op)
     uint32_t count = 0;
     for (uint32_t index = 0; index < args->offset_count; index++) {
         op->is_subscribed[index] |=
-            member_set_find_topic(subscribed, &args->offsets[index].topic) != NULL;
+            member_set_find_topic(subscribed, &args->offsets[index].topic) != nullptr;
         if (!op->is_subscribed[index]) {
             rows[count++] = args->offsets[index];
         }
     }
-    return groups_write_offsets(groups, op, rows, count, NULL);
+    return groups_write_offsets(groups, op, rows, count, nullptr);
 }
 
 static bool has_unknown_topic(const struct groups *groups, struct bytes name)
@@ -325,11 +325,11 @@ bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
     if (op->has_member_epoch && op->view.kind == GROUP_KIND_CONSUMER) {
         const struct membership *group = groups_find_membership(groups, op->group);
         const struct membership_member *member =
-            group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+            group ? membership_member(group, op->member, (struct bytes){0}) : nullptr;
         if (!member || member->record.epoch != op->generation) {
             return group_refuse(
                 groups, op, member ? member_stale_result(&member->record) : GROUP_UNKNOWN_MEMBER,
-                NULL);
+                nullptr);
         }
     }
     groups_find_offsets(groups, op);
@@ -357,13 +357,13 @@ static const struct member_record *find_outdated_member(const struct groups *gro
 {
     const struct membership *group = groups_find_membership(groups, op->group);
     const struct membership_member *member =
-        group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+        group ? membership_member(group, op->member, (struct bytes){0}) : nullptr;
 
     if (member && (has_deleted_topic(view, member->record.assigned) ||
                    has_deleted_topic(view, member->record.revoking))) {
         return &member->record;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether @row is a position in a deleted topic that had the name of @topic. Clients commit
@@ -391,14 +391,14 @@ bool groups_commit_existing(struct groups *groups,
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
     const struct member_record *outdated = find_outdated_member(groups, op, view);
-    const struct view_topic *allowed = NULL;
+    const struct view_topic *allowed = nullptr;
     struct wire_group_offset *rows = io_alloc_raw(
         broker->io, (args->offset_count + 1) * sizeof *rows, alignof(struct wire_group_offset));
     uint32_t count = 0;
     bool is_handled = true;
 
-    op->skipped = NULL;
-    op->holds_deleted_topic = outdated != NULL;
+    op->skipped = nullptr;
+    op->holds_deleted_topic = outdated != nullptr;
     for (uint32_t index = 0; rows && index < args->offset_count; index++) {
         const struct wire_group_offset *row = &args->offsets[index];
         const struct view_topic *topic = view_topic_by_id(view, &row->topic);
@@ -478,5 +478,5 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
     if (group.member_count == 0 && !caller.is_transactional && !op->op.is_dry_run) {
         groups_end_stalls(groups, op->group);
     }
-    return groups_commit_existing(groups, op, NULL);
+    return groups_commit_existing(groups, op, nullptr);
 }

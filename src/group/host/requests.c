@@ -35,7 +35,7 @@ struct membership *groups_find_membership(const struct groups *groups, struct by
     struct membership *group = membership_find(&groups->memberships, name);
 
     return group && (group->member_count > 0 || group->is_dirty || group->saved_end > 0) ? group
-                                                                                         : NULL;
+                                                                                         : nullptr;
 }
 
 struct group_presence groups_presence(const struct groups *groups, struct bytes name)
@@ -252,7 +252,7 @@ bool groups_delete(struct groups *groups, struct group_op *op)
         return false;
     }
     if (group.member_count > 0) {
-        return group_refuse(groups, op, GROUP_NOT_EMPTY, NULL);
+        return group_refuse(groups, op, GROUP_NOT_EMPTY, nullptr);
     }
     struct pyr_error error;
     struct offsets_batch batch = {0};

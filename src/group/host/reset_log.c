@@ -99,7 +99,7 @@ void groups_log_replaced_offsets(const struct groups *groups, const struct group
     if (op->op.kind == OP_GROUP_DELETE) {
         struct wire_group_offset old = {.partition = -1};
         while (offsets_next(groups->offsets, op->group, &old)) {
-            add_to_reset_line(&line, &old, NULL);
+            add_to_reset_line(&line, &old, nullptr);
         }
     }
     flush_reset_line(&line);

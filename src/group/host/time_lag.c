@@ -154,7 +154,7 @@ void time_lag_start(struct hosted_partition *hosted, struct op *op)
     struct message_op *call = (struct message_op *)op;
 
     op->is_delay_expected = true; /* No producer or consumer depends on it. */
-    if (!replica_leads(hosted->replica, NULL)) {
+    if (!replica_leads(hosted->replica, nullptr)) {
         op->leader = hosted_leader(hosted);
         op_complete(hosted->broker, op, STATUS_NOT_LEADER);
         return;
@@ -206,7 +206,7 @@ static void put_sample(struct time_lags *lags,
     const struct bytes value = {(const uint8_t *)sample, sizeof *sample};
 
     /* An offset that does not fit is not measured. */
-    (void)!kv_map_put(&lags->samples, key, value, pass, NULL);
+    (void)!kv_map_put(&lags->samples, key, value, pass, nullptr);
 }
 
 /* Return whether the oldest unread record is still the one that was measured. */

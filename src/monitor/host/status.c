@@ -89,7 +89,7 @@ static void put_peers(const struct broker_shard *broker, struct json *json)
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
         const struct reported_peer link = broker_collect_link(broker, peer);
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         metrics_put_wire(json, metric_link_table, SECTION_MAIN, &link);
         if (broker->manager && !peer_is_alive(peer) && !broker->node->prefers_seeds) {
             const struct cluster_peer *entry =
@@ -110,7 +110,7 @@ static void put_voters(const struct replica_status *status, struct json *json)
 
     json_begin_array(json, "voters");
     for (int32_t index = 0; index < half->voter_count; index++) {
-        json_put_int(json, NULL, status->voters->members[half->members[index]].node.value);
+        json_put_int(json, nullptr, status->voters->members[half->members[index]].node.value);
     }
     json_end(json);
 }
@@ -119,7 +119,7 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
 {
     const struct replica_status status = replica_status(hosted->replica);
     const struct reported_replica replica = hosted_collect_replica(hosted);
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "log", hosted->name);
     metrics_put_wire(json, metric_replica_table, SECTION_MAIN, &replica);
     if (hosted_is_metadata(hosted) || hosted->reassignment.move > 0) {
@@ -190,7 +190,7 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     }
     const struct acl_action describe = op_permission(op->kind, (struct bytes){0});
     struct json json = json_to_strbuf(&text);
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     put_shard(broker, session_may(op->session, broker, describe), &json);
     put_peers(broker, &json);
     put_partitions(broker, op->session, bucket, &json);

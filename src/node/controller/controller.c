@@ -72,7 +72,7 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
         .budget_bytes = budget_cluster_limit(manager->broker->io),
-        .has_store = manager->broker->node->remote.store != NULL,
+        .has_store = manager->broker->node->remote.store != nullptr,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
         .node_config = &manager->broker->node->config,
@@ -275,7 +275,7 @@ void controller_list_config(struct broker_shard *broker, struct op *op)
 static struct topic_op *as_topic_op(struct op *op)
 {
     ASSERT(op);
-    return op_rules_of(op)->is_forwardable ? (struct topic_op *)op : NULL;
+    return op_rules_of(op)->is_forwardable ? (struct topic_op *)op : nullptr;
 }
 
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
@@ -332,7 +332,7 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     (void)snprintf(node.kafka_address, sizeof node.kafka_address, "%s",
                    is_self ? self->kafka_address : peer->kafka_address);
     (void)snprintf(node.rack, sizeof node.rack, "%s", is_self ? self->rack : peer->rack);
-    TRY(cluster_node_register(ctx, &node, &manager->change, NULL));
+    TRY(cluster_node_register(ctx, &node, &manager->change, nullptr));
     return manager->change.batch.count > 0 ? PYR_OK : listeners_register(manager, ctx, node.id);
 }
 
@@ -458,7 +458,7 @@ void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic)
 {
     struct cluster_topic *copy = region_alloc(&op->op.results, 1, sizeof *copy);
 
-    op->result = copy ? memcpy(copy, topic, sizeof *copy) : NULL;
+    op->result = copy ? memcpy(copy, topic, sizeof *copy) : nullptr;
 }
 
 static void complete_request(struct metadata_manager *manager, struct op *op)
@@ -506,7 +506,7 @@ static bool poll_pending_change(struct metadata_manager *manager)
     }
     struct op *op = manager->pending_request;
     manager->has_pending_change = false;
-    manager->pending_request = NULL;
+    manager->pending_request = nullptr;
     if (op && fate == COMMIT_STATUS_COMMITTED) {
         complete_request(manager, op);
     } else if (op) {
@@ -576,7 +576,7 @@ static bool append_registrations(struct metadata_manager *manager)
 
     register_changed_node(manager, &ctx);
     bool has_changes = manager->change.batch.count > 0;
-    manager->has_pending_change = has_changes && append_change(manager, NULL) == PYR_OK;
+    manager->has_pending_change = has_changes && append_change(manager, nullptr) == PYR_OK;
     return has_changes;
 }
 
@@ -601,7 +601,7 @@ static bool run_periodic_task(struct metadata_manager *manager)
     }
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
-    manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
+    manager->has_pending_change = has_task && append_change(manager, nullptr) == PYR_OK;
     /* A newly elected controller may get here before it has applied the first log entry of its
      * epoch. Its append to the metadata log then fails. In that case, run the periodic tasks again
      * at once, instead of after the usual interval. */
@@ -624,7 +624,7 @@ static void step_as_follower(struct metadata_manager *manager)
         manager->has_down_timers = false;
     }
     if (op && op->deadline_ns <= manager->broker->now_ns) {
-        manager->pending_request = NULL;
+        manager->pending_request = nullptr;
         op_fail_as(manager->broker, op, STATUS_TIMEOUT,
                    "this node is no longer the controller; the change may still be applied");
     }
@@ -639,7 +639,7 @@ void controller_step(struct metadata_manager *manager)
     if (is_idle) {
         features_poll_metadata(manager->broker);
     }
-    if (!replica_leads(manager->log->replica, NULL)) {
+    if (!replica_leads(manager->log->replica, nullptr)) {
         step_as_follower(manager);
         return;
     }
@@ -690,7 +690,7 @@ void manager_on_reassigned(struct metadata_manager *manager,
     if (!manager->log) {
         return;
     }
-    if (replica_leads(manager->log->replica, NULL)) {
+    if (replica_leads(manager->log->replica, nullptr)) {
         /* If the list is full, drop the report; the leader will repeat it. */
         bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
         if (has_space) {

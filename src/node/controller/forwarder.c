@@ -100,14 +100,14 @@ static void on_call_done(struct op *call)
         &((struct message_op *)call)->result.metadata_change_response;
     struct metadata_record record = {0};
 
-    topic->call = NULL;
+    topic->call = nullptr;
     if (call->status == STATUS_TIMEOUT) {
         /* The forwarded request has timed out, so the client's operation has too. forwarder_step
          * reports that. */
         return;
     }
     if (response->key.count > 0 &&
-        metadata_record_decode(response->key, response->value, &record, NULL) == PYR_OK &&
+        metadata_record_decode(response->key, response->value, &record, nullptr) == PYR_OK &&
         record.kind == METADATA_RECORD_TOPIC) {
         topic_op_set_result(topic, &record.as.topic);
     }
@@ -166,14 +166,14 @@ static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
     while (partition && !view_is_electing(view, partition)) {
         partition = view_partition(found, ++topic->led_count);
     }
-    return partition != NULL;
+    return partition != nullptr;
 }
 
 bool forwarder_step(struct broker_shard *broker, int64_t view_end)
 {
     struct forwarder *forwarder = &broker->manager->forwarder;
     bool is_sweep = broker->now_ns >= forwarder->sweep_ns;
-    struct op *next = NULL;
+    struct op *next = nullptr;
     int count = 0;
 
     if (is_sweep) {

@@ -118,5 +118,5 @@ enum pyr_err listeners_register(struct metadata_manager *manager,
                                      .is_tombstone = !text[0],
                                      .as.listeners.node = id};
     string_copy(bytes_of_text(text), record.as.listeners.text, sizeof record.as.listeners.text);
-    return cluster_write_record(ctx, &record, &manager->change, NULL);
+    return cluster_write_record(ctx, &record, &manager->change, nullptr);
 }

@@ -135,7 +135,7 @@ static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t reten
 static uint64_t segment_roll_bytes(const struct cluster_topic *topic, uint64_t retention_bytes)
 {
     uint64_t bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES);
-    bool is_set = topic_config_override(topic, TOPIC_CONFIG_SEGMENT_BYTES) != NULL;
+    bool is_set = topic_config_override(topic, TOPIC_CONFIG_SEGMENT_BYTES) != nullptr;
 
     return roll_bytes_in_effect(bytes, is_set, retention_bytes);
 }
@@ -199,7 +199,7 @@ static void apply_migration(const struct cluster_topic *topic, struct shard_msg 
         msg->options.retention_ms = msg->options.retention_bytes = 0;
     } else {
         msg->limits.has_migrated =
-            topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE) != NULL;
+            topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE) != nullptr;
     }
 }
 
@@ -342,15 +342,15 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     bool is_here = holder && storage_id_same_disk(&holder->storage, &self->storage);
 
     if (!holder) {
-        return NULL; /* The partition is not assigned to this node. */
+        return nullptr; /* The partition is not assigned to this node. */
     }
     if (!is_here && (is_alive || is_over)) { /* NOD-4 */
         /* The replica was assigned to this node's previous disk, which has since been replaced. */
-        return NULL;
+        return nullptr;
     }
     bool is_start = is_alive && !is_over;
     struct shard_msg *msg = manager->spare_msg;
-    manager->spare_msg = NULL;
+    manager->spare_msg = nullptr;
     msg->kind = is_start ? SHARD_MSG_START_REPLICA : SHARD_MSG_STOP_REPLICA;
     msg->log = partition->log;
     (void)snprintf(msg->name, sizeof msg->name, "%s-%" PRId32, topic->name, partition->number);
@@ -480,13 +480,13 @@ static bool process_changes(struct metadata_manager *manager)
     if (manager->undelivered && !deliver_msg(manager, manager->undelivered)) {
         return true;
     }
-    manager->undelivered = NULL;
+    manager->undelivered = nullptr;
     for (int acts = 0; acts < ACTS_MAX; acts++) {
         if (!reserve_msg(manager)) {
             return true;
         }
         if (!process_next_change(manager)) {
-            return manager->undelivered != NULL;
+            return manager->undelivered != nullptr;
         }
     }
     return true;
@@ -615,7 +615,7 @@ void manager_fail_requests(struct metadata_manager *manager)
     struct op *decided = manager->pending_request;
     ASSERT(!decided || manager->has_pending_change);
 
-    manager->pending_request = NULL;
+    manager->pending_request = nullptr;
     manager->has_pending_change = false;
     if (decided) {
         op_fail_as(broker, decided, STATUS_TIMEOUT,
@@ -634,7 +634,7 @@ void manager_forget_log(struct broker_shard *broker)
     ASSERT(manager->log && !manager->applier.is_reading);
 
     manager_fail_requests(manager);
-    manager->log = NULL;
+    manager->log = nullptr;
 }
 
 struct controller_state manager_controller_state(struct broker_shard *broker)
@@ -677,7 +677,7 @@ static void read_view_status(struct broker_shard *broker, struct view_status *re
     const struct metadata_manager *manager = broker->manager;
     const struct broker_node *node = broker->node;
     struct pyr_error error;
-    const char *reason = NULL;
+    const char *reason = nullptr;
 
     if (bootstrap_is_pending(&manager->bootstrap)) {
         error = bootstrap_pending_error(broker);

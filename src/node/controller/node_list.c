@@ -80,7 +80,8 @@ static enum pyr_err merge_peers_file(void *ctx,
     struct wire_arena space = {.data = manager->broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
     struct wire_message message;
 
-    if (wire_decode(file, &space, &message, NULL) != PYR_OK || message.kind != WIRE_ADDED_NODES) {
+    if (wire_decode(file, &space, &message, nullptr) != PYR_OK ||
+        message.kind != WIRE_ADDED_NODES) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' is corrupt and has no intact copy: delete both, and the node will get "
                        "their contents from the nodes in node.cluster_nodes",
@@ -446,7 +447,7 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
 
     /* Wait until the controller has applied the whole metadata log. Before that, it does not know
      * all nodes, and would remove the unknown ones from the log's voters. */
-    if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
+    if (!replica_leads(manager->log->replica, nullptr) || !manager_is_caught_up(manager)) {
         return;
     }
     /* List the nodes that are not being decommissioned first, so that a node that is leaving never

@@ -57,7 +57,8 @@ static void request_block(struct metadata_manager *manager, uint64_t nonce)
     struct broker_shard *broker = manager->broker;
     struct producer_ids *ids = &manager->producer_ids;
     struct message_op *call =
-        ids->is_calling ? NULL : leader_call_create(broker, OP_ALLOCATE_IDS, &(struct log_id){0});
+        ids->is_calling ? nullptr
+                        : leader_call_create(broker, OP_ALLOCATE_IDS, &(struct log_id){0});
 
     if (call) {
         ids->is_calling = true;

@@ -71,5 +71,5 @@ enum pyr_err feature_level_raise(struct metadata_manager *manager,
     record.as.self.feature_level = FEATURE_LEVEL_MAX;
     request->result.cluster_upgrade_response.level = rises ? FEATURE_LEVEL_MAX : level;
     request->result.cluster_upgrade_response.level_max = FEATURE_LEVEL_MAX;
-    return cluster_write_record(ctx, rises ? &record : NULL, &manager->change, reterr);
+    return cluster_write_record(ctx, rises ? &record : nullptr, &manager->change, reterr);
 }

@@ -52,7 +52,7 @@ static void save_history_run(struct io_job *job)
     dir_path(node->dir, HISTORY_NAME ".new", path_new);
     disk_history_encode(&node->disk->monitor.histories[HORIZON_WEEK], data);
     if (io_path_replace(node->dir->io, path, path_new, (struct bytes){data, sizeof data}, true,
-                        NULL) == PYR_OK) {
+                        nullptr) == PYR_OK) {
         (void)!io_sync_dir(node->dir->io, node->dir->path);
     }
 }
@@ -243,7 +243,7 @@ static void finish_survey(struct broker_shard *broker)
 {
     struct disk_monitor *monitor = &broker->node->disk->monitor;
     struct disk_survey survey;
-    struct trimmable_log *logs = NULL;
+    struct trimmable_log *logs = nullptr;
     if (!disk_survey_finish(broker, &survey, &logs)) {
         return;
     }

@@ -157,7 +157,7 @@ void disk_survey_step(struct broker_shard *broker)
     if (!part->is_wanted) {
         return;
     }
-    struct trimmable_log *logs = NULL;
+    struct trimmable_log *logs = nullptr;
     if (part->survey.is_listed) {
         logs = allocate_logs(broker->io, broker->hosted_count);
     }
@@ -206,13 +206,13 @@ static struct trimmable_log *join_logs(struct broker_shard *broker, uint32_t tot
 
     for (uint32_t index = 0; index < broker->node->dir->shards; index++) {
         struct survey_part *part = survey_part_of(broker, index);
-        struct trimmable_log *logs = atomic_exchange(&part->logs, NULL);
+        struct trimmable_log *logs = atomic_exchange(&part->logs, nullptr);
         if (all && logs) {
             memcpy(all + count, logs, part->survey.log_count * sizeof *logs);
             count += part->survey.log_count;
         } else {
             io_free(broker->io, all);
-            all = NULL;
+            all = nullptr;
         }
         io_free(broker->io, logs);
     }
@@ -232,12 +232,12 @@ bool disk_survey_finish(struct broker_shard *broker,
         }
         survey_merge(&sum, &part->survey);
     }
-    *ret_logs = sum.is_listed ? join_logs(broker, sum.log_count) : NULL;
+    *ret_logs = sum.is_listed ? join_logs(broker, sum.log_count) : nullptr;
     *ret_survey = sum;
     return true;
 }
 
 void disk_survey_close(struct broker_shard *broker)
 {
-    io_free(broker->io, atomic_exchange(&survey_part_of(broker, broker->index)->logs, NULL));
+    io_free(broker->io, atomic_exchange(&survey_part_of(broker, broker->index)->logs, nullptr));
 }

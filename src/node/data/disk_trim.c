@@ -69,7 +69,7 @@ static struct trimmable_topic sum_first_topic(struct trimmable_log *logs, uint32
  * measured. */
 static struct trimmable_log *choose_log(struct trimmable_log *logs, uint32_t count)
 {
-    struct trimmable_log *chosen = NULL;
+    struct trimmable_log *chosen = nullptr;
     int64_t largest_bytes = 0;
 
     for (uint32_t index = 0; index < count;) {

@@ -27,7 +27,7 @@ void read_check_end(struct hosted_partition *hosted, struct read_check *check)
     if (check->read) {
         replica_read_end(hosted->replica, check->read);
         io_free(hosted->broker->io, check->read);
-        check->read = NULL;
+        check->read = nullptr;
     }
 }
 
@@ -183,7 +183,7 @@ enum pyr_err read_check_poll(struct hosted_partition *hosted,
                              struct read_check *check,
                              struct pyr_error *reterr)
 {
-    if (level == READ_LEADER && !replica_leads(hosted->replica, NULL)) {
+    if (level == READ_LEADER && !replica_leads(hosted->replica, nullptr)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                        hosted->name);
     }
@@ -411,7 +411,7 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
         read->err = outcomes_start(hosted, read);
     }
     if (!needs_outcomes || read->err != PYR_OK) {
-        segment_read_finish(hosted, read, NULL);
+        segment_read_finish(hosted, read, nullptr);
     }
 }
 
@@ -427,7 +427,7 @@ static bool fetch_cached(struct hosted_partition *hosted,
 
     if (fetch->isolation == ISOLATION_UNCOMMITTED ||
         !replica_may_have_transactions(hosted->replica)) {
-        return fetch_result_from_cache(hosted->broker, fetch, view, internal_count, NULL);
+        return fetch_result_from_cache(hosted->broker, fetch, view, internal_count, nullptr);
     }
     struct abort_search search = {.io = hosted->broker->io,
                                   .offset = raw,
@@ -639,7 +639,7 @@ static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
     int64_t raw = 0;
 
     if (atomic_load(&watch->budget->bytes_left) <= 0 ||
-        fetch_view(hosted, watch, &view, &raw, NULL) != PYR_OK || watch->is_remote) {
+        fetch_view(hosted, watch, &view, &raw, nullptr) != PYR_OK || watch->is_remote) {
         return false;
     }
     view_isolate(hosted, watch, &view, raw);
@@ -679,7 +679,7 @@ static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fet
      * has passed. An ordinary long poll also checks the lease only once, when it starts. */
     watch->check.is_allowed = true;
     bool is_unchanged = watch_is_current(hosted, watch, bounds) &&
-                        (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL));
+                        (watch->level != READ_LEADER || replica_leads(hosted->replica, nullptr));
     if (is_unchanged && fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
         return FETCH_SLEEPS;
     }

@@ -119,7 +119,7 @@ static bool reject_unless_leader(struct broker_shard *broker,
                                  struct hosted_partition *hosted,
                                  struct find_offset_op *find)
 {
-    if (!hosted || !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
+    if (!hosted || !replica_leads(hosted->replica, nullptr) || hosted_is_unconfirmed(hosted)) {
         find->op.leader = hosted ? hosted_leader(hosted) : (struct node_id){0};
         op_fail_as(broker, &find->op, STATUS_NOT_LEADER,
                    "only the leader of a log can look up this offset");
@@ -268,7 +268,7 @@ static void lookup_finish_search(struct time_lookups *lookups)
     }
     io_free(hosted->broker->io, lookups->block);
     hosted_unpin(hosted);
-    lookups->hosted = NULL;
+    lookups->hosted = nullptr;
     if (continues) {
         search_begin(hosted, find);
     }
@@ -360,7 +360,7 @@ static bool awaits_commit(const struct hosted_partition *hosted, const struct op
     const struct replica_status status = replica_status(hosted->replica);
 
     return status.committed < MIN(((const struct find_offset_op *)op)->awaited_end, status.end) &&
-           status.voters->member_count == 1 && replica_leads(hosted->replica, NULL) &&
+           status.voters->member_count == 1 && replica_leads(hosted->replica, nullptr) &&
            hosted->broker->now_ns < op->since_ns + COMMIT_WAIT_NS;
 }
 
@@ -390,7 +390,7 @@ bool list_offsets_poll(struct hosted_partition *hosted)
            !awaits_commit(hosted, hosted->lookups.awaiting_end.first)) {
         list_offsets_resume(hosted, queue_pop(&hosted->lookups.awaiting_end));
     }
-    return hosted->lookups.awaiting_end.first != NULL;
+    return hosted->lookups.awaiting_end.first != nullptr;
 }
 
 void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error)

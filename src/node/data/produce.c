@@ -104,7 +104,7 @@ static void fill_receipt(struct hosted_partition *hosted, struct produce_op *pro
         response->record_offset.value + (proposal->offset_end - proposal->offset);
     produce->is_old_duplicate = response->result == REPLICA_OLD;
     if (proposal->offset >= 0 &&
-        replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
+        replica_receipt(hosted->replica, proposal, &reached, nullptr) == PYR_OK) {
         /* The leader always has a copy, so report at least one. */
         produce->replicas_in_memory = reached.copies > 0 ? reached.copies : 1;
         produce->replicas_durable = reached.replicas_durable;
@@ -178,7 +178,7 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
          * progress. */
         bool awaits_copies = lacks_copies &&
                              node_id_equal(hosted_leader(hosted), hosted->self.node) &&
-                             check_in_sync(hosted, NULL) == PYR_OK;
+                             check_in_sync(hosted, nullptr) == PYR_OK;
         if (awaits_copies) {
             await_copies(hosted, produce);
         }
@@ -241,7 +241,7 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
     if (op->queue == &hosted->writes.awaiting_commit ||
         op->queue == &hosted->writes.awaiting_trim) {
         queue_remove(op);
-        op->message = NULL;
+        op->message = nullptr;
         op_complete(hosted->broker, op, STATUS_CANCELED);
         /* Poll the partition, because the response to the next write may have been waiting only for
          * this one. */
@@ -271,7 +271,7 @@ static size_t batch_compress(struct broker_shard *broker,
                              struct bytes_mut buffer)
 {
     struct batch_header header;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
+    if (batch_header_read(batch, &header, nullptr) != PYR_OK ||
         batch_codec(&header) != BATCH_CODEC_NONE || header.record_count == 0) {
         return 0;
     }
@@ -628,7 +628,8 @@ static enum status check_batch(const struct hosted_partition *hosted,
         validation->latest_ms =
             limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
     }
-    validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
+    validation->visit =
+        hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : nullptr;
     validation->reject = add_invalid_record;
     validation->ctx = &produce->op;
     /* A compacted topic requires keys, but not while it is being migrated from another cluster. The

@@ -10,7 +10,7 @@ const struct tier_mark *hosted_remote_mark(const struct hosted_partition *hosted
 
     bool has_remote_log =
         mark && tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log;
-    return has_remote_log ? mark : NULL;
+    return has_remote_log ? mark : nullptr;
 }
 
 enum log_start_state hosted_start_state(const struct hosted_partition *hosted)

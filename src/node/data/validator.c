@@ -53,7 +53,7 @@ static enum pyr_err validate(struct io *io,
                              struct pyr_error *reterr)
 {
     if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
-        return batch_validate_records(validation, NULL, reterr);
+        return batch_validate_records(validation, nullptr, reterr);
     }
     /* Limit the decompression buffer to what the smallest node can afford, because other replicas
      * must decompress the batch too. The estimated size may be only an upper bound, so the batch is
@@ -69,7 +69,7 @@ static enum pyr_err validate(struct io *io,
     bool fits = validation->scratch_bytes <= client_usual_bytes(io) ||
                 budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, validation->scratch_bytes);
     uint8_t *scratch =
-        fits ? io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT) : NULL;
+        fits ? io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT) : nullptr;
     if (!scratch) {
         return err_set(
             reterr, PYR_ERR_NO_MEMORY,
@@ -161,7 +161,7 @@ static void job_done(struct io_job *job)
     struct hosted_partition *hosted = validator->hosted;
     struct produce_op *produce = validator->produce;
 
-    validator->hosted = NULL;
+    validator->hosted = nullptr;
     hosted_unpin(hosted);
     hosted_wake(hosted);
     if (validator->err != PYR_OK) {
@@ -182,7 +182,7 @@ static void job_done(struct io_job *job)
  * batch, or NULL if none is waiting. */
 static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
 {
-    struct hosted_partition *oldest = NULL;
+    struct hosted_partition *oldest = nullptr;
     uint64_t oldest_ns = UINT64_MAX;
 
     LIST_FOREACH (link, &broker->hosted_table.blocked) {
@@ -201,7 +201,7 @@ void validator_step(struct broker_shard *broker)
 {
     struct validator *validator = &broker->validator;
     bool can_start = validator->has_waiting && !validator->hosted;
-    struct hosted_partition *hosted = can_start ? find_oldest_waiting(broker) : NULL;
+    struct hosted_partition *hosted = can_start ? find_oldest_waiting(broker) : nullptr;
 
     if (validator->has_waiting) {
         hosted_unblock(broker);

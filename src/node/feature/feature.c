@@ -50,7 +50,7 @@ void feature_free_state(struct hosted_partition *hosted, const struct feature *f
     void **state = &hosted->features[feature_index(hosted->broker, feature)];
 
     io_free(hosted->broker->io, *state);
-    *state = NULL;
+    *state = nullptr;
 }
 
 /* -- Shards -- */
@@ -95,7 +95,7 @@ void features_close_shard(struct broker_shard *broker)
             list.rows[index]->close_shard(broker, broker->features[index]);
         }
         io_free(broker->io, broker->features[index]);
-        broker->features[index] = NULL;
+        broker->features[index] = nullptr;
     }
 }
 
@@ -229,7 +229,7 @@ void features_close(struct hosted_partition *hosted)
             list.rows[index]->close(hosted, hosted->features[index]);
         }
         io_free(hosted->broker->io, hosted->features[index]);
-        hosted->features[index] = NULL;
+        hosted->features[index] = nullptr;
     }
 }
 

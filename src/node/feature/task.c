@@ -89,7 +89,7 @@ void task_leave_queue(struct task *task)
     }
     bool was_first = task_is_first(task, queue);
     list_remove(&task->queue_link);
-    task->queue = NULL;
+    task->queue = nullptr;
     if (was_first) {
         /* This task may have been woken because a resource became free, without then using it. Wake
          * the next task in the queue, so that it can. */
@@ -168,7 +168,7 @@ static void clear_attempt(struct task *task)
         ASSERT(task->gate->holder_count > 0);
         task->gate->holder_count--;
         task_wake_first(&task->gate->waiting);
-        task->gate = NULL;
+        task->gate = nullptr;
     }
 }
 
@@ -348,8 +348,8 @@ struct op *task_response(struct task *task)
         free_request(task->response);
     }
     struct list_node *link = list_pop_front(&task->responses);
-    task->response = link ? container_of(link, struct task_request, link) : NULL;
-    return task->response ? task->response->op : NULL;
+    task->response = link ? container_of(link, struct task_request, link) : nullptr;
+    return task->response ? task->response->op : nullptr;
 }
 
 static void run_task_job(struct io_job *job)
@@ -364,8 +364,8 @@ static void on_task_job_done(struct io_job *job)
     struct task *task = job->ctx;
     struct hosted_partition *pinned = task->pinned;
 
-    task->job_run = NULL;
-    task->pinned = NULL;
+    task->job_run = nullptr;
+    task->pinned = nullptr;
     end_request(task);
     if (pinned) {
         hosted_unpin(pinned);
@@ -396,7 +396,7 @@ static void on_task_read(struct hosted_partition *, struct log_read *read)
     if (task_is_in_scope(task)) {
         task->read_consume(task, read);
     }
-    task->read_consume = NULL;
+    task->read_consume = nullptr;
     end_request(task);
 }
 
@@ -412,7 +412,7 @@ enum task_result task_read(struct task *task,
     task->read_consume = consume;
     begin_request(task);
     if (hosted_read(task->hosted, &read, on_task_read, &error) != PYR_OK) {
-        task->read_consume = NULL;
+        task->read_consume = nullptr;
         task->request_count--;
         return task_fail(task, "%s", error.message);
     }
@@ -424,7 +424,7 @@ static void on_task_object_done(struct object_request *request)
     struct task *task = request->ctx;
     ASSERT(task->broker->tasks.object_request_count > 0);
 
-    request->ctx = NULL;
+    request->ctx = nullptr;
     task->broker->tasks.object_request_count--;
     end_request(task);
 }
@@ -444,7 +444,7 @@ enum task_result task_object(struct task *task, struct object_request *request)
 
 bool task_object_is_pending(const struct object_request *request)
 {
-    return request->ctx != NULL;
+    return request->ctx != nullptr;
 }
 
 /* -- Starting and ending -- */
@@ -481,7 +481,7 @@ static struct task *create_task(const struct task_kind *kind,
 
     struct task *task = io_alloc(broker->io, kind->bytes, alignof(max_align_t));
     if (!task) {
-        return NULL;
+        return nullptr;
     }
     task->kind = kind;
     task->broker = broker;
@@ -499,7 +499,7 @@ void *task_start(const struct task_kind *kind, struct hosted_partition *hosted)
 
     struct task *task = create_task(kind, hosted->broker, &hosted->tasks.scoped);
     if (!task) {
-        return NULL;
+        return nullptr;
     }
     task->hosted = hosted;
     if (kind->scope == TASK_SCOPE_EPOCH) {
@@ -547,7 +547,7 @@ void task_cancel(struct task *task)
         task->closing = task->hosted;
         hosted_pin(task->closing);
     }
-    task->hosted = NULL;
+    task->hosted = nullptr;
     if (task->request_count == 0) {
         dispose_task(task);
     }

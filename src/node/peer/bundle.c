@@ -15,7 +15,8 @@ enum {
 /* Return the layout of a message of @kind, or NULL if such a message cannot be bundled. */
 static const struct wire_body *body_in_bundle(uint32_t kind)
 {
-    return kind == WIRE_APPEND || kind == WIRE_APPEND_RESPONSE ? wire_kind_row(kind)->body : NULL;
+    return kind == WIRE_APPEND || kind == WIRE_APPEND_RESPONSE ? wire_kind_row(kind)->body
+                                                               : nullptr;
 }
 
 size_t bundle_message_bytes(const struct wire_message *message, uint8_t version)
@@ -44,7 +45,8 @@ void bundle_put(const struct wire_message *message, uint8_t version, uint8_t *ou
 bool bundle_take(struct bytes *rest, struct wire_message *message)
 {
     const uint8_t *data = rest->data;
-    const struct wire_body *body = rest->count >= FIELDS_AT ? body_in_bundle(get_le16(data)) : NULL;
+    const struct wire_body *body =
+        rest->count >= FIELDS_AT ? body_in_bundle(get_le16(data)) : nullptr;
     if (!body) {
         return false;
     }

@@ -13,7 +13,7 @@ struct field {
     size_t bytes;
 };
 
-#define BYTES_OF(type, member) sizeof(((struct type *)NULL)->as.member)
+#define BYTES_OF(type, member) sizeof(((struct type *)nullptr)->as.member)
 
 /* Define a struct field that maps the member @inner to the member @wire. If their sizes differ, the
  * macro divides by zero, which does not compile. */
@@ -118,7 +118,7 @@ static const struct layout {
                                     install_snapshot},
     [CONSENSUS_REPAIR] = {WIRE_REPAIR, COUNT_OF(repair), repair},
     [CONSENSUS_REPAIR_RESPONSE] = {WIRE_REPAIR_RESPONSE, COUNT_OF(repair), repair},
-    [CONSENSUS_TIMEOUT_NOW] = {WIRE_TIMEOUT_NOW, 0, NULL},
+    [CONSENSUS_TIMEOUT_NOW] = {WIRE_TIMEOUT_NOW, 0, nullptr},
 };
 
 static enum consensus_message_kind kind_of(enum wire_kind kind)

@@ -14,7 +14,7 @@ static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
     uint32_t count = broker->peer_count;
     bool has_space = !broker->leaders || leaders_add_peer(broker);
     if (!has_space || !IO_RESIZE(broker->io, &broker->peers, count, count + 1)) {
-        return NULL;
+        return nullptr;
     }
     broker->peer_numbers[node.value] = (uint8_t)++broker->peer_count;
     return &broker->peers[count];

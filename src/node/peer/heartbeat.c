@@ -61,7 +61,7 @@ static struct peer *peer_of(struct broker_shard *broker, const struct replica_id
 
     bool is_heard =
         peer && peer->pairs && storage_id_same_disk(&peer->member.storage, &member->storage);
-    return is_heard ? peer : NULL;
+    return is_heard ? peer : nullptr;
 }
 
 /* Return whether @member has the same node id and disk as @node, regardless of which reassignment
@@ -99,7 +99,7 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
         peer->first_number = MAX(peer->first_number, peer->pairs[index].out.sequence);
     }
     io_free(broker->io, peer->pairs);
-    peer->pairs = NULL;
+    peer->pairs = nullptr;
     peer->pair_count = 0;
 }
 
@@ -615,8 +615,8 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
     bool is_there = peer && peer->boot_id == message->sender.boot_id &&
                     message->correlation < peer->shard_count;
     struct heartbeat_pair *pair =
-        is_there ? &peer->pairs[message->correlation / peer->shard_stride] : NULL;
-    return pair && pair->shard == message->correlation ? pair : NULL;
+        is_there ? &peer->pairs[message->correlation / peer->shard_stride] : nullptr;
+    return pair && pair->shard == message->correlation ? pair : nullptr;
 }
 
 /* Wake the local replica of each log that the sender of @heartbeat no longer leads. An idle replica

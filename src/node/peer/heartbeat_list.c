@@ -559,7 +559,7 @@ void heartbeats_in_follow(struct heartbeats_in *in,
     }
     if (is_followed) {
         end_exception(in, row);
-    } else if (row->is_followed && begin_exception(in, row, NULL) != PYR_OK) {
+    } else if (row->is_followed && begin_exception(in, row, nullptr) != PYR_OK) {
         /* Out of memory. Discard this node's copy of the list of logs that the peer leads. Until
          * the peer resends that list, heartbeat responses will not renew its leader leases. */
         drop_list(in);

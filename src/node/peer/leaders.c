@@ -119,7 +119,7 @@ static uint64_t deposed_ns(const struct broker_shard *broker)
 static struct link *link_of(struct broker_shard *broker, struct node_id node)
 {
     const struct peer *peer = broker_find_peer(broker, node);
-    return peer ? &broker->leaders->links[peer - broker->peers] : NULL;
+    return peer ? &broker->leaders->links[peer - broker->peers] : nullptr;
 }
 
 /* -- Entries -- */
@@ -171,7 +171,7 @@ static void entry_store(struct broker_shard *broker,
     const struct entry entry = {.report = *report, .list = list, .since_ns = broker->now_ns};
     const struct bytes value = {(const uint8_t *)&entry, sizeof entry};
 
-    if (kv_map_put(&broker->leaders->entries, key_of(&report->log), value, 0, NULL) == PYR_OK) {
+    if (kv_map_put(&broker->leaders->entries, key_of(&report->log), value, 0, nullptr) == PYR_OK) {
         view_set_leader(broker->node->views, report);
     } else {
         request_later(broker, report->epoch);
@@ -397,7 +397,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
 {
     const struct wire_leaders *body = &message->as.leaders;
     struct node_id from = message->sender.node;
-    struct link *link = broker->leaders ? link_of(broker, from) : NULL;
+    struct link *link = broker->leaders ? link_of(broker, from) : nullptr;
     if (!link) {
         return;
     }
@@ -530,7 +530,7 @@ bool leaders_open(struct broker_shard *broker)
         kv_map_init(&broker->leaders->entries, broker->io, prng_next(&broker->prng),
                     LEADER_TABLE_BYTES_MAX);
     }
-    return broker->leaders != NULL;
+    return broker->leaders != nullptr;
 }
 
 bool leaders_add_peer(struct broker_shard *broker)

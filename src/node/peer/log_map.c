@@ -46,10 +46,10 @@ static inline uint32_t probe(const struct log_map *map, const struct log_id *log
 void *log_map_find(const struct log_map *map, const struct log_id *log)
 {
     if (map->count == 0) {
-        return NULL;
+        return nullptr;
     }
     struct log_slot *slot = slot_at(map, probe(map, log));
-    return slot->is_used ? slot + 1 : NULL;
+    return slot->is_used ? slot + 1 : nullptr;
 }
 
 static bool double_slots(struct log_map *map)
@@ -75,7 +75,7 @@ static bool double_slots(struct log_map *map)
 void *log_map_add(struct log_map *map, const struct log_id *log)
 {
     if (map->count >= map->slot_count / 4 * 3 && !double_slots(map)) {
-        return NULL;
+        return nullptr;
     }
     struct log_slot *slot = slot_at(map, probe(map, log));
     ASSERT(!slot->is_used);

@@ -25,7 +25,7 @@ static struct heartbeat_part *make_part(struct io *io, const struct wire_message
     bool is_renewal = message->kind == WIRE_RENEWAL;
     size_t bytes = is_renewal ? 0 : wire_head_bytes(message);
     if (bytes > WIRE_HEARTBEAT_PART_BYTES_MAX) {
-        return NULL;
+        return nullptr;
     }
     struct heartbeat_part *part =
         io_alloc(io, sizeof *part + bytes, alignof(struct heartbeat_part));
@@ -35,9 +35,9 @@ static struct heartbeat_part *make_part(struct io *io, const struct wire_message
                                                    .is_response = message->as.renewal.is_response,
                                                    .turn = message->as.renewal.turn};
     } else if (part && wire_encode(message, (struct bytes_mut){part->frame, bytes}, &part->bytes,
-                                   NULL) != PYR_OK) {
+                                   nullptr) != PYR_OK) {
         io_free(io, part);
-        return NULL;
+        return nullptr;
     }
     return part;
 }
@@ -73,9 +73,9 @@ void node_heartbeat_add(struct broker_shard *broker,
  * first. */
 static struct heartbeat_part *take_parts(struct heartbeat_outbox *outbox, int32_t id)
 {
-    struct heartbeat_part *oldest = NULL;
+    struct heartbeat_part *oldest = nullptr;
     struct heartbeat_part *part =
-        atomic_load(&outbox->parts[id]) ? atomic_exchange(&outbox->parts[id], NULL) : NULL;
+        atomic_load(&outbox->parts[id]) ? atomic_exchange(&outbox->parts[id], nullptr) : nullptr;
     while (part) {
         struct heartbeat_part *older = part->next;
         part->next = oldest;

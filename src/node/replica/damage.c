@@ -205,7 +205,7 @@ static void report_loss(struct hosted_partition *hosted,
     if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
         /* Drop the unrecoverable records. If that fails, the next call of this function tries
          * again. */
-        (void)!replica_accept_loss(hosted->replica, NULL);
+        (void)!replica_accept_loss(hosted->replica, nullptr);
     }
 }
 
@@ -227,7 +227,7 @@ static void report_unrepaired(struct hosted_partition *hosted)
     } else {
         /* The leader lacks an intact copy of the same records and reports that itself, so clear the
          * error on this follower. */
-        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, nullptr);
     }
 }
 
@@ -358,7 +358,7 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
                         counts->gap_closures > logged->gap_closures;
     logged->gap_closures = counts->gap_closures;
     if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {
-        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, nullptr);
     }
     if (counts->repairs > logged->repairs) {
         report_repair(hosted, logged);

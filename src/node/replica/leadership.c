@@ -39,7 +39,7 @@ static enum pyr_err transfer_to(struct hosted_partition *hosted,
                                 struct pyr_error *reterr)
 {
     int32_t number = voter_find(hosted, to);
-    if (!replica_leads(hosted->replica, NULL)) {
+    if (!replica_leads(hosted->replica, nullptr)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                        hosted->name);
     }
@@ -66,7 +66,7 @@ void leadership_on_request(struct broker_shard *broker, const struct wire_leader
 {
     struct hosted_partition *hosted = hosted_find(broker, &request->log);
     if (hosted) {
-        (void)transfer_to(hosted, request->node, NULL);
+        (void)transfer_to(hosted, request->node, nullptr);
     }
 }
 
@@ -213,7 +213,7 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
  * quorum has space without this node, and return whether a transfer was started. */
 static bool transfer_from_full_disk(struct hosted_partition *hosted)
 {
-    uint32_t voters = replica_leads(hosted->replica, NULL) ? disk_space_voters(hosted) : 0;
+    uint32_t voters = replica_leads(hosted->replica, nullptr) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
         hosted->leadership.full_disk_ns = 0;
         return false;
@@ -231,7 +231,7 @@ static void check_full_disk(struct broker_shard *broker)
 {
     bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
     bool needs_scan = is_full || broker->leadership.was_disk_full;
-    struct hosted_partition *one = needs_scan ? broker->all : NULL;
+    struct hosted_partition *one = needs_scan ? broker->all : nullptr;
     for (size_t count = 0; one && count < LEADERSHIP_ROWS_MAX; one = one->all_next) {
         if (!is_full) {
             one->leadership.full_disk_ns = 0;
@@ -247,7 +247,7 @@ static void check_full_disk(struct broker_shard *broker)
 static void check_damaged_logs(struct broker_shard *broker)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (replica_is_damaged(one->replica) && replica_leads(one->replica, NULL)) {
+        if (replica_is_damaged(one->replica) && replica_leads(one->replica, nullptr)) {
             (void)transfer_to_any(one, hosted_live_voters(one), CONSENSUS_STEP_DOWN_DAMAGED);
         }
     }
@@ -263,7 +263,7 @@ static uint32_t find_replaced_voters(const struct hosted_partition *hosted)
     for (int32_t number = 0; number < set->member_count; number++) {
         const struct replica_id *voter = &set->members[number];
         const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
-        const struct replica_id *running = peer && peer_is_alive(peer) ? &peer->member : NULL;
+        const struct replica_id *running = peer && peer_is_alive(peer) ? &peer->member : nullptr;
         if (node_id_equal(voter->node, hosted->self.node)) {
             running = &hosted->self;
         }
@@ -366,5 +366,5 @@ bool leadership_init(struct broker_shard *broker)
     if (broker->leadership.balance) {
         balance_init(broker->leadership.balance, &pace);
     }
-    return broker->leadership.balance != NULL;
+    return broker->leadership.balance != nullptr;
 }

@@ -229,10 +229,10 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     }
     if (err != PYR_OK) {
         hosted_cancel_open(hosted);
-        *opening = NULL;
+        *opening = nullptr;
         return err;
     }
-    hosted->opening = NULL;
+    hosted->opening = nullptr;
     register_partition(hosted);
     return PYR_OK;
 }

@@ -57,7 +57,7 @@ static bool is_wanted_here(const struct hosted_partition *hosted)
 static void report_completion(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    bool is_led = replica_leads(hosted->replica, NULL) && is_wanted_here(hosted);
+    bool is_led = replica_leads(hosted->replica, nullptr) && is_wanted_here(hosted);
     bool is_first = hosted->reassignment.reported_ns == 0;
 
     if (is_led && is_first) {
@@ -147,7 +147,7 @@ void reassignment_step(struct broker_shard *broker)
     broker->reassignments.due_ns = broker->now_ns + POLL_NS;
     int changes = 0;
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (one->is_metadata && !replica_leads(one->replica, NULL) &&
+        if (one->is_metadata && !replica_leads(one->replica, nullptr) &&
             !MUTANT(target_outlives_controller)) {
             /* Cancel the reassignment of the metadata log, because this node is not the controller.
              * Only the controller keeps that log's target replica set up to date. */

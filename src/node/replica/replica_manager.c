@@ -83,7 +83,7 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
 static enum pyr_err finish_creation(struct shard_msg *msg, struct pyr_error *reterr)
 {
     struct log_load *creation = msg->creation;
-    msg->creation = NULL;
+    msg->creation = nullptr;
     return shard_create_log_finish(creation, reterr);
 }
 
@@ -173,7 +173,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         }
         TRY(hosted_open(broker, msg->name, &msg->options, &msg->config, &msg->opening, reterr));
         hosted = msg->opening;
-        msg->opening = NULL;
+        msg->opening = nullptr;
     }
     if (msg->round_floor > 0) {
         replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
@@ -249,8 +249,8 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
         broker_log_failure(broker, "replica_failed", "%s", error.message);
     }
     if (err != PYR_ERR_BUSY && msg->retry_ns != 0) {
-        health_on_job(broker, NULL, "opening or closing a replica",
-                      err == PYR_OK ? NULL : error.message);
+        health_on_job(broker, nullptr, "opening or closing a replica",
+                      err == PYR_OK ? nullptr : error.message);
     }
     if (err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_IO ||
         err == PYR_ERR_CORRUPT) {
@@ -298,7 +298,7 @@ static void tally_unfinished_op(struct op_tally *tally, const struct shard_msg *
 static void run_ops(struct broker_shard *broker)
 {
     struct shard_msg **place = &broker->replicas.first;
-    struct shard_msg *before = NULL;
+    struct shard_msg *before = nullptr;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
     uint64_t read_bytes_max =
         budget_fraction(broker->io, FRACTION_BATCH) / broker->node->dir->shards;
@@ -391,7 +391,7 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
 {
     ASSERT(msg->kind == SHARD_MSG_START_REPLICA || msg->kind == SHARD_MSG_STOP_REPLICA);
 
-    msg->next = NULL;
+    msg->next = nullptr;
     if (broker->replicas.first) {
         broker->replicas.last->next = msg;
     } else {
@@ -451,7 +451,7 @@ static void loading_step(struct broker_shard *broker)
 void replica_manager_stop(struct broker_shard *broker)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (replica_leads(one->replica, NULL)) {
+        if (replica_leads(one->replica, nullptr)) {
             hosted_transfer_leadership(one);
         }
     }
@@ -460,7 +460,7 @@ void replica_manager_stop(struct broker_shard *broker)
 /* Return whether this node still leads @hosted and another voter could take over. */
 static bool is_transferring(const struct hosted_partition *hosted)
 {
-    return replica_leads(hosted->replica, NULL) && hosted_can_hand_over(hosted);
+    return replica_leads(hosted->replica, nullptr) && hosted_can_hand_over(hosted);
 }
 
 /* Return whether @hosted is the metadata log and must stay open during shutdown. A stopping node
@@ -476,7 +476,7 @@ static bool is_needed_for_clients(const struct hosted_partition *hosted)
 static bool close_replicas(struct broker_shard *broker, bool is_late)
 {
     bool has_busy = false;
-    struct hosted_partition *next = NULL;
+    struct hosted_partition *next = nullptr;
 
     for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
@@ -511,7 +511,7 @@ static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
         (void)io_loop_dispatch(broker->loop);
     }
     if (msg->creation) {
-        (void)finish_creation(msg, NULL); /* Errors do not matter during shutdown. */
+        (void)finish_creation(msg, nullptr); /* Errors do not matter during shutdown. */
     }
 }
 
@@ -519,7 +519,7 @@ void replica_manager_close(struct broker_shard *broker)
 {
     for (struct shard_msg *msg = broker->replicas.first; msg; msg = msg->next) {
         hosted_cancel_open(msg->opening);
-        msg->opening = NULL;
+        msg->opening = nullptr;
     }
     for (int turns = 0; broker->hosted_count > 0; turns++) {
         ASSERT(turns < END_TURNS_MAX);

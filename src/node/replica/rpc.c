@@ -203,7 +203,7 @@ struct arrival {
 static void defer_msg(struct hosted_partition *hosted, struct arrival *arrival)
 {
     struct io *io = hosted->broker->io;
-    struct deferred_msg *msg = NULL;
+    struct deferred_msg *msg = nullptr;
 
     if (hosted->deferred.count < MSGS_HELD_MAX) {
         msg = io_alloc(io, sizeof *msg, alignof(struct deferred_msg));
@@ -236,7 +236,7 @@ static void release_first_deferred(struct hosted_partition *hosted)
 
     hosted->deferred.first = msg->next;
     if (!msg->next) {
-        hosted->deferred.last = NULL;
+        hosted->deferred.last = nullptr;
     }
     hosted->deferred.count--;
     if (--msg->held->msg_count == 0) {
@@ -276,7 +276,7 @@ static void receive_one(struct broker_shard *broker,
                         struct arrival *arrival)
 {
     struct peer_msg msg;
-    struct hosted_partition *hosted = NULL;
+    struct hosted_partition *hosted = nullptr;
 
     if (peer_msg_from_wire(message, &msg)) {
         hosted = hosted_find(broker, &msg.envelope.log);
@@ -288,7 +288,7 @@ static void receive_one(struct broker_shard *broker,
                        (struct partition_sync){ack->wal_write_ns, ack->fsync_ns, broker->now_ns});
     }
     if (hosted && (drop_if_disk_full(hosted, message) || drop_if_metadata_stale(hosted, message))) {
-        hosted = NULL;
+        hosted = nullptr;
     }
     bool waits = hosted && (hosted->deferred.first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {

@@ -369,7 +369,7 @@ static enum status check_alter(const struct topic_op *alter,
     }
     /* A request in the native protocol may repeat the topic's current partition count and
      * replication factor. Those values then change nothing, so they need no extra permission. */
-    const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
+    const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : nullptr;
     bool adds_partitions = alter->args.partition_count != 0 &&
                            (!old || alter->args.partition_count != old->partition_count);
     bool moves_replicas = alter->args.replication_factor != 0 && (!old || resizes(alter, topic));
@@ -599,7 +599,7 @@ static void put_setting_changes(const struct wire_metadata_change *args, struct 
 
 static void put_subject(const struct op *op, struct strbuf *text)
 {
-    const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : NULL;
+    const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : nullptr;
     int32_t partition = -1;
     const union wire_any *args = &((const struct message_op *)op)->args;
 
@@ -651,7 +651,7 @@ static void audit_access_changes(const struct topic_op *op, const char *note)
     for (uint32_t index = 0; index < op->args.change_count; index++) {
         const struct wire_access *entry = &op->args.changes[index];
         struct strbuf text = strbuf_of(entry_data, sizeof entry_data);
-        if (access_check(entry, NULL) == PYR_OK) {
+        if (access_check(entry, nullptr) == PYR_OK) {
             strbuf_put(&text, entry->is_deletion ? "delete: " : "set: ");
             access_format(entry, &text);
         }

@@ -152,7 +152,7 @@ struct packer {
 /* Move @source to the committed batches of the next cache chunk. Return false if there are none. */
 static bool source_next(struct source *source)
 {
-    struct cache_chunk *chunk = source->chunk ? source->chunk->next : NULL;
+    struct cache_chunk *chunk = source->chunk ? source->chunk->next : nullptr;
     struct cache_cursor cursor = {0};
 
     if (!chunk || chunk->bytes_used == 0 || chunk->offset_first >= source->committed) {
@@ -197,7 +197,7 @@ static void pack_piece(struct packer *packer, struct bytes data, bool continues)
  * copy to @offset. */
 static void pack_copy(struct packer *packer, struct bytes start, int64_t offset)
 {
-    uint8_t *copy = packer->result ? packer->copies + packer->copied_bytes : NULL;
+    uint8_t *copy = packer->result ? packer->copies + packer->copied_bytes : nullptr;
 
     if (copy) {
         memcpy(copy, start.data, start.count);
@@ -267,7 +267,7 @@ static void pack_batch(struct packer *packer, const struct source *source, struc
     const size_t head = sizeof offset;
 
     packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
-    packer->hidden = is_hidden(packer, batch) ? batch.data : NULL;
+    packer->hidden = is_hidden(packer, batch) ? batch.data : nullptr;
     if (packer->hidden) {
         packer->hidden_bytes += batch.count;
         return;
@@ -352,7 +352,7 @@ static struct packer packer_of(const struct fetch_op *fetch,
 
 int64_t fetch_cached_end(const struct fetch_op *fetch, const struct partition_view *view)
 {
-    struct packer counted = packer_of(fetch, 0, NULL);
+    struct packer counted = packer_of(fetch, 0, nullptr);
 
     (void)pack_all(&counted, source_of(view));
     return counted.offset_next + counted.internal_count;

@@ -56,7 +56,7 @@ static struct request_entry *find_request_entry(struct list *table, const struct
             return entry;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum wire_kind request_kind(const struct op *op)
@@ -79,7 +79,7 @@ static struct bytes encode_nested(struct broker_shard *broker,
     const struct peer *peer = broker_find_peer(broker, to);
 
     message->version = peer ? peer->version : WIRE_VERSION;
-    bool fits = wire_encode(message, out, &out.count, NULL) == PYR_OK;
+    bool fits = wire_encode(message, out, &out.count, nullptr) == PYR_OK;
     return (struct bytes){out.data, fits ? out.count : 0};
 }
 
@@ -105,7 +105,7 @@ static void on_call_response(struct broker_shard *broker,
                              struct wire_message response)
 {
     struct request_entry *entry = find_request_entry(broker->calls.waiting, id);
-    struct call *call = entry ? container_of(entry, struct call, entry) : NULL;
+    struct call *call = entry ? container_of(entry, struct call, entry) : nullptr;
     enum pyr_err err = response.as.outcome.error;
     char text[WIRE_MESSAGE_BYTES_MAX + 1];
 
@@ -227,7 +227,7 @@ static void serve_call(struct broker_shard *broker,
     struct leader_calls *calls = &broker->calls;
     bool can_start = !broker->is_stopping && calls->served_count < LEADER_CALLS_MAX &&
                      !find_request_entry(calls->served, &header->request);
-    struct op *op = can_start ? service_op_create(broker) : NULL;
+    struct op *op = can_start ? service_op_create(broker) : nullptr;
     if (!op) {
         return;
     }
@@ -290,7 +290,7 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
         return;
     }
     struct bytes_mut out = {broker->rows, wire_head_bytes(&request)};
-    uint8_t *large = NULL;
+    uint8_t *large = nullptr;
     if (out.count > WIRE_CALL_BYTES_MAX) {
         out.data = large = io_alloc_raw(broker->io, out.count, 1);
         call->resend_ns += out.count * RESEND_NS_PER_BYTE;
@@ -334,7 +334,7 @@ struct message_op *leader_call_create(struct broker_shard *broker,
                                       const struct log_id *log)
 {
     bool has_space = !broker->is_halted && broker->calls.call_count < LEADER_CALLS_MAX;
-    struct op *op = has_space ? service_op_create(broker) : NULL;
+    struct op *op = has_space ? service_op_create(broker) : nullptr;
 
     if (op) {
         op->kind = kind;
@@ -363,7 +363,7 @@ void leader_call_start(struct message_op *op)
     queue_push(&calls->due, &op->op);
     broker->service.needs_step = true;
     calls->sweep_ns = MIN(calls->sweep_ns, broker->now_ns + CALL_SWEEP_NS);
-    if (op->op.results.has_failed || wire_check_limits(&request, NULL) != PYR_OK) {
+    if (op->op.results.has_failed || wire_check_limits(&request, nullptr) != PYR_OK) {
         end_call(call, STATUS_TOO_LARGE);
     }
 }
@@ -412,7 +412,7 @@ void leader_call_relay(struct broker_shard *broker, struct message_op *op)
      * outstanding requests to leaders. The rest is kept for the node's own requests. */
     struct message_op *call = broker->calls.call_count < LEADER_CALLS_MAX / 2
                                   ? leader_call_create(broker, op->op.kind, &op->op.log)
-                                  : NULL;
+                                  : nullptr;
     if (!call) {
         op_complete(broker, &op->op, STATUS_BUSY);
         return;

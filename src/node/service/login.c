@@ -21,7 +21,7 @@ enum { FAILURES_MAX = 16, PLAIN_WAITING_MAX = 1024, KEY_WAITING_MAX = 8 };
 enum mechanism { OAUTHBEARER, TOKEN, PLAIN, SCRAM_256, SCRAM_512, MECHANISM_COUNT };
 
 static const char *const mechanisms[] = {"OAUTHBEARER",   "TOKEN",         "PLAIN",
-                                         "SCRAM-SHA-256", "SCRAM-SHA-512", NULL};
+                                         "SCRAM-SHA-256", "SCRAM-SHA-512", nullptr};
 
 const char *const *session_mechanisms(const struct session *session)
 {
@@ -154,7 +154,7 @@ static void end_exchange(struct session *session)
     if (session->exchange) {
         secret_erase(session->exchange, sizeof *session->exchange);
         io_free(session->broker->io, session->exchange);
-        session->exchange = NULL;
+        session->exchange = nullptr;
     }
 }
 
@@ -163,7 +163,7 @@ static void forget_user(struct session *session)
     session_cancel_turns(session);
     end_exchange(session);
     io_free(session->broker->io, session->user);
-    session->user = NULL;
+    session->user = nullptr;
 }
 
 void session_deinit(struct session *session)
@@ -171,7 +171,7 @@ void session_deinit(struct session *session)
     forget_user(session);
     io_free(session->broker->io, session->caller);
     io_free(session->broker->io, session->client_id);
-    session->caller = session->client_id = NULL;
+    session->caller = session->client_id = nullptr;
 }
 
 static bool has_key(const struct wire_access *entry, const uint8_t *key, size_t key_bytes)
@@ -391,7 +391,7 @@ static const struct password_check *find_check(const struct login_op *login)
             return &checks[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Answer the queued SASL/PLAIN logins of @bucket in order, until one needs a background job to hash
@@ -435,8 +435,9 @@ static void begin_plain(struct login_op *login)
     struct bytes parts[3] = {{0}, {0}, login->args.login.message};
     bool is_valid = true;
     for (size_t index = 0; index < 2 && is_valid; index++) {
-        const uint8_t *end = parts[2].count > 0 ? memchr(parts[2].data, 0, parts[2].count) : NULL;
-        is_valid = end != NULL;
+        const uint8_t *end =
+            parts[2].count > 0 ? memchr(parts[2].data, 0, parts[2].count) : nullptr;
+        is_valid = end != nullptr;
         if (end) {
             parts[index] = (struct bytes){parts[2].data, (size_t)(end - parts[2].data)};
             parts[2] = (struct bytes){end + 1, parts[2].count - parts[index].count - 1};
@@ -519,20 +520,20 @@ static const char *check_token_user(const char *user, struct bytes header)
                                       .user = bytes_of_text(user)};
     bool is_reserved = strcmp(user, ACCESS_ANY) == 0 || strcmp(user, ACCESS_ADMIN) == 0 ||
                        strcmp(user, ACCESS_ANONYMOUS) == 0;
-    if (access_check(&entry, NULL) != PYR_OK || is_reserved) {
+    if (access_check(&entry, nullptr) != PYR_OK || is_reserved) {
         return "the token's user name is invalid or reserved";
     }
     char own[WIRE_USER_BYTES_MAX + sizeof "n,a=,"];
     (void)snprintf(own, sizeof own, "n,a=%s,", user);
     bool is_own =
         bytes_equal(header, bytes_of_text("n,,")) || bytes_equal(header, bytes_of_text(own));
-    return is_own ? NULL : "the authorization id differs from the token's user";
+    return is_own ? nullptr : "the authorization id differs from the token's user";
 }
 
 /* Remove the next field, which ends with the byte 1, from the OAUTHBEARER message @rest. */
 static struct bytes next_field(struct bytes *rest)
 {
-    const uint8_t *end = rest->count > 0 ? memchr(rest->data, 1, rest->count) : NULL;
+    const uint8_t *end = rest->count > 0 ? memchr(rest->data, 1, rest->count) : nullptr;
     struct bytes field = {rest->data, end ? (size_t)(end - rest->data) : 0};
     *rest = end ? bytes_after(*rest, field.count + 1) : (struct bytes){0};
     return field;
@@ -641,7 +642,7 @@ static bool adopt_caller(struct session *session, struct bytes caller)
         session->address = session->caller;
         session_update_account(session);
     }
-    return session->caller != NULL;
+    return session->caller != nullptr;
 }
 
 void login_start(struct broker_shard *broker, struct op *op)

@@ -118,7 +118,7 @@ static struct quota quota_of(const struct session *session, enum quota_type type
     const char *id = session->client_id;
     bool has_defaults = !(access->is_enabled && session->is_trusted);
     const struct wire_access *entry =
-        session->user ? access_find_quota(table, session->user, id, type) : NULL;
+        session->user ? access_find_quota(table, session->user, id, type) : nullptr;
     if (!entry && has_defaults) {
         entry = access_find_quota(table, ACCESS_ANY, id, type);
     }
@@ -146,7 +146,7 @@ static struct quota quota_of(const struct session *session, enum quota_type type
  * PROBES_MAX candidate slots are in use, the quota shares a slot with another. */
 static struct quota_slot *find_slot(struct quota_slot *slots, uint64_t key, uint64_t now_ns)
 {
-    struct quota_slot *unused = NULL;
+    struct quota_slot *unused = nullptr;
 
     for (uint32_t probe = 0; probe < PROBES_MAX; probe++) {
         struct quota_slot *slot = &slots[(key + probe) % QUOTA_SLOTS];
@@ -297,7 +297,7 @@ void session_cancel_turns(struct session *session)
         }
     }
     io_free(session->broker->io, session->turns);
-    session->turns = NULL;
+    session->turns = nullptr;
 }
 
 uint32_t session_throttle_ms(const struct session *session)

@@ -20,7 +20,7 @@ enum {
 
 static void mail_push(struct mail_queue *queue, struct op_mail *mail)
 {
-    mail->next = NULL;
+    mail->next = nullptr;
     if (queue->first) {
         queue->last->next = mail;
     } else {
@@ -207,7 +207,7 @@ static void charge_expansion(struct session *session, struct bytes batch)
     enum { RATIO_MAX = 8, FREE_BYTES = 128 << 10 };
     struct batch_header header;
     size_t bytes = 0;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK) {
+    if (batch_header_read(batch, &header, nullptr) != PYR_OK) {
         return;
     }
     enum batch_codec codec = batch_codec(&header);
@@ -215,7 +215,7 @@ static void charge_expansion(struct session *session, struct bytes batch)
         return;
     }
     enum pyr_err err =
-        compress_decoded_bytes_max(codec, batch_records(batch, &header), &bytes, NULL);
+        compress_decoded_bytes_max(codec, batch_records(batch, &header), &bytes, nullptr);
     if (err != PYR_OK || bytes <= FREE_BYTES + RATIO_MAX * batch.count) {
         return;
     }
@@ -324,16 +324,16 @@ static struct fetch_result **fetch_memory_of(struct op *op)
         return &((struct fetch_op *)op)->result;
     }
     if (!op->origin || op->is_outgoing) {
-        return NULL;
+        return nullptr;
     }
     const struct op_handler *handler = op_handler_of(op->origin, op);
-    return handler->query_result ? handler->query_result(op).charge : NULL;
+    return handler->query_result ? handler->query_result(op).charge : nullptr;
 }
 
 size_t service_result_bytes(struct op *op)
 {
     struct fetch_result **place = fetch_memory_of(op);
-    const struct fetch_result *result = place ? *place : NULL;
+    const struct fetch_result *result = place ? *place : nullptr;
 
     if (!result) {
         return op->results.bytes;
@@ -354,7 +354,7 @@ void service_release(struct op *op)
         } else {
             mail_send(op->origin, op->shard, &(*result)->mail, MAIL_RELEASE);
         }
-        *result = NULL;
+        *result = nullptr;
     }
     region_clear(&op->results);
 }
@@ -520,7 +520,7 @@ bool routing_open(struct broker_shard *broker)
 
     list_init(&broker->service.running);
     broker->service.outboxes = io_alloc(broker->io, bytes, alignof(struct mail_queue));
-    return broker->service.outboxes != NULL;
+    return broker->service.outboxes != nullptr;
 }
 
 void routing_close(struct broker_shard *broker)

@@ -115,7 +115,7 @@ void op_copy_message(struct op *op, struct wire_message *message, bool with_text
         return;
     }
     wire_walk_begin(&walk, row->body, &message->as, message->version);
-    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+    while ((field = wire_walk_next(&walk, &value)) != nullptr) {
         struct wire_variable old = wire_variable_get(field, value);
         if (field->type == WIRE_TYPE_TEXT && with_texts) {
             *(struct bytes *)bytes_unconst(value) = region_copy(&op->results, old.text);
@@ -243,7 +243,7 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
 {
     const struct op_rules *rule = op_rules_of(op);
     const struct op_handler *handler = op_handler_of(broker, op);
-    struct hosted_partition *hosted = handler->start_on ? hosted_find(broker, &op->log) : NULL;
+    struct hosted_partition *hosted = handler->start_on ? hosted_find(broker, &op->log) : nullptr;
     struct pyr_error error;
 
     /* A long poll, such as a group join or sync, is traced as waiting. A fetch sets its own stages
@@ -276,7 +276,7 @@ void op_cancel(struct broker_shard *broker, struct op *op)
 {
     const struct op_handler *handler = op_handler_of(broker, op);
     struct hosted_partition *hosted =
-        op->queue && handler->cancel ? hosted_find(broker, &op->log) : NULL;
+        op->queue && handler->cancel ? hosted_find(broker, &op->log) : nullptr;
 
     op->is_canceled = true;
     if (hosted) {
@@ -299,7 +299,7 @@ void op_set_message(struct op *op, const char *message)
     size_t bytes = strlen(message) + 1;
     char *copy = region_alloc(&op->results, bytes, 1);
 
-    op->message = copy ? memcpy(copy, message, bytes) : NULL;
+    op->message = copy ? memcpy(copy, message, bytes) : nullptr;
 }
 
 void op_complete(struct broker_shard *broker, struct op *op, enum status status)
@@ -315,9 +315,11 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
     } else if (status == STATUS_OK && op->results.has_failed) {
         bool is_full = op->results.bytes > op->results.bytes_max / 2;
         status = is_full ? STATUS_TOO_LARGE : STATUS_NO_MEMORY;
-        op->message = is_full ? "the response is too large; request fewer items at a time" : NULL;
+        op->message =
+            is_full ? "the response is too large; request fewer items at a time" : nullptr;
     }
-    const struct hosted_partition *hosted = op->leader.value ? hosted_find(broker, &op->log) : NULL;
+    const struct hosted_partition *hosted =
+        op->leader.value ? hosted_find(broker, &op->log) : nullptr;
     if (hosted && !hosted->is_closing && node_id_equal(op->leader, hosted_leader(hosted))) {
         op->current_epoch = hosted_leader_epoch(hosted);
     }
@@ -355,7 +357,7 @@ void queue_push(struct op_queue *queue, struct op *op)
     ASSERT(!op->queue);
 
     op->queue = queue;
-    op->next = NULL;
+    op->next = nullptr;
     op->previous = queue->last;
     if (queue->last) {
         queue->last->next = op;
@@ -371,7 +373,7 @@ void queue_push_front(struct op_queue *queue, struct op *op)
 
     op->queue = queue;
     op->next = queue->first;
-    op->previous = NULL;
+    op->previous = nullptr;
     if (queue->first) {
         queue->first->previous = op;
     } else {
@@ -392,7 +394,7 @@ static void queue_unlink(struct op_queue *queue, struct op *op)
     } else {
         queue->last = op->previous;
     }
-    op->queue = NULL;
+    op->queue = nullptr;
 }
 
 void queue_remove(struct op *op)

@@ -65,7 +65,7 @@ static struct trace_replica *find_replica(struct produce_op *produce, struct nod
             return &produce->replicas[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void tracing_on_ack(struct hosted_partition *hosted,
@@ -180,7 +180,7 @@ static bool take_sample(struct tracing *tracing, const struct op *op, uint64_t n
 void tracing_on_complete(struct broker_shard *broker, struct op *op)
 {
     struct tracing *tracing = &broker->tracing;
-    struct produce_op *produce = op_has_records(op) ? (struct produce_op *)op : NULL;
+    struct produce_op *produce = op_has_records(op) ? (struct produce_op *)op : nullptr;
 
     if (op_is_empty_watch(op)) {
         return;
@@ -222,7 +222,7 @@ static void report(struct broker_shard *broker, struct op *op)
     const struct op_handler *handler = op_handler_of(broker, op);
     const struct produce_op *produce = (const struct produce_op *)op;
     struct trace trace = {.operation = op_rules_of(op)->name,
-                          .error = status_error(op->status) ? status_text(op->status) : NULL,
+                          .error = status_error(op->status) ? status_text(op->status) : nullptr,
                           .timer = op->timer,
                           .context = op->trace};
 

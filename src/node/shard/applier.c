@@ -66,7 +66,7 @@ void applier_step(struct applier *applier)
             offset = replica_status(applier->hosted->replica).start;
             applier->reset(applier->ctx, offset);
             applier->cleaned_to = INT64_MAX;
-            err = partition_view_continue(partition, offset, NULL, &applier->cleaned_to, &view,
+            err = partition_view_continue(partition, offset, nullptr, &applier->cleaned_to, &view,
                                           &error);
         }
         ASSERT(applier->end(applier->ctx) == offset);

@@ -53,7 +53,7 @@ static struct failure_series *series_find(struct health *health,
             return series;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void health_record_failure(struct broker_shard *broker,
@@ -148,7 +148,7 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
         return quiet_ns >= QUIET_NS;
     }
     if (series->cause == CAUSE_LOSS && hosted && hosted->replica &&
-        replica_leads(hosted->replica, NULL)) {
+        replica_leads(hosted->replica, nullptr)) {
         return replica_damage(hosted->replica).loss.record_count == 0;
     }
     if (series->awaits_retry) {
@@ -295,7 +295,7 @@ void health_end_check(struct broker_shard *broker)
     const struct metadata_view *view = service_metadata(broker);
     bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;
     const char *reason = view->not_ready ? view->not_ready : "the node is behind the controller";
-    health_on_job(broker, NULL, "loading the cluster metadata", is_stale ? reason : NULL);
+    health_on_job(broker, nullptr, "loading the cluster metadata", is_stale ? reason : nullptr);
 }
 
 /* -- Reporting -- */
@@ -326,7 +326,7 @@ const char *health_last_error(struct broker_shard *broker, const char *activity)
 {
     const struct failure_series *series = series_find(&broker->health, &health_no_log, activity);
 
-    return series ? series->error : NULL;
+    return series ? series->error : nullptr;
 }
 
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)
@@ -358,7 +358,7 @@ void health_put_json(struct broker_shard *broker, struct json *json)
                                                (series->last_ns - series->first_ns) / NS_PER_MS};
         string_copy(bytes_of_text(series->activity), problem.activity, sizeof problem.activity);
         string_copy(bytes_of_text(series->error), problem.error, sizeof problem.error);
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_text(json, "log", hosted ? hosted->name : "");
         metrics_put_wire(json, metric_problem_table, SECTION_MAIN, &problem);
         json_end(json);

@@ -89,7 +89,7 @@ static struct hosted_partition *first_unblocked(const struct broker_shard *broke
     struct hosted_partition *first =
         LIST_FRONT(&broker->hosted_table.blocked, struct hosted_partition, blocked_link);
 
-    return first && first->blocked_since < count ? first : NULL;
+    return first && first->blocked_since < count ? first : nullptr;
 }
 
 bool hosted_has_work(const struct broker_shard *broker)
@@ -130,7 +130,7 @@ void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_
         }
     }
     hosted = broker->hosted_table.active;
-    broker->hosted_table.active = NULL;
+    broker->hosted_table.active = nullptr;
     while (hosted) {
         struct hosted_partition *next = hosted->active_next;
         hosted->is_active = false;

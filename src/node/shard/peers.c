@@ -9,7 +9,7 @@
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
 {
     uint32_t number = epoch_node_is_valid(node) ? broker->peer_numbers[node.value] : 0;
-    return number > 0 ? &broker->peers[number - 1] : NULL;
+    return number > 0 ? &broker->peers[number - 1] : nullptr;
 }
 
 bool peer_is_alive(const struct peer *peer)
@@ -103,7 +103,7 @@ size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct by
                      .client_address = bytes_of_text(node->client_address),
                      .kafka_address = bytes_of_text(node->kafka_address),
                      .rack = bytes_of_text(node->rack)}};
-    return wire_encode(&message, out, &bytes, NULL) == PYR_OK ? bytes : 0;
+    return wire_encode(&message, out, &bytes, nullptr) == PYR_OK ? bytes : 0;
 }
 
 bool broker_decode(struct broker_shard *broker,

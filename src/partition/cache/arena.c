@@ -179,7 +179,7 @@ static bool block_find_touched(struct arena_block *block,
 static struct arena_block *next_free(const struct arenas *arenas, const struct arena_block *block)
 {
     struct list_node *node = list_next(&arenas->free_lists[block_list(block)], &block->link);
-    return node ? container_of(node, struct arena_block, link) : NULL;
+    return node ? container_of(node, struct arena_block, link) : nullptr;
 }
 
 /* Find a free range of @units times ARENA_UNIT_BYTES whose pages are already faulted in. Prefer the
@@ -212,7 +212,7 @@ static struct unit_range find_unsplittable(const struct arenas *arenas,
                                            size_t bytes_min,
                                            size_t bytes_max)
 {
-    struct arena_block *found = NULL;
+    struct arena_block *found = nullptr;
     LIST_FOREACH (node, &arenas->free_lists[LIST_UNSPLITTABLE]) {
         struct arena_block *block = container_of(node, struct arena_block, link);
         bool fits = block->bytes >= bytes_min && block->bytes <= bytes_max;
@@ -242,7 +242,7 @@ struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t 
         unit_range = find_any(arenas, units);
     }
     if (!unit_range.block) {
-        return NULL;
+        return nullptr;
     }
     struct arena_block *block = split_block(arenas, &unit_range);
     arenas->bytes_used += block->bytes;
@@ -320,7 +320,7 @@ static struct arena_block *next_to_release(const struct arenas *arenas)
         uint32_t units = (uint32_t)(arenas->arena_bytes / ARENA_UNIT_BYTES);
         last = list_last(&arenas->free_lists[units_list(units)]);
     }
-    return last ? container_of(last, struct arena_block, link) : NULL;
+    return last ? container_of(last, struct arena_block, link) : nullptr;
 }
 
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
@@ -364,7 +364,7 @@ struct arena_block *arena_prefault_start(struct arenas *arenas)
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
     if (arenas->bytes_cold == 0) {
-        return NULL;
+        return nullptr;
     }
     struct arena_block *block = cold_find(arenas);
     uint32_t cold = block_mask(block) & ~block->arena->touched;

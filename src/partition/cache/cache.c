@@ -72,8 +72,8 @@ static void log_release_chunk(struct cache_log *log, struct cache_chunk *chunk)
 
     log->bytes -= chunk->bytes_max;
     chunk->cache->bytes_of_logs -= chunk->bytes_max;
-    chunk->log = NULL;
-    chunk->next = NULL;
+    chunk->log = nullptr;
+    chunk->next = nullptr;
     evictable_update(chunk);
     cache_chunk_release(chunk);
 }
@@ -84,11 +84,11 @@ static void log_drop_first(struct cache_log *log)
 
     log->first = chunk->next;
     if (!log->first) {
-        log->last = NULL;
+        log->last = nullptr;
     }
     log_release_chunk(log, chunk);
     if (log->first) {
-        log->first->prev = NULL;
+        log->first->prev = nullptr;
         evictable_update(log->first);
     }
 }
@@ -291,7 +291,7 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     } else if (preferred < needed) {
         needed = preferred;
     }
-    struct cache_chunk *chunk = NULL;
+    struct cache_chunk *chunk = nullptr;
     TRY(cache_chunk_alloc(cache, needed, wanted, &chunk));
     chunk->cache = cache;
     chunk->serial = ++cache->serial_last;
@@ -482,7 +482,7 @@ static void log_drop_last(struct cache_log *log)
     }
     ASSERT(chunk->prev->next == chunk);
     log->last = chunk->prev;
-    log->last->next = NULL;
+    log->last->next = nullptr;
     log_release_chunk(log, chunk);
 }
 
@@ -573,7 +573,8 @@ static struct cache_chunk *chunk_find(const struct cache_log *log, int64_t offse
 {
     /* Search backward, since most reads are near the log end. Skip the search for offsets below the
      * cached range. */
-    struct cache_chunk *chunk = log->first && offset >= log->first->offset_first ? log->last : NULL;
+    struct cache_chunk *chunk =
+        log->first && offset >= log->first->offset_first ? log->last : nullptr;
     while (chunk && !chunk_holds(chunk, offset)) {
         chunk = chunk->prev;
     }
@@ -652,5 +653,5 @@ struct cache_chunk *cache_unwritten(struct cache_log *log)
             return chunk;
         }
     }
-    return NULL;
+    return nullptr;
 }

@@ -161,7 +161,7 @@ static enum pyr_err chunk_create_large(struct cache *cache,
     if (!chunk) {
         return PYR_ERR_NO_MEMORY;
     }
-    struct arena_block *block = NULL;
+    struct arena_block *block = nullptr;
     size_t least = MAX(needed, CACHE_CHUNK_BYTES_MAX);
     enum pyr_err err = block_alloc(cache, least, wanted, &block);
     if (err != PYR_OK) {
@@ -242,7 +242,7 @@ void cache_chunk_free(struct cache_chunk *chunk)
     }
     arena_free(&cache->arenas, chunk->block, MAX(chunk->bytes_touched, chunk->bytes_used));
     arena_trim(&cache->arenas, cache->free_bytes_max);
-    chunk->block = NULL;
+    chunk->block = nullptr;
     chunk->next = cache->spare_first;
     cache->spare_first = chunk;
 }
@@ -254,7 +254,7 @@ struct arena_block *cache_prefault_start(struct cache *cache)
     ASSERT(cache->next_bytes <= cache->arenas.arena_bytes);
 
     if (cache->next_bytes == 0) {
-        return NULL;
+        return nullptr;
     }
     struct arena_block *block = arena_prefault_start(&cache->arenas);
     if (block) {
@@ -263,12 +263,12 @@ struct arena_block *cache_prefault_start(struct cache *cache)
     size_t half = cache->arenas.arena_bytes / 2;
     size_t ahead = MAX(cache->next_bytes, half);
     if (cache_free_bytes(cache) >= ahead || cache_footprint(cache) > cache->bytes_max) {
-        return NULL;
+        return nullptr;
     }
     if (!arena_grow(&cache->arenas, cache->arenas.arena_bytes)) {
         /* Memory is short: stop prefaulting until the next chunk is allocated. */
         cache->next_bytes = 0;
-        return NULL;
+        return nullptr;
     }
     return arena_prefault_start(&cache->arenas);
 }

@@ -25,7 +25,7 @@ static void prefault_done(struct io_job *job)
     ASSERT(prefault->block);
 
     cache_prefault_finish(prefault->cache, prefault->block);
-    prefault->block = NULL;
+    prefault->block = nullptr;
 }
 
 void prefault_step(struct prefault *prefault)

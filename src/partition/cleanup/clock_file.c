@@ -46,7 +46,7 @@ static void clock_save_apply(struct shard *shard, struct work *work)
 
     shard->is_saving_clock = false;
     if (error->code != PYR_OK) {
-        shard_report_job(shard, NULL, "saving the expiry clock", error->message);
+        shard_report_job(shard, nullptr, "saving the expiry clock", error->message);
     }
 }
 
@@ -63,7 +63,7 @@ void shard_clock_check(struct shard *shard)
     expiry_clock_align(shard->io);
     shard->counters.clock_skew_ns = (uint64_t)llabs(expiry_clock_skew_ms(shard->io)) * NS_PER_MS;
     if (!expiry_clock_needs_save(shard->io, CLOCK_SAVE_INTERVAL_MS)) {
-        shard_report_job(shard, NULL, "saving the expiry clock", NULL);
+        shard_report_job(shard, nullptr, "saving the expiry clock", nullptr);
         return;
     }
     /* Request another periodic check. That check retries the save if it has failed, and otherwise
@@ -71,7 +71,7 @@ void shard_clock_check(struct shard *shard)
     shard->needs_check = true;
     struct work *work = shard_work_free(shard);
     if (work) {
-        work_assign(work, WORK_CLOCK_FILE, NULL);
+        work_assign(work, WORK_CLOCK_FILE, nullptr);
         work->run = clock_save_run;
         work->apply = clock_save_apply;
         shard->is_saving_clock = true;
@@ -82,6 +82,6 @@ void shard_clock_check(struct shard *shard)
 void shard_clock_stop(struct shard *shard)
 {
     if (shard_saves_clock(shard) && expiry_clock_needs_save(shard->io, 0)) {
-        (void)!expiry_clock_save(shard->io, shard->dir->path, NULL);
+        (void)!expiry_clock_save(shard->io, shard->dir->path, nullptr);
     }
 }

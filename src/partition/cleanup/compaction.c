@@ -248,7 +248,7 @@ static void compaction_adopt(struct partition *partition, struct segment_compact
     struct shard_cleaner *cleaner = &partition->shard->cleaner;
 
     partition->compaction.job = compact;
-    partition->compaction.is_drop = partition->cleaned.drop != NULL;
+    partition->compaction.is_drop = partition->cleaned.drop != nullptr;
     partition->compaction.charged_bytes = 0;
     partition->compaction.start_ns = io_now_mono_ns(partition->shard->io);
     cleaner->logs[cleaner->running++] = partition;
@@ -261,9 +261,9 @@ static void drop_start(struct partition *partition)
     const struct segment_compact_options options = {.offset_limit =
                                                         partition->checkpoint.durable.segment,
                                                     .drop = &partition->cleaned.drop->permission};
-    struct segment_compact *compact = NULL;
+    struct segment_compact *compact = nullptr;
 
-    if (segment_compact_create(partition->segments, &options, &compact, NULL) == PYR_OK &&
+    if (segment_compact_create(partition->segments, &options, &compact, nullptr) == PYR_OK &&
         compact) {
         compaction_adopt(partition, compact);
     } else {
@@ -302,12 +302,12 @@ static void compaction_start(struct partition *partition)
         .seed = io_random_seed(partition->shard->io),
         .is_forced = true,
     };
-    struct segment_compact *compact = NULL;
-    enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
-    cleaned_on_start(partition, limit, err, compact != NULL);
+    struct segment_compact *compact = nullptr;
+    enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, nullptr);
+    cleaned_on_start(partition, limit, err, compact != nullptr);
     if (err == PYR_OK) {
         partition->compaction.owes_purge = false;
-        partition->compaction.is_unfinished = compact != NULL;
+        partition->compaction.is_unfinished = compact != nullptr;
     }
     if (compact) {
         partition_search_cached_aborts(partition, segment_compact_aborts(compact));
@@ -353,7 +353,7 @@ static void compaction_end(struct partition *partition, bool is_done)
     enum pyr_err err = segment_compact_error(partition->compaction.job, &error);
     if (partition->compaction.is_drop) {
         if (is_done || err != PYR_OK) {
-            loss_on_drop(partition, &report, is_done ? NULL : &error);
+            loss_on_drop(partition, &report, is_done ? nullptr : &error);
         }
     } else if (err != PYR_OK) {
         partition->shard->counters.compaction_errors++;
@@ -364,7 +364,7 @@ static void compaction_end(struct partition *partition, bool is_done)
             partition_report_damage(partition, report.offset_damaged);
         }
     } else if (is_done) {
-        shard_report_job(partition->shard, partition, "compaction", NULL);
+        shard_report_job(partition->shard, partition, "compaction", nullptr);
         cleaned_on_end(partition, &report, err);
         partition->compaction.is_unfinished = false;
         partition->compaction.tombstones_end = report.tombstones_end;
@@ -386,7 +386,7 @@ static void compaction_end(struct partition *partition, bool is_done)
         now_ns + HURRY_REST_FACTOR * (now_ns - partition->compaction.start_ns);
     partition->compaction.records_dropped += report.records_dropped;
     segment_compact_destroy(partition->compaction.job);
-    partition->compaction.job = NULL;
+    partition->compaction.job = nullptr;
     partition->shard->progress++;
     partition->shard->needs_check = true;
 }
@@ -570,7 +570,7 @@ static uint32_t compactions_max(const struct shard *shard)
 /* Return the log whose compaction has been due the longest, or NULL if none is due. */
 static struct partition *find_longest_due(const struct shard *shard)
 {
-    struct partition *oldest = NULL;
+    struct partition *oldest = nullptr;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         bool has_work = at->options.is_compacted || at->cleaned.drop;
         bool is_due = has_work && at->compaction.due_ns > 0 && !at->is_deleting;
@@ -600,8 +600,8 @@ static bool can_clean(struct partition *partition)
 {
     struct shard *shard = partition->shard;
 
-    return !partition->is_deleting && shard_health(shard, NULL) == PYR_OK &&
-           shard_space(shard, NULL) == PYR_OK && flush_check_shortage(shard, NULL) == PYR_OK;
+    return !partition->is_deleting && shard_health(shard, nullptr) == PYR_OK &&
+           shard_space(shard, nullptr) == PYR_OK && flush_check_shortage(shard, nullptr) == PYR_OK;
 }
 
 bool partition_poll_roll(struct partition *partition, int64_t offset_end)

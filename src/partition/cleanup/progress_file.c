@@ -118,7 +118,7 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
     size_t count = FILE_BYTES_MIN + (size_t)rows * PROGRESS_ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {
-        return NULL;
+        return nullptr;
     }
     memcpy(data, progress_magic, sizeof progress_magic);
     put_le16(data + 4, PROGRESS_FILE_VERSION);
@@ -163,7 +163,7 @@ static bool progress_file_plan(struct shard *shard, struct progress_file_write *
 static void write_file(struct progress_file_write *write)
 {
     struct bytes data = {write->data, write->count};
-    write->err = segment_file_replace(write->io, write->dir, PROGRESS_FILE_NAME, data, NULL);
+    write->err = segment_file_replace(write->io, write->dir, PROGRESS_FILE_NAME, data, nullptr);
 }
 
 static void progress_file_job_run(struct work *work)
@@ -205,9 +205,9 @@ void shard_progress_file_step(struct shard *shard)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     if (progress_file->due_ns != 0 && now_ns >= progress_file->due_ns) {
-        struct work *work = shard->is_disk_full ? NULL : shard_work_free(shard);
+        struct work *work = shard->is_disk_full ? nullptr : shard_work_free(shard);
         if (work && progress_file_plan(shard, &work->as.progress_file)) {
-            work_assign(work, WORK_PROGRESS_FILE, NULL);
+            work_assign(work, WORK_PROGRESS_FILE, nullptr);
             work->run = progress_file_job_run;
             work->apply = progress_file_apply;
             progress_file->is_running = true;

@@ -139,7 +139,7 @@ static void retention_advance_clock(struct partition *partition)
         !clock_is_due(partition) || partition_now_ms(partition) < wanted_ms) {
         return;
     }
-    if (clock_append_record(partition, NULL) == PYR_OK) {
+    if (clock_append_record(partition, nullptr) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
     } /* If the append has failed, the next retention check tries again. */
@@ -165,7 +165,7 @@ static void propose_log_start(struct partition *partition, int64_t start)
     }
     if (start > partition->offset_start) {
         struct replica_proposal proposal;
-        (void)!replica_delete_before(partition->replica, start, &proposal, NULL);
+        (void)!replica_delete_before(partition->replica, start, &proposal, nullptr);
     }
 }
 
@@ -189,7 +189,7 @@ static void retention_apply(struct partition *partition)
     if (start > partition->offset_start && partition->is_replicated) {
         propose_log_start(partition, start);
     } else if (start > partition->offset_start) {
-        enum pyr_err err = partition_delete_before(partition, start, NULL);
+        enum pyr_err err = partition_delete_before(partition, start, nullptr);
         ASSERT(err == PYR_OK);
     }
 }
@@ -220,7 +220,7 @@ static void removal_apply(struct shard *shard, struct work *work)
     struct pyr_error error;
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, &error);
     shard_report_job(shard, partition, "deleting old segments",
-                     err == PYR_OK ? NULL : error.message);
+                     err == PYR_OK ? nullptr : error.message);
     if (err != PYR_OK) {
         /* The next startup deletes these segments. Later ones wait until the log start advances. */
         partition->has_removal = false;
@@ -236,7 +236,7 @@ static struct work *removal_slot(struct shard *shard)
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         const struct work *work = &shard->works[index];
         if (work->state != WORK_STATE_FREE && work->kind == WORK_REMOVE) {
-            return NULL;
+            return nullptr;
         }
     }
     return shard_work_free(shard);
@@ -256,7 +256,7 @@ static void removals_start(struct shard *shard)
          shard->retention.removal_next = shard->retention.removal_next->next) {
         struct partition *at = shard->retention.removal_next;
         bool is_due = at->has_removal && !at->is_deleting;
-        struct work *work = is_due ? removal_slot(shard) : NULL;
+        struct work *work = is_due ? removal_slot(shard) : nullptr;
         if (is_due && !work) {
             return;
         }
@@ -289,7 +289,7 @@ void shard_retention_step(struct shard *shard)
     }
     shard_compaction_step(shard, is_due);
     uint64_t due_ns = shard->cleaner.wake_ns;
-    for (struct partition *at = is_due ? shard->partitions : NULL; at; at = at->next) {
+    for (struct partition *at = is_due ? shard->partitions : nullptr; at; at = at->next) {
         if (!shard->is_stopping) {
             retention_apply(at);
             uint64_t log_due_ns = check_due_ns(at, now_ns);

@@ -78,7 +78,7 @@ static struct partition *next_log_by_id(struct shard *shard,
                                         const struct log_id *id,
                                         bool is_inclusive)
 {
-    struct partition *first = NULL;
+    struct partition *first = nullptr;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         int order = id ? memcmp(at->id.value, id->value, LOG_ID_BYTES) : 1;
         bool is_after = order > 0 || (is_inclusive && order == 0);
@@ -138,8 +138,8 @@ static void pass_start(struct shard *shard, uint64_t now_ns)
     scrub->is_in_pass = true;
     scrub->pass_due_ns = now_ns + shard->options.scrub_interval_ns;
     const struct scrub_position *position =
-        shard->scrub.has_position ? &shard->scrub.position : NULL;
-    scrub->partition = next_log_by_id(shard, position ? &position->log : NULL, true);
+        shard->scrub.has_position ? &shard->scrub.position : nullptr;
+    scrub->partition = next_log_by_id(shard, position ? &position->log : nullptr, true);
     if (scrub->partition) {
         bool is_there = position && log_id_equal(&scrub->partition->id, &position->log);
         scrub_enter_log(shard, is_there ? position->offset : 0);

@@ -62,7 +62,7 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
 static uint32_t key_of(const char *name)
 {
     const char *cut = strchr(name, '~');
-    return cut ? (uint32_t)strtoul(cut + 1, NULL, 16) : dir_shard_key(name);
+    return cut ? (uint32_t)strtoul(cut + 1, nullptr, 16) : dir_shard_key(name);
 }
 
 bool deleted_id_parse(const char *text, struct log_id *ret_id)
@@ -122,11 +122,11 @@ static enum pyr_err state_decode(struct bytes body,
     const struct bytes rows = {body.data, body.count - TRASH_CRC_BYTES};
     uint32_t count = 0;
     size_t position = checkpoint_header_bytes();
-    TRY(checkpoint_header_decode(rows, &count, NULL));
+    TRY(checkpoint_header_decode(rows, &count, nullptr));
     if (count != 1) {
         return PYR_ERR_CORRUPT;
     }
-    TRY(checkpoint_entry_decode(rows, &position, ret_state, NULL));
+    TRY(checkpoint_entry_decode(rows, &position, ret_state, nullptr));
     return log_id_equal(&ret_state->id, id) ? PYR_OK : PYR_ERR_FOREIGN;
 }
 
@@ -137,7 +137,7 @@ enum pyr_err deleted_state_read(struct io *io,
                                 struct log_state *ret_state,
                                 struct pyr_error *reterr)
 {
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     TRY(state_file_read(io, path, DELETED_STATE_FILE_NAME, STATE_FILE_BYTES_MAX, &body, reterr));
     enum pyr_err err = state_decode((struct bytes){body.data, body.count}, id, ret_state);
     if (err != PYR_OK) {
@@ -156,7 +156,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
 
     struct deleted *deleted = io_alloc(shard->io, sizeof *deleted, alignof(struct deleted));
     if (!deleted) {
-        return NULL;
+        return nullptr;
     }
     deleted->id = *id;
     (void)snprintf(deleted->name, sizeof deleted->name, "%s", name);
@@ -168,7 +168,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     deleted->next = shard->deleted;
     shard->deleted = deleted;
     shard->deleted_count++;
-    shard->deleted_soonest = NULL;
+    shard->deleted_soonest = nullptr;
     return deleted;
 }
 
@@ -184,7 +184,7 @@ void deleted_remove(struct shard *shard, struct deleted *deleted)
     }
     *link = deleted->next;
     shard->deleted_count--;
-    shard->deleted_soonest = NULL;
+    shard->deleted_soonest = nullptr;
     io_free(shard->io, deleted);
 }
 
@@ -201,7 +201,7 @@ bool deleted_set_time(struct shard *shard, const struct log_id *id, int64_t sinc
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (log_id_equal(&at->id, id)) {
             at->since_ms = since_ms;
-            shard->deleted_soonest = NULL;
+            shard->deleted_soonest = nullptr;
             is_deleted = true;
         }
     }
@@ -211,13 +211,13 @@ bool deleted_set_time(struct shard *shard, const struct log_id *id, int64_t sinc
 void deleted_set_restoring(struct shard *shard, struct deleted *deleted, bool is_restoring)
 {
     deleted->is_restoring = is_restoring;
-    shard->deleted_soonest = NULL;
+    shard->deleted_soonest = nullptr;
 }
 
 void deleted_set_expired(struct shard *shard, struct deleted *deleted)
 {
     deleted->is_expired = true;
-    shard->deleted_soonest = NULL;
+    shard->deleted_soonest = nullptr;
 }
 
 /* Return the earliest time (by io/expiry_clock.h) at which the files of @deleted may be removed. */
@@ -259,7 +259,7 @@ static enum pyr_err name_complete(struct shard *shard,
                                   char *name,
                                   struct pyr_error *reterr)
 {
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state = {0};
     char again[DELETED_NAME_BYTES_MAX];
     enum pyr_err err = deleted_state_read(shard->io, path, id, &body, &state, reterr);
@@ -293,7 +293,7 @@ static enum pyr_err deleted_repair_metadata(struct io *io,
                                             const struct log_id *id,
                                             struct pyr_error *reterr)
 {
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state = {0};
 
     enum pyr_err err = deleted_state_read(io, path, id, &body, &state, reterr);
@@ -306,7 +306,7 @@ static enum pyr_err deleted_repair_metadata(struct io *io,
         return err;
     }
     if (err == PYR_ERR_IO) {
-        (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
+        (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, nullptr);
     }
     const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
     return segment_log_repair_metadata(io, path, &metadata, &(bool){false}, reterr);
@@ -436,7 +436,7 @@ static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
         if (io_stat(clear->io, path, &stat) == 0) {
             left -= stat.bytes;
         }
-        clear->shrinking = left < 0 ? io_open_to_shrink(clear->io, path, step_bytes) : NULL;
+        clear->shrinking = left < 0 ? io_open_to_shrink(clear->io, path, step_bytes) : nullptr;
         TRY_ERRNO(io_remove(clear->io, path));
     }
     return 0;
@@ -496,12 +496,12 @@ static void trash_quarantine_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
     const struct deleted *deleted = clear->deleted;
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state = {0};
     char name[DELETED_NAME_BYTES_MAX];
 
     enum pyr_err err =
-        deleted_state_read(clear->io, clear->path, &deleted->id, &body, &state, NULL);
+        deleted_state_read(clear->io, clear->path, &deleted->id, &body, &state, nullptr);
     io_free(clear->io, body.data);
     if (clear->is_listed || clear_is_gone(clear) || (err == PYR_OK && state.offset_end == 0)) {
         trash_remove_run(work);
@@ -518,15 +518,15 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
 
     deleted->is_removing = false;
     if (work->as.clear.error.code == PYR_OK) {
-        shard_report_job(shard, NULL, "removing deleted logs", NULL);
+        shard_report_job(shard, nullptr, "removing deleted logs", nullptr);
         deleted_remove(shard, deleted);
         shard->progress++;
         return;
     }
-    shard_report_job(shard, NULL, "removing deleted logs", work->as.clear.error.message);
+    shard_report_job(shard, nullptr, "removing deleted logs", work->as.clear.error.message);
     /* Retry the removal later; the next startup also retries it. */
     deleted->retry_ms = expiry_clock_now_ms(shard->io) + (int64_t)(TRASH_RETRY_NS / NS_PER_MS);
-    shard->deleted_soonest = NULL;
+    shard->deleted_soonest = nullptr;
 }
 
 /* Return whether the checkpoint and the WAL no longer mention the log. */
@@ -541,7 +541,7 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
 /* Return the deleted log whose files are being removed, or else the one that is next in line. */
 static struct deleted *find_soonest(struct shard *shard)
 {
-    struct deleted *first = NULL;
+    struct deleted *first = nullptr;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (at->is_removing) {
             return at;
@@ -562,7 +562,7 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
     deleted_name_format(deleted->name, &deleted->id, name);
     ASSERT(deleted_is_forgotten(shard, deleted)); /* DEL-2 */
 
-    work_assign(work, WORK_CLEAR, NULL);
+    work_assign(work, WORK_CLEAR, nullptr);
     work->run = deleted->keeps_records ? trash_quarantine_run : trash_remove_run;
     work->apply = trash_remove_apply;
     work->as.clear =
@@ -593,7 +593,7 @@ void shard_deleted_step(struct shard *shard)
     wait_ms = MIN(MAX(wait_ms, 0), (int64_t)(RETENTION_CHECK_MAX_NS / NS_PER_MS));
     uint64_t due_ns = now_ns + (uint64_t)wait_ms * NS_PER_MS;
     bool is_forgotten = now_ns >= due_ns && deleted_is_forgotten(shard, first);
-    struct work *work = is_forgotten ? shard_work_free(shard) : NULL;
+    struct work *work = is_forgotten ? shard_work_free(shard) : nullptr;
     if (work) {
         trash_remove_start(shard, first, work);
         return;

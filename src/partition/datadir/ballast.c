@@ -16,7 +16,7 @@ int64_t ballast_bytes(const struct dir *dir)
 void ballast_resize(const struct dir *dir, int64_t bytes)
 {
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     dir_path(dir, BALLAST_NAME, path);
     if (io_open(dir->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) != 0) {
         return;

@@ -150,7 +150,7 @@ bool dir_id_parse(const char *text, uint8_t *ret_id)
     }
     for (size_t index = 0; index < DIR_ID_DIGITS / 2; index++) {
         const char digits[] = {text[2 * index], text[2 * index + 1], '\0'};
-        ret_id[index] = (uint8_t)strtoul(digits, NULL, 16);
+        ret_id[index] = (uint8_t)strtoul(digits, nullptr, 16);
     }
     return true;
 }
@@ -417,7 +417,7 @@ void dir_close(struct dir *dir)
         io_guard_stop(dir->lock);
         io_close(dir->io, dir->lock);
     }
-    dir->lock = NULL;
+    dir->lock = nullptr;
 }
 
 enum pyr_err dir_check_own(const struct dir *dir, uint64_t age_ns_max, struct pyr_error *reterr)

@@ -115,11 +115,11 @@ const char *marker_line_value(char **cursor, const char *key)
     size_t key_bytes = strlen(key);
     char *line = *cursor;
     if (strncmp(line, key, key_bytes) != 0 || line[key_bytes] != ' ') {
-        return NULL;
+        return nullptr;
     }
     char *end = strchr(line, '\n');
     if (!end) {
-        return NULL;
+        return nullptr;
     }
     *end = '\0';
     *cursor = end + 1;
@@ -131,7 +131,7 @@ bool marker_number_parse(const char *text, uint32_t *ret_number)
     if (!text || text[0] < '0' || text[0] > '9') {
         return false;
     }
-    char *end = NULL;
+    char *end = nullptr;
     unsigned long long number = strtoull(text, &end, 10);
     *ret_number = (uint32_t)number;
     return *end == '\0' && number <= UINT32_MAX;

@@ -422,7 +422,7 @@ void wal_dir_close(struct io *io, struct wal_dir *wal_dir)
         io_guard_stop(wal_dir->lock);
         io_close(io, wal_dir->lock);
     }
-    wal_dir->lock = NULL;
+    wal_dir->lock = nullptr;
 }
 
 static void remove_marker_and_lock(struct io *io, const char *old_path)

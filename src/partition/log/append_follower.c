@@ -58,7 +58,7 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
     int64_t offset = range->offset;
     while (offset < range->offset_end && batches.count > 0) {
         struct batch_header header;
-        if (batch_read_verified(batches, &header, NULL) != PYR_OK) {
+        if (batch_read_verified(batches, &header, nullptr) != PYR_OK) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "log '%s': a leader's batch at offset %" PRId64 " is damaged",
                            partition->name, offset);
@@ -176,13 +176,13 @@ static size_t append_run(struct partition *partition, struct bytes batches, uint
     struct batch_header first;
     int64_t offset_end = 0;
     if (partition->offset_end >= partition->offset_awaited ||
-        check_next_batch(partition, batches, &first, NULL) != PYR_OK) {
+        check_next_batch(partition, batches, &first, nullptr) != PYR_OK) {
         return 0;
     }
     batches.count = run_bytes(partition, batches, &first, &offset_end);
     bool is_appended =
         batches.count > first.bytes && bypass_is_eligible(partition, batches.count) &&
-        append_batches(partition, batches, &first, offset_end, since_ns, NULL) == PYR_OK;
+        append_batches(partition, batches, &first, offset_end, since_ns, nullptr) == PYR_OK;
     return is_appended ? batches.count : 0;
 }
 

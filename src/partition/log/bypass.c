@@ -171,7 +171,7 @@ enum pyr_err bypass_read(struct io *io,
         if (next < offset) {
             first += iter.data.count;
         } else if (!MUTANT(bypass_unverified) &&
-                   batch_verify(iter.data, &iter.header, NULL) != PYR_OK) {
+                   batch_verify(iter.data, &iter.header, nullptr) != PYR_OK) {
             break;
         }
         next = batch_offset_end(&iter.header);
@@ -209,7 +209,7 @@ enum pyr_err bypass_make_durable(const struct partition *partition,
     struct io *io = partition->shard->io;
     char dir[PATH_BYTES_MAX] = "";
     char path[PATH_BYTES_MAX] = "";
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     if (!is_well_formed(entry)) {
         return PYR_OK;
     }

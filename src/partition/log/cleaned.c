@@ -71,7 +71,7 @@ void loss_on_drop(struct partition *partition,
     if (error) {
         drop->error = *error;
     }
-    partition->cleaned.drop = NULL;
+    partition->cleaned.drop = nullptr;
     shard_wake_replica(partition);
 }
 

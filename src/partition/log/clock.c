@@ -37,7 +37,7 @@ static bool is_single_clock_record(const struct partition *partition, const stru
     if (!has_one_small_entry || !is_synced_and_in_memory) {
         return false;
     }
-    if (batch_read_verified(batch, &header, NULL) != PYR_OK) {
+    if (batch_read_verified(batch, &header, nullptr) != PYR_OK) {
         return false;
     }
     return header.bytes == batch.count && header.base_offset == end->segment &&

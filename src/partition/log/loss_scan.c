@@ -120,7 +120,7 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan)
 {
     if (scan->view.segment) {
         segment_log_view_release(partition->segments, &scan->view);
-        scan->view.segment = NULL;
+        scan->view.segment = nullptr;
     }
 }
 

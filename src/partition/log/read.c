@@ -91,7 +91,7 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is recording a loss of records; retry",
                        partition->name);
     }
-    struct cache_chunk *chunk = may_meet_gap ? NULL : cache_acquire(&partition->cached, offset);
+    struct cache_chunk *chunk = may_meet_gap ? nullptr : cache_acquire(&partition->cached, offset);
     if (chunk) {
         const struct bytes data = cache_chunk_slice(chunk, offset, offset_end, cursor);
         ASSERT(data.count > 0);

@@ -121,9 +121,9 @@ static void attempt(struct log_read *read, bool is_inline)
         want.drops_behind = false;
     }
     read->miss = (struct io_miss){0};
-    read->view.miss = can_miss(read) ? &read->miss : NULL;
+    read->view.miss = can_miss(read) ? &read->miss : nullptr;
     read->err = read_bounded(&read->reader, &read->view, want, buffer_bytes_max, &read->error);
-    read->view.miss = NULL;
+    read->view.miss = nullptr;
 }
 
 static bool attempt_inline(struct log_read *read)
@@ -194,7 +194,7 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
         read->may_block = true;
     }
     if (miss->file && !read->may_block &&
-        buffer_reserve(&read->reader, read->view.io, miss->count, NULL) == PYR_OK) {
+        buffer_reserve(&read->reader, read->view.io, miss->count, nullptr) == PYR_OK) {
         read->load = (struct io_op){.kind = IO_OP_READ,
                                     .file = miss->file,
                                     .data = read->reader.buffer.data,

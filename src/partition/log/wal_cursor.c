@@ -8,7 +8,7 @@
 static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry *ret_entry)
 {
     while (!cursor->is_in_flush || !wal_inspect_entry(cursor->inspect, ret_entry)) {
-        const struct wal_flush_header *header = NULL;
+        const struct wal_flush_header *header = nullptr;
         if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
             return false;
         }
@@ -29,7 +29,8 @@ static enum pyr_err open_wal(struct wal_cursor *cursor)
 
     dir_wal_files_path(dir, dir->wal_generation, cursor->shard, path);
     dir_wal_path(dir, dir->wal_generation, cursor->shard, checkpoint_path);
-    return wal_inspect_open(dir->io, path, checkpoint_path, NULL, &cursor->inspect, &cursor->error);
+    return wal_inspect_open(dir->io, path, checkpoint_path, nullptr, &cursor->inspect,
+                            &cursor->error);
 }
 
 /* Move @cursor to the first batch of @entry. */

@@ -45,7 +45,7 @@ static enum pyr_err copy_wal(struct live_log *live,
         if (err != PYR_OK) {
             continue;
         }
-        live->log = offline_log_find(&live->offline, name, NULL);
+        live->log = offline_log_find(&live->offline, name, nullptr);
         if (!live->log || !live->log->has_dir || live->offline.wal_count == 0) {
             return err_set(reterr, PYR_ERR_NOT_FOUND, "it does not exist");
         }
@@ -73,7 +73,7 @@ static void close_segments(struct live_log *live)
     if (live->segments) {
         io_free(io, live->segments);
     }
-    live->segments = NULL;
+    live->segments = nullptr;
     live->segment_count = 0;
 }
 
@@ -140,7 +140,7 @@ static bool are_segments_current(const struct live_log *live)
     size_t count = 0;
     bool is_current = true;
 
-    if (io_dir_list(live->offline.io, live->dir, &entries, NULL) != PYR_OK) {
+    if (io_dir_list(live->offline.io, live->dir, &entries, nullptr) != PYR_OK) {
         return false;
     }
     for (size_t index = 0; is_current && index < entries.count; index++) {
@@ -242,8 +242,8 @@ static struct bytes intact_batches(const struct live_log *live, struct bytes dat
         bool is_in_order =
             is_last ? batch.offset_base == offset
                     : batch.offset_base >= offset && batch.offset_end <= segment[1].offset_base;
-        if (!is_in_order ||
-            segment_batch_verify((struct bytes){data.data + count, batch.bytes}, NULL) != PYR_OK) {
+        if (!is_in_order || segment_batch_verify((struct bytes){data.data + count, batch.bytes},
+                                                 nullptr) != PYR_OK) {
             break;
         }
         offset = batch.offset_end;

@@ -23,7 +23,7 @@ struct offline_log *offline_log_find(const struct offline *offline,
                                      const char *name,
                                      const struct log_id *id)
 {
-    ASSERT(name != NULL || id != NULL);
+    ASSERT(name != nullptr || id != nullptr);
 
     for (size_t index = 0; index < offline->log_count; index++) {
         struct offline_log *log = &offline->logs[index];
@@ -32,7 +32,7 @@ struct offline_log *offline_log_find(const struct offline *offline,
             return log;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void log_free(struct offline_log *log)
@@ -47,7 +47,7 @@ static void log_free(struct offline_log *log)
 static struct offline_log *log_add(struct offline *offline, const struct offline_log *log)
 {
     if (!IO_RESERVE(offline->io, &offline->logs, &offline->log_capacity, offline->log_count + 1)) {
-        return NULL;
+        return nullptr;
     }
     struct offline_log *added = &offline->logs[offline->log_count++];
     *added = *log;
@@ -101,7 +101,7 @@ static enum pyr_err load_state_file(struct offline *offline,
                                     const char *path,
                                     struct pyr_error *reterr)
 {
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state;
     ASSERT(log->has_dir);
 
@@ -173,7 +173,7 @@ static enum pyr_err load_checkpoint_row(struct offline *offline,
                                         const struct log_state *state,
                                         struct pyr_error *reterr)
 {
-    struct offline_log *log = offline_log_find(offline, NULL, &state->id);
+    struct offline_log *log = offline_log_find(offline, nullptr, &state->id);
     if (log && log->is_deleted) {
         return PYR_OK; /* DEL-1 */
     }
@@ -235,11 +235,11 @@ static enum pyr_err apply_flush(struct offline *offline,
     wal->was_clean = (header->flags & WAL_FLUSH_CLEAN) != 0;
     while (wal_inspect_entry(wal->inspect, &entry)) {
         wal->entries++;
-        struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
+        struct offline_log *log = offline_log_find(offline, nullptr, &entry.entry.log);
         struct log_state state;
         if (!log && inline_entry_decode(&entry.entry, &state)) {
             TRY(load_checkpoint_row(offline, index, &state, reterr));
-            log = offline_log_find(offline, NULL, &state.id);
+            log = offline_log_find(offline, nullptr, &state.id);
         }
         if (log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
             log->shard = index;
@@ -289,7 +289,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
                        wal->dir);
     }
     TRY(load_checkpoint_rows(offline, index, wal->info.checkpoint_body, reterr));
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     err = wal_inspect_flush(wal->inspect, &header, reterr);
     while (err == PYR_OK && header) {
         TRY(apply_flush(offline, index, header, reterr));
@@ -398,7 +398,7 @@ static enum pyr_err lock_and_read(struct offline *offline,
     const struct dir_options options = {.path = path,
                                         .must_exist = true,
                                         .is_read_only = true,
-                                        .is_unlocked = offline->live_name != NULL,
+                                        .is_unlocked = offline->live_name != nullptr,
                                         .shards = 1};
     TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
     /* The WAL's state is unknown, so nothing may report it as damaged or leave out its records. */
@@ -433,7 +433,7 @@ enum pyr_err offline_open_in(struct io *io,
 
 enum pyr_err offline_open(const char *path, struct offline *ret_offline, struct pyr_error *reterr)
 {
-    return offline_open_in(NULL, path, ret_offline, reterr);
+    return offline_open_in(nullptr, path, ret_offline, reterr);
 }
 
 enum pyr_err offline_open_batches(struct io *io,
@@ -471,7 +471,7 @@ void offline_close(struct offline *offline)
     if (offline->owns_io) {
         io_destroy(offline->io);
     }
-    *offline = (struct offline){.io = NULL};
+    *offline = (struct offline){.io = nullptr};
 }
 
 enum pyr_err offline_log_verify(const struct offline *offline,

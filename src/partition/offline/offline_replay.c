@@ -36,7 +36,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
     ASSERT(log->is_replicated);
 
     const struct segment_epoch *last =
-        log->epoch_count > 0 ? &log->epochs[log->epoch_count - 1] : NULL;
+        log->epoch_count > 0 ? &log->epochs[log->epoch_count - 1] : nullptr;
     if (last && last->epoch == epoch && internal_count == 0) {
         return PYR_OK;
     }
@@ -117,7 +117,7 @@ static enum pyr_err apply_batches(struct offline_log *log,
     size_t position = log->copied_batches.count;
     struct batch_iter iter = {.rest = batches};
     TRY(batches_copy(log, batches, reterr));
-    while (batch_iter_try_next(&iter) && batch_verify(iter.data, &iter.header, NULL) == PYR_OK) {
+    while (batch_iter_try_next(&iter) && batch_verify(iter.data, &iter.header, nullptr) == PYR_OK) {
         const struct offline_batch place = {.position = position + iter.position};
         TRY(apply_batch(log, &iter.header, place, reterr));
     }

@@ -53,7 +53,7 @@ static enum pyr_err adopt_batch(struct partition *partition,
     int errnum = space.data ? io_read_exact(io, file, space, position) : ENOMEM;
     enum pyr_err err = err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
                                        "log '%s': cannot read a segment", partition->name);
-    if (errnum == 0 && batch_read_verified(batch, &verified, NULL) == PYR_OK) {
+    if (errnum == 0 && batch_read_verified(batch, &verified, nullptr) == PYR_OK) {
         if (!may_have_bypassed(partition, &verified)) {
             partition->holes.flushed_end = header->offset_end;
         }
@@ -162,7 +162,7 @@ static enum pyr_err adopt_segment(struct partition *partition,
     char path[PATH_BYTES_MAX];
 
     for (size_t index = 0; index < COUNT_OF(suffixes); index++) {
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         segment_path(path, dir, base, SEGMENT_KIND_LOG, suffixes[index]);
         int errnum = io_open(io, path, IO_OPEN_READ, &file);
         if (errnum == ENOENT) {
@@ -576,7 +576,7 @@ enum pyr_err holes_finish(struct shard *shard,
                           struct shard_report *report,
                           struct pyr_error *reterr)
 {
-    const struct partition *changed = NULL;
+    const struct partition *changed = nullptr;
     bool needs_checkpoint = wal_is_damaged(shard->wal);
 
     note_lost_node_state(shard);

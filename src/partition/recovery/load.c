@@ -83,7 +83,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     memcpy(partition->flush.tail, state->tail.data, state->tail.count);
     dir_path(partition->shard->dir, partition->name, dir);
     segment_log_path(path, dir, state->segment_base);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE;
     if (state->tail.count == state->segment_position && state->offset_start < state->offset_end) {
         /* The segment is so short that the checkpoint's copy of its last block is the whole file,
@@ -177,7 +177,7 @@ static enum pyr_err next_wal_copy(void *ctx,
 
     while (wal_cursor_next(cursor)) {
         const struct wal_entry *append = &cursor->append;
-        if (batch_read_verified(append->parts[0], &header, NULL) == PYR_OK) {
+        if (batch_read_verified(append->parts[0], &header, nullptr) == PYR_OK) {
             *ret_batch = (struct intact_batch){.data = append->parts[0],
                                                .offset = header.base_offset,
                                                .offset_end = batch_offset_end(&header),
@@ -271,7 +271,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .has_empty_segment = !state->is_replicated && state->offset_end > 0 &&
                              state->segment_base == state->offset_end,
     };
-    struct segment_epoch *epochs = NULL;
+    struct segment_epoch *epochs = nullptr;
     if (!add_boundaries(shard->io, state, &claim, &epochs)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
                        partition->name);
@@ -289,13 +289,13 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
 
     struct partition *partition = io_alloc(shard->io, sizeof *partition, alignof(struct partition));
     if (!partition) {
-        return NULL;
+        return nullptr;
     }
     partition->is_inline = state->is_inline;
-    partition->flush.tail = state->is_inline ? NULL : io_alloc(shard->io, BLOCK_BYTES, 16);
+    partition->flush.tail = state->is_inline ? nullptr : io_alloc(shard->io, BLOCK_BYTES, 16);
     if (!partition->flush.tail && !state->is_inline) {
         io_free(shard->io, partition);
-        return NULL;
+        return nullptr;
     }
     partition->shard = shard;
     partition->id = state->id;
@@ -735,7 +735,7 @@ void log_load_deinit(struct log_load *load)
 
     if (load->partition) {
         log_unload(load->shard, load->partition);
-        load->partition = NULL;
+        load->partition = nullptr;
     }
 }
 
@@ -770,7 +770,7 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
         partition->offset_committed = committed;
         shard_dirty(shard, partition);
     }
-    load->partition = NULL;
+    load->partition = nullptr;
     report_add(report, &load->found);
     report->partitions++;
     return PYR_OK;
@@ -841,7 +841,7 @@ struct log_load *log_loader_next(struct log_loader *loader)
         loader_finish_oldest(loader);
     }
     if (loader->err != PYR_OK) {
-        return NULL;
+        return nullptr;
     }
     uint32_t index = (loader->first + loader->count) % SHARD_LOADS_MAX;
     struct log_load *load = &loader->slots[index];
@@ -869,7 +869,7 @@ enum pyr_err log_loader_finish(struct log_loader *loader, struct pyr_error *rete
         loader_finish_oldest(loader);
     }
     io_free(loader->shard->io, loader->slots);
-    loader->slots = NULL;
+    loader->slots = nullptr;
     return err_propagate(loader->err, &loader->error, reterr);
 }
 

@@ -59,7 +59,7 @@ static enum pyr_err dir_has_state(struct io *io,
                                   bool *ret_has,
                                   struct pyr_error *reterr)
 {
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state;
     enum pyr_err err = deleted_state_read(io, path, id, &body, &state, reterr);
     io_free(io, body.data);
@@ -170,9 +170,9 @@ static enum pyr_err orphan_restore(struct shard *shard,
     }
     char path[PATH_BYTES_MAX];
     dir_path(shard->dir, orphan->name, path);
-    struct bytes_mut body = {NULL, 0};
+    struct bytes_mut body = {nullptr, 0};
     struct log_state state;
-    struct partition *partition = NULL;
+    struct partition *partition = nullptr;
     TRY(deleted_state_read(shard->io, path, &orphan->id, &body, &state, reterr));
     memcpy(state.name, orphan->name, sizeof state.name);
     enum pyr_err err = log_load_now(shard, &state, report, &partition, reterr);
@@ -273,7 +273,7 @@ enum pyr_err orphans_add_rest(struct shard *shard,
         struct shard_orphan *orphan = &shard->orphans.rows[index];
         if (!orphan->is_known && !logs_find(shard, &orphan->id) &&
             !deleted_has(shard, &orphan->id)) {
-            TRY(orphans_add(shard, orphan, report, NULL, reterr));
+            TRY(orphans_add(shard, orphan, report, nullptr, reterr));
         }
     }
     return PYR_OK;

@@ -227,7 +227,7 @@ bool recovery_verify(void *, const struct wal_replay_entry *entry)
 {
     struct bytes batch = entry->entry.parts[0];
     struct batch_header header;
-    return batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count;
+    return batch_read_verified(batch, &header, nullptr) == PYR_OK && header.bytes == batch.count;
 }
 
 /* Recreate the lost directory of @partition. The log was opened as a small log that never had a
@@ -514,7 +514,7 @@ static enum pyr_err recover_entry(struct shard *shard,
     ASSERT(entry->position < entry->position_end);
     ASSERT(entry->entry.kind != WAL_ENTRY_CHECKPOINT);
 
-    struct partition *partition = NULL;
+    struct partition *partition = nullptr;
     TRY(recover_log(shard, entry, report, &partition, reterr));
     if (!partition) {
         return PYR_OK;
@@ -583,7 +583,7 @@ static enum pyr_err recover_wal(struct shard *shard,
                                 struct shard_report *report,
                                 struct pyr_error *reterr)
 {
-    const struct wal_replay_entry *entry = NULL;
+    const struct wal_replay_entry *entry = nullptr;
     struct wal_entry last = {0};
     TRY(wal_replay_next(shard->wal, &entry, reterr));
     while (entry) {

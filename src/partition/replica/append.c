@@ -350,7 +350,7 @@ bool replica_find_original(struct replica *replica,
     placed.base_offset = replica->partition->offset_end;
     (void)partition_state_parse_producer(&placed, &batch);
     if (batch.id == PRODUCER_NO_ID ||
-        replica_check_producer(replica, &batch, &response, NULL) != PYR_OK ||
+        replica_check_producer(replica, &batch, &response, nullptr) != PYR_OK ||
         response.result != REPLICA_REPEATED) {
         return false;
     }

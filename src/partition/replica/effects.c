@@ -257,7 +257,7 @@ static void commit_early(struct replica *replica)
         const struct replica_effect *effect = &replica->deferred[index];
         if (effect->kind == CONSENSUS_EFFECT_COMMIT) {
             int64_t end = partition->offset_end;
-            enum pyr_err err = partition_commit_to(partition, MIN(effect->offset, end), NULL);
+            enum pyr_err err = partition_commit_to(partition, MIN(effect->offset, end), nullptr);
             ASSERT(err == PYR_OK);
         }
     }
@@ -277,7 +277,7 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
                     number == consensus->leader;
     if (is_known) {
         int64_t end = partition->offset_end;
-        enum pyr_err err = partition_commit_to(partition, MIN(committed, end), NULL);
+        enum pyr_err err = partition_commit_to(partition, MIN(committed, end), nullptr);
         ASSERT(err == PYR_OK);
         /* These batches can now be flushed to the segments, which list only recent epochs. Tell the
          * state machine of the commit, because it assumes that all batches older than its known
@@ -370,7 +370,7 @@ void effects_drop(struct replica *replica)
 {
     replica->deferred_count = 0;
     io_free(replica->partition->shard->io, replica->deferred_data);
-    replica->deferred_data = NULL;
+    replica->deferred_data = nullptr;
     replica->deferred_batches = (struct bytes){0};
 }
 

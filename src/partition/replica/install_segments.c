@@ -127,7 +127,7 @@ static enum pyr_err remove_table_snapshot(const struct replica_install *install)
 
     segment_path_join(path, install->dir, SEGMENT_TABLE_FILE_NAME);
     int errnum = io_remove(install->io, path);
-    return err_check_errno(NULL, errnum == ENOENT ? 0 : errnum, "remove '%s'", path);
+    return err_check_errno(nullptr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path);
 }
 
 static enum pyr_err write_gap(struct replica_install *install)
@@ -140,12 +140,12 @@ static enum pyr_err write_gap(struct replica_install *install)
                                          true);
     }
     install->damaged.has_gaps = true; /* Its index may be unreadable too. */
-    enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, NULL);
+    enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, nullptr);
     if (err == PYR_OK) {
-        err = segment_gap_save(&install->damaged, &gap, &saved, NULL);
+        err = segment_gap_save(&install->damaged, &gap, &saved, nullptr);
     }
     if (err == PYR_OK) {
-        err = segment_gap_sync(&install->damaged, &saved, NULL);
+        err = segment_gap_sync(&install->damaged, &saved, nullptr);
     }
     io_close(install->io, saved.file);
     TRY(err);
@@ -175,14 +175,14 @@ static enum pyr_err run_state(struct replica_install *install)
     if (install->state == INSTALL_COMMITTING) {
         TRY(remove_table_snapshot(install));
         if (!install->is_repair) { /* CMP-4 */
-            TRY(state_file_write(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
+            TRY(state_file_write(install->io, install->dir, SNAPSHOT_FILE_NAME, input, nullptr));
         }
         return segment_install_commit(&install->files);
     }
     struct segment_manifest manifest;
-    enum pyr_err err = segment_install_finish(install->io, install->dir, &manifest, NULL);
+    enum pyr_err err = segment_install_finish(install->io, install->dir, &manifest, nullptr);
     TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
-    return segment_install_forget(install->io, install->dir, NULL);
+    return segment_install_forget(install->io, install->dir, nullptr);
 }
 
 static void install_job_run(struct io_job *job)
@@ -237,7 +237,7 @@ static bool input_set(struct replica_install *install, struct bytes data)
     if (install->input.data && data.count > 0) {
         memcpy(install->input.data, data.data, data.count);
     }
-    return install->input.data != NULL;
+    return install->input.data != nullptr;
 }
 
 /* -- Starting and ending -- */
@@ -297,7 +297,7 @@ static void install_destroy(struct replica *replica)
     segment_install_deinit(&install->files);
     io_free(install->io, install->input.data);
     io_free(install->io, install);
-    replica->install = NULL;
+    replica->install = nullptr;
     replica->partition->is_compaction_paused = replica->partition->has_install_file;
     replica->partition->shard->needs_check = true;
 }
@@ -318,7 +318,8 @@ static bool staging_init(struct replica_install *install, const struct segment_m
 bool install_start_repair(struct replica *replica, int32_t source)
 {
     bool may_start = !replica->install && !replica->partition->has_install_file;
-    struct replica_install *install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
+    struct replica_install *install =
+        may_start ? install_create(replica, INSTALL_STARTING) : nullptr;
     if (install) {
         install->is_repair = true;
         /* Start each attempt with a different replica as the source, in case the last source caused
@@ -333,7 +334,7 @@ bool install_start_repair(struct replica *replica, int32_t source)
             install->source = (uint32_t)source;
         }
     }
-    return install != NULL;
+    return install != nullptr;
 }
 
 /* Prepare to replace local segments with copies from peers, from the log start through the corrupt
@@ -527,7 +528,7 @@ static void write_up_to(struct replica_install *install, int64_t offset_end)
 static bool view_damaged_segment(struct replica_install *install)
 {
     return segment_log_view_retained(install->replica->partition->segments, install->offset,
-                                     &install->damaged, NULL) == PYR_OK;
+                                     &install->damaged, nullptr) == PYR_OK;
 }
 
 /* Handle the response @msg, whose sender lacks the next batch. */
@@ -572,7 +573,7 @@ static bool is_response_valid(const struct peer_msg *msg, int64_t offset_end)
         return false;
     }
     for (struct bytes rest = msg->batches; rest.count > 0; rest = bytes_after(rest, header.bytes)) {
-        if (batch_read_verified(rest, &header, NULL) != PYR_OK) {
+        if (batch_read_verified(rest, &header, nullptr) != PYR_OK) {
             return false;
         }
     }
@@ -680,8 +681,8 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     replica_schedule(replica);
     if (!install) {
         bool may_start = !replica->partition->has_install_file &&
-                         partition_require_dir(replica->partition, NULL) == PYR_OK;
-        install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
+                         partition_require_dir(replica->partition, nullptr) == PYR_OK;
+        install = may_start ? install_create(replica, INSTALL_STARTING) : nullptr;
         if (install) {
             /* INL-1: the copied segments are not in the WAL, so a checkpoint must first record that
              * the log has a directory. */
@@ -763,7 +764,7 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
 
     bool is_ready = install->state == INSTALL_COMMITTED &&
                     (install->is_repair || replica_epochs_reserve(replica, manifest->epoch_count));
-    if (is_ready && segment_install_plan(&install->files, partition->segments, NULL) == PYR_OK) {
+    if (is_ready && segment_install_plan(&install->files, partition->segments, nullptr) == PYR_OK) {
         install->state = INSTALL_SWITCHING;
         task_start(install, (struct io_task){.run = switch_run, .done = switch_done});
     }

@@ -188,7 +188,7 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     replica->quarantined_end = 0;
     ASSERT(replica->membership.is_known);
     ASSERT(info.position.end >= partition->offset_end);
-    config_history_reset(&replica->membership, info.has_members ? &info.members : NULL,
+    config_history_reset(&replica->membership, info.has_members ? &info.members : nullptr,
                          info.position.end);
     return PYR_OK;
 }

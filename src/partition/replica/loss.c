@@ -123,10 +123,10 @@ void loss_free(struct replica *replica)
     ASSERT(!loss->is_running);
 
     loss_scan_end(replica->partition, &loss->scan);
-    loss_request_drop(replica->partition, NULL);
+    loss_request_drop(replica->partition, nullptr);
     free_copies(loss);
     io_free(replica->partition->shard->io, loss);
-    replica->loss = NULL;
+    replica->loss = nullptr;
 }
 
 bool loss_is_measured(const struct replica *replica, int64_t offset)
@@ -310,7 +310,7 @@ const struct segment_loss *replica_loss(const struct replica *replica)
     const struct replica_loss *loss = replica->loss;
 
     if (!loss || loss->state < LOSS_FOUND || loss->error.code != PYR_OK) {
-        return NULL;
+        return nullptr;
     }
     return &loss->scan.found;
 }
@@ -337,7 +337,7 @@ const struct segment_loss_ranges *replica_loss_ranges(const struct replica *repl
 {
     bool is_waiting = replica_loss(replica) && replica->loss->state == LOSS_FOUND;
 
-    return is_waiting ? &replica->loss->scan.ranges : NULL;
+    return is_waiting ? &replica->loss->scan.ranges : nullptr;
 }
 
 struct record_offset replica_loss_compacted_end(const struct replica *replica)
@@ -411,8 +411,9 @@ static enum pyr_err check_copies(struct bytes batches, struct pyr_error *reterr)
 
     while (batches.count > 0) {
         struct batch_header header;
-        if (batch_read_verified(batches, &header, NULL) != PYR_OK || header.base_offset < offset ||
-            batch_kind(&header) != BATCH_DATA || header.record_count == 0) {
+        if (batch_read_verified(batches, &header, nullptr) != PYR_OK ||
+            header.base_offset < offset || batch_kind(&header) != BATCH_DATA ||
+            header.record_count == 0) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "the copy of the batch after offset %" PRId64
                            " is damaged, out of order or without records",
@@ -596,7 +597,7 @@ static void abort_unmarked_transactions(struct replica *replica)
                                       .producer_epoch = (int16_t)MIN(row.epoch + 1, INT16_MAX),
                                       .coordinator_epoch = row.txn.coordinator_epoch};
         struct replica_response response;
-        if (replica_append_marker(replica, &marker, row.account, &response, NULL) != PYR_OK) {
+        if (replica_append_marker(replica, &marker, row.account, &response, nullptr) != PYR_OK) {
             return;
         }
         ASSERT(response.result == REPLICA_APPENDED); /* Neither epoch is below the producer's. */
@@ -664,7 +665,7 @@ static void append_gap_record(struct replica *replica, int64_t end)
                                                .epoch = partition->epoch_last}};
 
     if (partition->offset_end == end && replica_can_propose(replica)) {
-        (void)!propose_new_control(replica, &control, &(struct replica_proposal){0}, NULL);
+        (void)!propose_new_control(replica, &control, &(struct replica_proposal){0}, nullptr);
     }
 }
 
@@ -831,7 +832,7 @@ void loss_step(struct replica *replica)
     }
     /* With a wrong index, intact batches would seem lost. */
     if (loss->state == LOSS_CLOSING && !mirror_is_checking(replica)) {
-        enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, NULL);
+        enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, nullptr);
         ASSERT(err == PYR_OK || err == PYR_ERR_BUSY); /* The segment exists, as it has gaps. */
         if (err == PYR_OK) {
             loss->state = LOSS_MEASURING;

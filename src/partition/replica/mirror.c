@@ -32,7 +32,7 @@ static void mirror_check_done(struct io_job *job)
     bool has_failed = segment_mirror_apply(partition->segments, &check->files, &error) != PYR_OK;
     mirror->next_ns = replica_now_ns(replica) + (has_failed ? MIRROR_RETRY_NS : MIRROR_PAUSE_NS);
     shard_report_job(partition->shard, partition, "checking segment files",
-                     has_failed ? error.message : NULL);
+                     has_failed ? error.message : nullptr);
     if (files->has_repaired) {
         partition->has_restored_file = true;
     }
@@ -48,7 +48,7 @@ static void mirror_check_done(struct io_job *job)
     /* Old segments could not be removed while this job ran, so look for them again. */
     partition->has_removal = true;
     partition->shard->retention.has_removals = true;
-    mirror->check = NULL;
+    mirror->check = nullptr;
     io_free(partition->shard->io, check);
     replica->reads--;
     replica_schedule(replica);

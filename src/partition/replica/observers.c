@@ -24,7 +24,7 @@ enum {
 
 bool observer_is_served(const struct replica *replica, const struct replica_id *id)
 {
-    if (!replica->options.has_observers || !replica_leads(replica, NULL) ||
+    if (!replica->options.has_observers || !replica_leads(replica, nullptr) ||
         !replica_accepts_events(replica) || !epoch_node_is_valid(id->node)) {
         return false;
     }
@@ -46,7 +46,7 @@ void observer_send(struct replica *replica, const struct replica_id *to, int64_t
     }
     bool has_epochs = wanted->epoch != EPOCH_NONE;
     struct cache_chunk *chunk =
-        has_epochs ? cache_acquire(&replica->partition->cached, next) : NULL;
+        has_epochs ? cache_acquire(&replica->partition->cached, next) : nullptr;
     if (!chunk) {
         struct peer_read *read = repair_source_add(replica, to, &message, next, wanted->offset_end);
         if (read) {

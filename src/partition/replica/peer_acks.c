@@ -36,7 +36,7 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         struct io *io = partition->shard->io;
         io_free(io, partition->peer_acks);
         bool is_ours = peer_acks.count > 0 && peer_acks.count <= PEER_ACKS_BYTES_MAX;
-        partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
+        partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : nullptr;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
     /* A failed allocation is tolerable: the saved positions only help a restarted peer to detect

@@ -34,10 +34,10 @@ struct peer_read *peer_read_create(struct replica *replica,
     struct partition *partition = replica->partition;
     struct peer_read *read =
         io_alloc(partition->shard->io, sizeof *read, alignof(struct peer_read));
-    if (!read ||
-        segment_log_view_retained(partition->segments, offset, &read->log.view, NULL) != PYR_OK) {
+    if (!read || segment_log_view_retained(partition->segments, offset, &read->log.view, nullptr) !=
+                     PYR_OK) {
         io_free(partition->shard->io, read);
-        return NULL;
+        return nullptr;
     }
     read->replica = replica;
     read->message = *message;

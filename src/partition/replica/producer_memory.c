@@ -167,7 +167,7 @@ static int64_t expire_accounts(struct replica *replica, int64_t now_ms)
             .type = CONTROL_EXPIRY,
             .as.expiry = {oldest.account, cap_expiry_ms(table, index, limit_ms)}};
         struct replica_proposal proposal;
-        if (propose_new_control(replica, &control, &proposal, NULL) != PYR_OK) {
+        if (propose_new_control(replica, &control, &proposal, nullptr) != PYR_OK) {
             return now_ms;
         }
         clock_note_idle(replica->partition, proposal.offset);

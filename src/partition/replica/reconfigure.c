@@ -30,7 +30,7 @@ static int32_t peer_count_of(const struct config_history_row *row)
     const struct quorum_config *newest = row->is_joint ? &row->next : &row->config;
     ASSERT(newest->learner_count <= QUORUM_LEARNERS_MAX);
 
-    quorum_set_init(&set, &row->config, row->is_joint ? &row->next : NULL);
+    quorum_set_init(&set, &row->config, row->is_joint ? &row->next : nullptr);
     ASSERT(set.member_count + newest->learner_count <= CONSENSUS_PEERS_MAX);
     return set.member_count + newest->learner_count;
 }
@@ -113,7 +113,7 @@ static const struct config_history_row *unsettled_joint_config(const struct repl
 
     const struct config_history_row *joint = row - 1;
     if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
-        return NULL;
+        return nullptr;
     }
     bool leader_stays = false;
     for (int32_t voter = 0; voter < row->config.rules.voter_count; voter++) {
@@ -123,7 +123,7 @@ static const struct config_history_row *unsettled_joint_config(const struct repl
     }
     bool is_settled = leader_stays && consensus->committed >= row->offset_end;
     if (is_settled || MUTANT(rollback_check_skips_leavers)) {
-        return NULL;
+        return nullptr;
     }
     return joint;
 }
@@ -179,10 +179,10 @@ struct consensus_event config_event(struct replica *replica)
                                     .has_node_id_mismatch = is_misplaced(replica)};
     if (row) {
         event.config = &row->config;
-        event.config_next = row->is_joint ? &row->next : NULL;
+        event.config_next = row->is_joint ? &row->next : nullptr;
         event.offset_end = row->offset_end;
     }
-    const struct config_history_row *joint = NULL;
+    const struct config_history_row *joint = nullptr;
     if (row && replica->consensus.rollback.is_checking) {
         joint = unsettled_joint_config(replica, row);
     }
@@ -299,7 +299,7 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
 
 void replica_exclude_replaced(struct replica *replica, uint32_t replaced)
 {
-    if (replica_health(replica, NULL) == PYR_OK && replica_accepts_events(replica)) {
+    if (replica_health(replica, nullptr) == PYR_OK && replica_accepts_events(replica)) {
         consensus_exclude_replaced(&replica->consensus, replaced);
     }
 }
@@ -344,7 +344,7 @@ void config_finish_change(struct replica *replica)
     ASSERT(replica->configured == replica->membership.changes);
 
     const struct config_history_row row = {.config = joint->next};
-    enum pyr_err err = row_append(replica, &row, NULL);
+    enum pyr_err err = row_append(replica, &row, nullptr);
     ASSERT(err == PYR_OK || joint == config_history_newest(&replica->membership));
 }
 
@@ -463,7 +463,7 @@ static enum pyr_err catch_up_check(struct replica *replica,
         replica->catch_up_end = replica->partition->offset_end;
     }
     int32_t caught_up = 0;
-    const struct replica_id *behind = NULL;
+    const struct replica_id *behind = nullptr;
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
         const struct replica_id *voter = &wanted->voters[index];
         int32_t peer = consensus_find_member(consensus, voter);
@@ -538,7 +538,7 @@ void replica_restore_quorums(struct replica *replica, int64_t offset_end)
 {
     const struct consensus *consensus = &replica->consensus;
 
-    if (consensus_uncounted_voters(consensus) == 0 || propose_check(replica, NULL) != PYR_OK) {
+    if (consensus_uncounted_voters(consensus) == 0 || propose_check(replica, nullptr) != PYR_OK) {
         return;
     }
     replica_sync_core(replica);
@@ -556,7 +556,7 @@ void replica_restore_quorums(struct replica *replica, int64_t offset_end)
     struct config_history_row row = {.is_joint = true, .config = now.config, .next = now.config};
     row.config.learner_count = 0;
     bool has_quorums = caught_up >= quorum_prevote(&now.config.rules); /* MEM-7 */
-    if (has_quorums && row_append(replica, &row, NULL) == PYR_OK) {
+    if (has_quorums && row_append(replica, &row, nullptr) == PYR_OK) {
         replica_sync_core(replica);
     }
 }

@@ -122,7 +122,7 @@ void repair_release_buffers(struct replica *replica)
 
     if (repair->scrub.view.segment) {
         /* The repair is ending, so ignore the result of its corruption scan. */
-        (void)!segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
+        (void)!segment_scrub_apply(&repair->scrub, replica->partition->segments, nullptr);
     }
     segment_scrub_deinit(&repair->scrub, io);
     if (repair->view.segment) {
@@ -130,7 +130,7 @@ void repair_release_buffers(struct replica *replica)
     }
     io_free(io, repair->space.data);
     io_free(io, repair);
-    replica->repair = NULL;
+    replica->repair = nullptr;
 }
 
 static void repair_forget_responses(struct replica_repair *repair)
@@ -270,7 +270,7 @@ static void repair_check_segment(struct replica *replica)
     struct segment_log *segments = replica->partition->segments;
     struct segment_view view;
 
-    if (segment_log_view_retained(segments, replica->damage, &view, NULL) != PYR_OK) {
+    if (segment_log_view_retained(segments, replica->damage, &view, nullptr) != PYR_OK) {
         repair_release_buffers(replica); /* The next attempt starts with a new scan. */
         return;
     }
@@ -355,7 +355,7 @@ static void repair_on_seek_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
     struct segment_log *segments = replica->partition->segments;
 
-    enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, NULL);
+    enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, nullptr);
     repair->offset = repair->scrub.offset_corrupt;
     bool is_found =
         (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && repair->offset < repair->scrub.offset;
@@ -386,7 +386,7 @@ static void repair_on_seek_done(struct replica *replica)
     }
     /* No damaged batch was found. If only index files are damaged, mirror.c rebuilds them. */
     if (!is_found ||
-        segment_log_view_retained(segments, repair->offset, &repair->view, NULL) != PYR_OK) {
+        segment_log_view_retained(segments, repair->offset, &repair->view, nullptr) != PYR_OK) {
         repair_finish(replica);
         return;
     }

@@ -41,7 +41,7 @@ void repair_list_holders(struct replica_repair *repair)
     if (replica->is_config_unknown && batch_iter_next(&iter) &&
         config_history_read_batch(iter.data, &iter.header, &row)) {
         struct quorum_set voters;
-        quorum_set_init(&voters, &row.config, row.is_joint ? &row.next : NULL);
+        quorum_set_init(&voters, &row.config, row.is_joint ? &row.next : nullptr);
         for (int32_t voter = 0; voter < voters.member_count; voter++) {
             repair->holders[repair->holder_count++] = voters.members[voter];
         }
@@ -171,7 +171,7 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
         return false;
     }
     ASSERT(replica_snapshot_is_idle(replica)); /* There is no state to save. */
-    enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
+    enum pyr_err err = replica_snapshot_write(replica, payload, nullptr);
     if (err != PYR_OK && !file_write_is_running(replica->write)) {
         return false;
     }

@@ -74,7 +74,7 @@ struct peer_read *repair_source_add(struct replica *replica,
     int32_t count = 0;
     for (const struct peer_read *at = replica->repair_sources; at; at = at->next) {
         if (++count == CONSENSUS_PEERS_MAX || replica_id_equal(&at->to, to)) {
-            return NULL;
+            return nullptr;
         }
     }
     struct peer_read *read = peer_read_create(replica, message, offset, offset_end, RESPONSE_BYTES);
@@ -146,7 +146,7 @@ static void send_uncommitted(struct replica *replica, const struct peer_msg *req
     struct bytes batches = cache_slice(&replica->partition->cached, wanted->offset,
                                        wanted->offset_end, &(struct cache_cursor){0});
     if (batches.count == 0 || batch_header_of(batches).base_offset != wanted->offset ||
-        segment_batch_verify(batches, NULL) != PYR_OK) {
+        segment_batch_verify(batches, nullptr) != PYR_OK) {
         send_missing(replica, request);
         return;
     }
@@ -246,7 +246,7 @@ static void serve_hash(struct replica *replica, const struct peer_msg *msg)
         read->log.want.bytes_max = 1; /* The batch that holds the offset is enough. */
         peer_read_start(read);
     } else {
-        send_hash(replica, from, &msg->message, NULL);
+        send_hash(replica, from, &msg->message, nullptr);
     }
 }
 
@@ -408,7 +408,7 @@ void repair_source_step(struct replica *replica)
         struct consensus_hash hash;
         if (repair_is_about(&read->message, REPAIR_SUBJECT_HASH)) {
             send_hash(replica, &read->to, &read->message,
-                      log_hash_before_read(read, &hash) ? &hash : NULL);
+                      log_hash_before_read(read, &hash) ? &hash : nullptr);
         } else if (read->message.kind == CONSENSUS_REPAIR) {
             repair_send_response(replica, read);
         } else {

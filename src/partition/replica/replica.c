@@ -289,7 +289,7 @@ enum pyr_err replica_open(struct partition *partition,
                           struct replica **ret_replica,
                           struct pyr_error *reterr)
 {
-    struct replica *replica = NULL;
+    struct replica *replica = nullptr;
     enum pyr_err err = replica_open_start(partition, options, &replica, reterr);
     if (replica) {
         bool is_read = replica_open_poll(replica);
@@ -349,8 +349,8 @@ void replica_close(struct replica *replica)
     replica_unreserve(replica);
     effects_drop(replica);
     replica_state_free(replica);
-    replica->partition->state = NULL;
-    replica->partition->replica = NULL;
+    replica->partition->state = nullptr;
+    replica->partition->replica = nullptr;
     if (list_is_linked(&replica->schedule_link)) {
         list_remove(&replica->schedule_link);
     }

@@ -300,7 +300,7 @@ static void send_read_result(struct replica *replica, int32_t number)
 
     bool is_led =
         consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message->epoch;
-    replica->streams[number].read = NULL;
+    replica->streams[number].read = nullptr;
     if (!is_led || replica->is_stopping) {
         peer_read_free(read);
         return;

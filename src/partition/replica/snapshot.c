@@ -132,7 +132,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
          * Track only those after both the snapshot's offset and the current log end. */
         int64_t end = MAX(info.position.end, replica->consensus.epochs.offset_end);
         bool has_members = info.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
-        TRY(config_history_start(membership, has_members ? &info.members : NULL, end,
+        TRY(config_history_start(membership, has_members ? &info.members : nullptr, end,
                                  info.position.end));
     }
     replica_snapshot_await(replica, info.position);
@@ -350,7 +350,7 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
         return PYR_OK;
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
-    TRY(segment_log_view(partition->segments, offset, &build->view, NULL));
+    TRY(segment_log_view(partition->segments, offset, &build->view, nullptr));
     /* Only an open replica rebuilds its indexes, so the only copy must open with a bad one. */
     build->view.has_gaps = build->view.passes_gaps;
     build->want = (struct segment_read){.offset = offset,
@@ -462,7 +462,7 @@ void replica_state_cancel_build(struct replica *replica)
         release_view(build);
         io_free(replica->state.io, build->snapshot.data);
         io_free(replica->state.io, build);
-        replica->build = NULL;
+        replica->build = nullptr;
     }
 }
 
@@ -494,7 +494,7 @@ static enum pyr_err build_start(struct replica *replica)
     build->log_bytes = segment_log_bytes(replica->partition->segments);
     build->replay_start = replica_replay_start(replica);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
-    build->reader.has_fixed_buffer = replica->partition->replica != NULL;
+    build->reader.has_fixed_buffer = replica->partition->replica != nullptr;
     build->queued = (struct queued_read){.shard = replica->partition->shard,
                                          .reader = &build->reader,
                                          .start = start_queued_read};
@@ -540,7 +540,7 @@ bool replica_state_build(struct replica *replica)
     if (replica->snapshot_awaited.end > 0) {
         return true;
     }
-    const char *reason = err == PYR_OK ? NULL : err_text(err);
+    const char *reason = err == PYR_OK ? nullptr : err_text(err);
     shard_report_job(partition->shard, partition, "loading the producer state", reason);
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
@@ -674,7 +674,7 @@ static void save_run(struct io_job *job)
 
     struct bytes data = {save->data, save->count};
     if (save->data) {
-        save->err = state_file_write(save->io, save->dir, SNAPSHOT_FILE_NAME, data, NULL);
+        save->err = state_file_write(save->io, save->dir, SNAPSHOT_FILE_NAME, data, nullptr);
     } else {
         enum state_file_status status = state_file_repair(save->io, save->dir, SNAPSHOT_FILE_NAME);
         save->has_repaired = status == STATE_FILE_REPAIRED;
@@ -740,7 +740,7 @@ static void save_start(struct replica *replica)
     ASSERT(replica->state.is_known);
 
     struct snapshot_write *save = io_alloc(io, sizeof *save, alignof(struct snapshot_write));
-    uint8_t *data = NULL;
+    uint8_t *data = nullptr;
     if (save) {
         data = replica_snapshot_encode(replica, false, &save->count);
     }
@@ -811,7 +811,7 @@ static void save_collect(struct replica *replica)
         replica->state.bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */
     }
     save_free(replica->partition->shard->io, save);
-    replica->saving = NULL;
+    replica->saving = nullptr;
 }
 
 void replica_state_step(struct replica *replica)
@@ -851,8 +851,9 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
     }
     /* Try even on a full disk: the snapshot is small and allows segments to be deleted. */
     const struct partition *partition = replica->partition;
-    bool may_save = partition_require_dir(replica->partition, NULL) == PYR_OK && !replica->saving &&
-                    partition->shard->failure.code == PYR_OK && !partition->is_deleting &&
+    bool may_save = partition_require_dir(replica->partition, nullptr) == PYR_OK &&
+                    !replica->saving && partition->shard->failure.code == PYR_OK &&
+                    !partition->is_deleting &&
                     partition->offset_durable >= partition->offset_committed;
     if (may_save && replica_may_snapshot(replica)) {
         save_start(replica);
@@ -899,7 +900,7 @@ void replica_state_free(struct replica *replica)
     ASSERT(!replica->partition->state || replica->partition->state == &replica->state);
 
     save_free(replica->partition->shard->io, replica->saving);
-    replica->saving = NULL;
+    replica->saving = nullptr;
     if (replica->state.is_known) {
         replica->partition->tier_mark = replica->state.tier.committed;
     }

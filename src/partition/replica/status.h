@@ -95,7 +95,7 @@ __attribute__((always_inline)) static inline struct replica_status replica_statu
 
     return (struct replica_status){.role = consensus->role,
                                    .leader = follows ? consensus_peer(consensus, consensus->leader)
-                                                     : NULL,
+                                                     : nullptr,
                                    .epoch = consensus->promised_epoch,
                                    .epoch_durable = consensus->promised_epoch_durable,
                                    .epoch_start = consensus->leadership.epoch_start,

@@ -7,7 +7,7 @@
 const struct tier_mark *replica_tier_mark(const struct replica *replica)
 {
     if (!replica->state.is_known) {
-        return NULL;
+        return nullptr;
     }
     return MUTANT(tier_mark_not_committed) ? partition_state_newest_mark(&replica->state)
                                            : &replica->state.tier.committed;
@@ -100,7 +100,7 @@ enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
      * make them readable again. */
     return replica->partition->record_start.value < old->start
                ? PYR_ERR_BUSY
-               : replica_tier_propose(replica, &mark, &proposal, NULL);
+               : replica_tier_propose(replica, &mark, &proposal, nullptr);
 }
 
 enum pyr_err replica_trim(struct replica *replica,
@@ -165,7 +165,7 @@ enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_lo
         start = record_offset_max(start, partition_record_offset(partition, limit));
     }
     return start.value > proposed_start(replica)
-               ? replica_delete_records(replica, start, &proposal, NULL)
+               ? replica_delete_records(replica, start, &proposal, nullptr)
                : PYR_OK;
 }
 
@@ -183,7 +183,7 @@ void replica_tier_evict(struct replica *replica, struct record_offset start)
     ASSERT(start.value <= replica_uploaded_end(replica).value); /* TIR-1 */
 
     if (replica_tier_is_settled(replica) && start.value > proposed_start(replica)) {
-        (void)!replica_delete_records(replica, start, &(struct replica_proposal){0}, NULL);
+        (void)!replica_delete_records(replica, start, &(struct replica_proposal){0}, nullptr);
     }
 }
 

@@ -352,7 +352,7 @@ static uint64_t bytes_to_store(const struct shard *shard)
 {
     uint64_t bytes = 0;
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        bytes += copy_cached_batches(at, NULL);
+        bytes += copy_cached_batches(at, nullptr);
     }
     return bytes;
 }
@@ -468,7 +468,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .config_batch = flushed_config_synced(partition), /* MBS-3 */
         .versions = segment_log_versions(partition->segments),
         .previous_log_end = entry_previous_end(partition, &end),
-        .cached_bytes = copy_cached_batches(partition, NULL)};
+        .cached_bytes = copy_cached_batches(partition, nullptr)};
     memcpy(state->name, partition->name, sizeof state->name);
     size_t epoch_count = 0;
     state->epochs = segment_log_epochs(partition->segments, &epoch_count);
@@ -536,7 +536,7 @@ static void checkpoint_write(struct shard *shard)
         return;
     }
     struct bytes given = {body.data, body.count};
-    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint.position, NULL);
+    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint.position, nullptr);
     io_free(shard->io, body.data);
     if (err != PYR_OK) {
         checkpoint_retry_later(shard);
@@ -596,7 +596,7 @@ static void checkpoint_handle_result(struct shard *shard)
 {
     struct pyr_error error;
     enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
-    shard_report_job(shard, NULL, "checkpoint", err == PYR_OK ? NULL : error.message);
+    shard_report_job(shard, nullptr, "checkpoint", err == PYR_OK ? nullptr : error.message);
     if (err == PYR_ERR_DISK_FULL) {
         shard_disk_full(shard, &error); /* Without checkpoints the WAL will fill up. */
     }

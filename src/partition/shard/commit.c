@@ -224,7 +224,7 @@ void commit_write_entry(struct partition *partition)
         need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     /* A failure does no harm: a later entry records the commit offset. */
-    (void)!partition_wal_append(partition, &entry, need, NULL);
+    (void)!partition_wal_append(partition, &entry, need, nullptr);
 }
 
 void shard_commit_step(struct shard *shard)

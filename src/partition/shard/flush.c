@@ -538,7 +538,7 @@ void flush_apply(struct work *work)
 bool flush_allocate(struct partition *partition)
 {
     partition->flush.tail = io_alloc(partition->shard->io, BLOCK_BYTES, 16);
-    return partition->flush.tail != NULL;
+    return partition->flush.tail != nullptr;
 }
 
 void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms)
@@ -624,7 +624,7 @@ struct work *shard_work_free(struct shard *shard)
             return &shard->works[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether @partition has data for its segments, and nothing else is writing them. */
@@ -648,10 +648,10 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
             return partition;
         }
         if (!is_due && !partition->flush.is_large) {
-            return NULL;
+            return nullptr;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* After a write to a segment, start an fsync if the log's options require one, and preallocate the

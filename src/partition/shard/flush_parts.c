@@ -106,7 +106,7 @@ void flush_parts_acquire(struct partition *partition, size_t bytes_max, struct w
             bytes += span.count;
         }
         bool is_whole = span.data + span.count == chunk->data + chunk->bytes_used;
-        chunk = is_whole ? chunk->next : NULL;
+        chunk = is_whole ? chunk->next : nullptr;
     }
     ASSERT(parts->count > 0);
 }

@@ -34,7 +34,7 @@ static void free_configs(struct io *io, struct flushed_config **list)
 static bool may_have_unflushed_config(const struct partition *partition)
 {
     const struct config_history *membership =
-        partition->state ? partition->state->membership : NULL;
+        partition->state ? partition->state->membership : nullptr;
     if (!membership || !membership->is_known) {
         return partition->is_replicated;
     }

@@ -313,7 +313,7 @@ static void work_done(struct io_job *job)
 void work_assign(struct work *work, enum work_kind kind, struct partition *partition)
 {
     work->kind = kind;
-    work->apply = NULL;
+    work->apply = nullptr;
     work->partition = partition;
     if (partition) {
         partition->works[kind] = true;

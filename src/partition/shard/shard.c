@@ -500,7 +500,7 @@ void shard_report_job(struct shard *shard,
                       const char *error)
 {
     if (shard->options.on_job) {
-        shard->options.on_job(shard->options.on_job_ctx, partition ? &partition->id : NULL, job,
+        shard->options.on_job(shard->options.on_job_ctx, partition ? &partition->id : nullptr, job,
                               error);
     }
 }

@@ -42,7 +42,7 @@ const struct config_history_row *config_history_newest(const struct config_histo
 {
     ASSERT(membership->rows || membership->count == 0);
 
-    return membership->count > 0 ? &membership->rows[membership->count - 1] : NULL;
+    return membership->count > 0 ? &membership->rows[membership->count - 1] : nullptr;
 }
 
 const struct config_history_row *config_history_at(const struct config_history *membership,
@@ -52,7 +52,7 @@ const struct config_history_row *config_history_at(const struct config_history *
     while (count > 0 && membership->rows[count - 1].offset_end > offset) {
         count--;
     }
-    return count > 0 ? &membership->rows[count - 1] : NULL;
+    return count > 0 ? &membership->rows[count - 1] : nullptr;
 }
 
 enum pyr_err config_history_reserve(struct config_history *membership, uint32_t count)
@@ -185,7 +185,7 @@ static uint8_t *replica_ids_put(uint8_t *to, const struct replica_id *members, i
 
 static uint8_t *config_put(uint8_t *to, const struct quorum_config *config)
 {
-    ASSERT(quorum_config_check(config, NULL) == PYR_OK); /* MBS-2 */
+    ASSERT(quorum_config_check(config, nullptr) == PYR_OK); /* MBS-2 */
 
     to[0] = (uint8_t)config->rules.voter_count;
     to[1] = (uint8_t)config->rules.write_quorum;
@@ -244,7 +244,7 @@ static bool config_get(struct bytes *from, struct quorum_config *ret_config)
                     config.learner_count);
     *from = bytes_after(*from, bytes);
     *ret_config = config;
-    return quorum_config_check(&config, NULL) == PYR_OK; /* MBS-2 */
+    return quorum_config_check(&config, nullptr) == PYR_OK; /* MBS-2 */
 }
 
 bool config_history_read(struct bytes from, struct config_history_row *ret_row)

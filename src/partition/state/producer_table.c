@@ -95,7 +95,7 @@ static bool is_head(const struct producer_cell *cell)
 
 static struct producer_detail *detail_of(const struct producer_cell *cell)
 {
-    return is_head(cell) || cell->record_count > 0 ? NULL : cell->as.detail;
+    return is_head(cell) || cell->record_count > 0 ? nullptr : cell->as.detail;
 }
 
 /* -- Charges -- */
@@ -297,7 +297,7 @@ static bool add_page(struct producer_table *table)
     }
     table->pages[count] = io_alloc(table->io, PAGE_CELLS * sizeof(struct producer_cell),
                                    alignof(struct producer_cell));
-    return table->pages[count] != NULL;
+    return table->pages[count] != nullptr;
 }
 
 /* Add a cell to the table, without linking it into a queue or charging its memory. Return its
@@ -597,7 +597,7 @@ static struct producer_detail *ensure_detail(struct io *io,
     struct producer_detail *detail =
         io_alloc(io, detail_bytes(slot_count), alignof(struct producer_detail));
     if (!detail) {
-        return NULL;
+        return nullptr;
     }
     detail->slot_count = slot_count;
     for (uint8_t slot = 0; slot < used_count; slot++) {

@@ -260,7 +260,7 @@ const struct producer_txns *producers_committed_txns(const struct producers *pro
         return &producers->header.txns;
     }
     if (producers->undo_start > producers->committed) {
-        return NULL;
+        return nullptr;
     }
     return producers->undo_count > 0 ? &producers->undos[producers->undo_first].header.txns
                                      : &producers->header.txns;
@@ -290,7 +290,7 @@ const struct producer_undo *producers_undo_after(const struct producers *produce
             low = middle + 1;
         }
     }
-    return low < producers->undo_count ? undo_at(producers, low) : NULL;
+    return low < producers->undo_count ? undo_at(producers, low) : nullptr;
 }
 
 static void undo_drop_oldest(struct producers *producers)
@@ -304,7 +304,7 @@ static void undo_drop_oldest(struct producers *producers)
  * is committed already. */
 static struct producer_undo *begin_batch(struct producers *producers, int64_t offset_end)
 {
-    struct producer_undo *undo = NULL;
+    struct producer_undo *undo = nullptr;
     ASSERT(offset_end > producers->header.offset_end);
 
     if (offset_end <= producers->committed) {
@@ -444,7 +444,7 @@ static bool close_ended_in_gap(struct producers *producers, int64_t stable)
         }
         row.txn.is_open = false;
         producers->header.txns.open_count--;
-        if (!producer_table_put(table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
+        if (!producer_table_put(table, &row, nullptr, 0, PRODUCER_AFTER_ALL)) {
             return false;
         }
         has_closed = true;
@@ -472,7 +472,7 @@ bool producers_apply_marker(struct producers *producers,
     row.txn.is_open = false;
     row.txn.number = MAX(marker->number, row.txn.number);
     row.txn.coordinator_epoch = marker->coordinator_epoch;
-    if (!producer_table_put(&producers->table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
+    if (!producer_table_put(&producers->table, &row, nullptr, 0, PRODUCER_AFTER_ALL)) {
         return false;
     }
     /* If corrupt batches were skipped, this marker's last stable offset can reveal that other
@@ -569,7 +569,7 @@ static bool undo_apply(struct producers *producers, const struct producer_undo *
         producer_table_remove(table, producer_table_find(table, undo->id));
         return true;
     }
-    return producer_table_put(table, &undo->row, undo->has_entry ? &undo->entry : NULL,
+    return producer_table_put(table, &undo->row, undo->has_entry ? &undo->entry : nullptr,
                               undo->row.next_slot, undo->older_id);
 }
 

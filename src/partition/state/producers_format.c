@@ -188,7 +188,7 @@ bool producers_plan_encoding(const struct producers *producers, struct producers
      * used, because each try visits every producer. */
     plan->omitted_end = 0;
     do {
-        const struct row_writer counted = write_rows(producers, plan, NULL);
+        const struct row_writer counted = write_rows(producers, plan, nullptr);
         bool fits = counted.bytes <= plan->bytes_max;
         if (fits) {
             enough = plan->omitted_end;
@@ -299,7 +299,7 @@ static void read_producer_row(struct row_reader *reader, struct producer_history
 
 static bool are_entries_valid(const struct producer_history *history)
 {
-    const struct producer_entry *before = NULL;
+    const struct producer_entry *before = nullptr;
 
     for (uint8_t slot = 0; slot < history->row.count; slot++) {
         const struct producer_entry *entry = &history->entries[slot];
@@ -349,7 +349,7 @@ static enum pyr_err add_history(struct producers *producers, struct producer_his
     row->next_slot = row->count % PRODUCER_BATCHES_REMEMBERED;
     uint8_t slot_count = (uint8_t)MAX(row->count, 1);
     for (uint8_t slot = 0; slot < slot_count; slot++) {
-        const struct producer_entry *entry = row->count > 0 ? &history->entries[slot] : NULL;
+        const struct producer_entry *entry = row->count > 0 ? &history->entries[slot] : nullptr;
         if (!producer_table_put(&producers->table, row, entry, slot, PRODUCER_AFTER_ALL)) {
             return PYR_ERR_NO_MEMORY;
         }

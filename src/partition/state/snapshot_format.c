@@ -28,7 +28,7 @@ enum {
 static size_t members_put(const struct config_history *membership, int64_t offset, uint8_t *to)
 {
     const struct config_history_row *row =
-        membership ? config_history_at(membership, offset) : NULL;
+        membership ? config_history_at(membership, offset) : nullptr;
     if (!row) {
         return 0;
     }
@@ -54,7 +54,7 @@ static uint8_t *encode_state(const struct partition_state *state,
     size_t members_at = gap_at + (has_gap ? GAP_BYTES : 0);
     uint8_t *data = io_alloc(state->io, members_at + members_bytes + CRC_BYTES, 1);
     if (!data) {
-        return NULL;
+        return nullptr;
     }
     memcpy(data, magic, sizeof magic);
     put_le16(data + 4, has_gap ? SNAPSHOT_VERSION_WITH_GAP : SNAPSHOT_VERSION);
@@ -94,21 +94,21 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     bool is_rolled_back =
         MUTANT(snapshot_ahead_of_log) || conditions_truncate(&conditions, committed); /* FOL-3 */
     if (!is_rolled_back || state->tier.committed_end > committed) {
-        return NULL;
+        return nullptr;
     }
     if (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer) {
-        return NULL;
+        return nullptr;
     }
     if (conditions.offset_end > 0 && epochs_is_forgotten(epochs, conditions.offset_end)) {
         /* The state is so far behind the log that the epoch at its offset is no longer known. */
-        return NULL;
+        return nullptr;
     }
     struct producers_plan plan = {.offset = conditions.offset_end,
                                   .bytes_max = options.is_for_peer ? BATCH_BYTES_MAX
                                                                    : SNAPSHOT_BYTES_MAX - MIB};
     uint8_t *data = producers_plan_encoding(&state->producers, &plan)
                         ? encode_state(state, &plan, &conditions, ret_count)
-                        : NULL;
+                        : nullptr;
     if (data) {
         size_t checked = *ret_count - CRC_BYTES;
         int64_t offset = (int64_t)get_le64(data + 24);

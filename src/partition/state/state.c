@@ -34,12 +34,13 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 
     partition_state_clear(state);
     producers_init(&state->producers, state->io, state->seed, offset_start);
-    conditions_init(&state->conditions, NULL, 0, offset_start);
+    conditions_init(&state->conditions, nullptr, 0, offset_start);
     state->producers.committed = committed;
     state->conditions.committed = committed;
     state->is_known = true;
     if (state->membership && !state->membership->is_known) {
-        enum pyr_err err = config_history_start(state->membership, NULL, offset_start, committed);
+        enum pyr_err err =
+            config_history_start(state->membership, nullptr, offset_start, committed);
         ASSERT(err == PYR_OK);
     }
 }
@@ -320,11 +321,11 @@ void partition_state_commit(struct partition_state *state, int64_t offset)
     tier_commit(&state->tier, offset);
     if (producers->undo_count == 0 && producers->undo_count_max > STATE_UNDOS_KEPT) {
         io_free(state->io, producers->undos);
-        producers_move_undos(producers, NULL, 0);
+        producers_move_undos(producers, nullptr, 0);
     }
     if (conditions->undo_count == 0 && conditions->undo_count_max > STATE_UNDOS_KEPT) {
         io_free(state->io, conditions->undos);
-        conditions_move_undos(conditions, NULL, 0);
+        conditions_move_undos(conditions, nullptr, 0);
     }
 }
 

@@ -32,8 +32,8 @@ enum {
 
 void http_api_init(struct http_api *api)
 {
-    (void)pthread_mutex_init(&api->lock, NULL);
-    (void)pthread_mutex_init(&api->workers.queue.lock, NULL);
+    (void)pthread_mutex_init(&api->lock, nullptr);
+    (void)pthread_mutex_init(&api->workers.queue.lock, nullptr);
 }
 
 /* -- The client -- */
@@ -120,8 +120,8 @@ static enum pyr_err respond_view(struct http_request *request,
                                  void (*put)(struct json *json, const struct view *view),
                                  struct pyr_error *reterr)
 {
-    struct view *view = NULL;
-    int64_t internal = request->args[0] != NULL;
+    struct view *view = nullptr;
+    int64_t internal = request->args[0] != nullptr;
     TRY(http_query_int(request, "internal", 0, 1, &internal, reterr));
     TRY(view_open(request->client->client, request->args[0], &view, reterr));
     view->hides_internal = !internal;
@@ -260,7 +260,7 @@ static void take_field(cJSON *object,
     }
     int64_t number = body_take_int(object, name, BODY_NATURAL, error);
     if (number == 0 && info->zero == TOPIC_CONFIG_ZERO_DEFAULT) {
-        client_topic_set(change, key, NULL);
+        client_topic_set(change, key, nullptr);
     } else if (number >= 0) {
         client_topic_set_number(change, key, number);
     }
@@ -312,10 +312,10 @@ static enum pyr_err take_topic_change(cJSON *body,
         take_field(table, "indexes", TOPIC_CONFIG_TABLE_INDEXES, change, reterr);
         TRY(body_finish(table, reterr));
     } else if (table) {
-        client_topic_set(change, TOPIC_CONFIG_TABLE, NULL);
+        client_topic_set(change, TOPIC_CONFIG_TABLE, nullptr);
     }
     TRY(body_finish(body, reterr));
-    for (const cJSON *item = configs ? configs->child : NULL; item; item = item->next) {
+    for (const cJSON *item = configs ? configs->child : nullptr; item; item = item->next) {
         if (!cJSON_IsString(item) && !cJSON_IsNull(item)) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "configs: '%.80s' must be a string, or null for the default",
@@ -380,8 +380,8 @@ static bool read_lag(struct pyr_client *client,
                      int64_t *ret_lag,
                      int64_t *ret_stuck_ms)
 {
-    struct pyr_group *group = NULL;
-    int64_t lag = pyr_group_read(client, name, &group, NULL) == PYR_OK ? 0 : -1;
+    struct pyr_group *group = nullptr;
+    int64_t lag = pyr_group_read(client, name, &group, nullptr) == PYR_OK ? 0 : -1;
     bool is_reading = !topic;
 
     for (size_t index = 0; group && index < group->partition_count; index++) {
@@ -404,7 +404,7 @@ static enum pyr_err get_groups(struct http_request *request, struct pyr_error *r
 {
     struct client *client = request->client->client;
     const char *topic = http_query(request, "topic");
-    struct pyr_groups *groups = NULL;
+    struct pyr_groups *groups = nullptr;
     uint64_t unchecked_count = 0;
     TRY(pyr_groups_read(request->client, &groups, reterr));
     uint64_t deadline_ns = client_deadline_ns(client, LAG_MS);
@@ -431,7 +431,7 @@ static enum pyr_err get_groups(struct http_request *request, struct pyr_error *r
 
 static enum pyr_err get_group(struct http_request *request, struct pyr_error *reterr)
 {
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
     TRY(pyr_group_read(request->client, request->args[0], &group, reterr));
     group_describe(request->out, true, request->args[0], group);
     pyr_group_free(group);
@@ -482,7 +482,7 @@ static void put_group_undo(struct json *json,
                            const char *name,
                            const struct pyr_group *group)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&text, &bytes);
 
@@ -507,8 +507,8 @@ static enum pyr_err run_reset(struct http_request *request,
 {
     bool is_all = args->partition == PYR_PARTITION_ALL;
     uint32_t first = is_all ? 0 : (uint32_t)args->partition;
-    struct client_partition *partition = NULL;
-    struct pyr_group *after = NULL;
+    struct client_partition *partition = nullptr;
+    struct pyr_group *after = nullptr;
 
     TRY(api_partition_open(request->client, args->topic, first, &reset->topic, &partition, reterr));
     uint32_t count = is_all ? client_topic_partitions(request->client->client, reset->topic) : 1;
@@ -524,8 +524,8 @@ static enum pyr_err run_reset(struct http_request *request,
     if (after) {
         group_put_json(&json, reset->name, after);
     }
-    group_reset_list(NULL, &json, reset);
-    put_group_undo(&json, reset, reset->name, NULL);
+    group_reset_list(nullptr, &json, reset);
+    put_group_undo(&json, reset, reset->name, nullptr);
     json_finish(&json);
     pyr_group_free(after);
     return PYR_OK;
@@ -561,12 +561,12 @@ static enum pyr_err redrive_group(struct http_request *request, struct pyr_error
 static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)
 {
     const char *name = request->args[0];
-    struct pyr_group *group = NULL;
+    struct pyr_group *group = nullptr;
 
     TRY(pyr_group_read(request->client, name, &group, reterr));
     struct json json = json_start(request->out);
     json_put_text(&json, "deleted", name);
-    put_group_undo(&json, NULL, name, group);
+    put_group_undo(&json, nullptr, name, group);
     json_finish(&json);
     pyr_group_free(group);
     return pyr_group_delete(request->client, name, reterr);
@@ -611,7 +611,7 @@ static enum pyr_err run_operation(struct http_request *request, struct pyr_error
     char data[4096];
     size_t used = 0;
     size_t count = 0;
-    char *result = NULL;
+    char *result = nullptr;
 
     for (cJSON *field = ((cJSON *)request->state)->child; field; field = field->next) {
         struct strbuf text = strbuf_of(data + used, sizeof data - used);
@@ -646,7 +646,7 @@ const struct http_route http_node_routes[] = {
     {"GET", "/api/v1/doctor", HTTP_JSON, get_doctor, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/debug/{page...}", HTTP_JSON, get_node_page, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/{page}", HTTP_JSON, get_node_page, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };
 
 const struct http_route http_record_routes[] = {
@@ -654,7 +654,7 @@ const struct http_route http_record_routes[] = {
     {"GET", "/api/v1/topics/{topic}/partitions/{partition}/records", HTTP_JSON, records_fetch,
      HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/topics/{topic}/tail", HTTP_EVENTS, records_tail, HTTP_ROUTE_LONG},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };
 
 const struct http_route http_api_routes[] = {
@@ -674,5 +674,5 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/transactions/{id}", HTTP_JSON, get_transaction, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/transactions/{id}/abort", HTTP_JSON, abort_transaction, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/admin/{operation}", HTTP_JSON, run_operation, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

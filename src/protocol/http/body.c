@@ -66,7 +66,7 @@ enum pyr_err body_parse_text(const char *subject,
 
 enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr)
 {
-    cJSON *object = NULL;
+    cJSON *object = nullptr;
     enum pyr_err err = body_parse_text("the body", request->body, &object, reterr);
     request->state = object;
     request->release = body_release;
@@ -84,7 +84,7 @@ cJSON *body_take(cJSON *object, const char *name, int type, struct pyr_error *er
 {
     cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
     if (!field) {
-        return NULL;
+        return nullptr;
     }
     field->string[0] = '\0'; /* An empty name marks a field as taken. */
     if (!(field->type & (type | cJSON_NULL))) {
@@ -95,7 +95,7 @@ cJSON *body_take(cJSON *object, const char *name, int type, struct pyr_error *er
                : type & cJSON_Object  ? "expected an object"
                                       : "expected true or false");
     }
-    return field->type & type ? field : NULL;
+    return field->type & type ? field : nullptr;
 }
 
 int64_t body_take_int(cJSON *object,

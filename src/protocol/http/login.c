@@ -118,20 +118,20 @@ static size_t slot_of(const struct http_logins *logins, const char *address, con
 static struct cookie_session *session_find(struct http_logins *logins,
                                            const struct http_request *request)
 {
-    const char *cookie = request->cookies ? strstr(request->cookies, logins->cookie_name) : NULL;
+    const char *cookie = request->cookies ? strstr(request->cookies, logins->cookie_name) : nullptr;
     const char *value = cookie ? cookie + strlen(logins->cookie_name) : "";
     struct digest digest;
     if (!cookie || !digest_of(logins, value, strnlen(value, RANDOM_BYTES - 1), &digest)) {
-        return NULL;
+        return nullptr;
     }
-    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    uint64_t now_ns = kernel_now_mono_ns(nullptr);
     for (size_t index = 0; index < SESSIONS_MAX; index++) {
         struct cookie_session *session = &logins->sessions[index];
         if (session->expiry_ns > now_ns && digest_equal(&session->cookie, &digest)) {
             return session;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- The cache. The caller holds the lock. -- */
@@ -171,7 +171,7 @@ static struct http_login *login_find(struct http_logins *logins,
             return login;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Drop @login because of @err. If the cluster has rejected its secret, also end its sessions. */
@@ -203,7 +203,7 @@ static bool has_all_clients(const struct http_logins *logins, const struct diges
 /* Return a login whose client should be closed, or NULL. */
 static struct http_login *find_victim(struct http_logins *logins, uint64_t now_ns)
 {
-    struct http_login *oldest = NULL;
+    struct http_login *oldest = nullptr;
     bool has_queued = count_of(logins, LOGIN_QUEUED) > 0;
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         struct http_login *login = &logins->logins[index];
@@ -213,13 +213,13 @@ static struct http_login *find_victim(struct http_logins *logins, uint64_t now_n
         if (login->state != LOGIN_READY || login->used_ns + IDLE_NS < now_ns) {
             return login;
         }
-        if (has_queued && login_find(logins, LOGIN_QUEUED, &login->key, NULL) &&
+        if (has_queued && login_find(logins, LOGIN_QUEUED, &login->key, nullptr) &&
             has_all_clients(logins, &login->key)) {
             return login;
         }
         oldest = oldest && oldest->used_ns < login->used_ns ? oldest : login;
     }
-    return count_of(logins, LOGIN_READY) > READY_MAX ? oldest : NULL;
+    return count_of(logins, LOGIN_READY) > READY_MAX ? oldest : nullptr;
 }
 
 static void erase_expired_sessions(struct http_logins *logins, uint64_t now_ns)
@@ -237,7 +237,7 @@ static void *sweeper_run(void *ctx)
     struct http_logins *logins = ctx;
     (void)pthread_mutex_lock(&logins->lock);
     while (!logins->is_stopping) {
-        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        uint64_t now_ns = kernel_now_mono_ns(nullptr);
         erase_expired_sessions(logins, now_ns);
         struct http_login *victim = find_victim(logins, now_ns);
         if (!victim) {
@@ -252,7 +252,7 @@ static void *sweeper_run(void *ctx)
         (void)pthread_mutex_lock(&logins->lock);
     }
     (void)pthread_mutex_unlock(&logins->lock);
-    return NULL;
+    return nullptr;
 }
 
 /* -- Logging in -- */
@@ -284,7 +284,7 @@ static enum pyr_err login_try(struct http_logins *logins,
     struct http_login *login = request->login;
     char user[sizeof login->user] = "";
     struct pyr_client *rejected = login->client;
-    login->client = NULL;
+    login->client = nullptr;
     enum pyr_err err;
     if (logins->is_stopping) {
         err = err_set(&login->error, PYR_ERR_CLOSED, "the node is stopping");
@@ -335,7 +335,7 @@ static bool may_verify(const struct http_logins *logins, const struct http_login
     uint32_t host_count = 0;
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         const struct http_login *other = &logins->logins[index];
-        if (other->client != NULL) {
+        if (other->client != nullptr) {
             client_count++;
         }
         if (other->state == LOGIN_PENDING && strcmp(other->caller, login->caller) == 0) {
@@ -354,9 +354,9 @@ static enum pyr_err login_await(struct http_logins *logins,
                                 struct pyr_error *reterr)
 {
     struct http_login *login = request->login;
-    uint64_t deadline_ns = kernel_now_mono_ns(NULL) + WAIT_NS_MAX;
+    uint64_t deadline_ns = kernel_now_mono_ns(nullptr) + WAIT_NS_MAX;
     while (login->state == LOGIN_QUEUED || login->state == LOGIN_PENDING) {
-        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        uint64_t now_ns = kernel_now_mono_ns(nullptr);
         if (login->state == LOGIN_QUEUED && may_verify(logins, login)) {
             login->state = LOGIN_PENDING;
             login_verify(logins, request, secret);
@@ -382,7 +382,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
                                   uint64_t *paid_ns,
                                   struct pyr_error *reterr)
 {
-    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    uint64_t now_ns = kernel_now_mono_ns(nullptr);
     struct digest key;
     char caller[HTTP_ADDRESS_BYTES];
     const char *port = strrchr(request->address, ':');
@@ -405,7 +405,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     if (is_new && paid_ns) {
         *paid_ns = MAX(*paid_ns, now_ns) + NS_PER_S;
     }
-    login = login ? login : login_find(logins, LOGIN_FREE, NULL, NULL);
+    login = login ? login : login_find(logins, LOGIN_FREE, nullptr, nullptr);
     if (!login) {
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent logins; retry");
     }
@@ -420,7 +420,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     if (err != PYR_OK) {
         /* Free the slot now, because the client can make the rest of its request take long. */
         login->references--;
-        request->login = NULL;
+        request->login = nullptr;
         (void)pthread_cond_broadcast(&logins->changed);
         return err;
     }
@@ -447,7 +447,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
                               struct pyr_error *reterr)
 {
     struct http_secret secret = {.is_token = false};
-    uint64_t *paid_ns = NULL;
+    uint64_t *paid_ns = nullptr;
     enum pyr_err err = PYR_OK;
     if (!logins->options.api->tls) {
         return err_set(reterr, PYR_ERR_DENIED,
@@ -456,7 +456,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
     }
     (void)pthread_mutex_lock(&logins->lock);
     const struct cookie_session *session =
-        request->authorization ? NULL : session_find(logins, request);
+        request->authorization ? nullptr : session_find(logins, request);
     if (session) {
         secret = session->secret;
     } else if (!request->authorization || !http_secret_parse(request->authorization, &secret)) {
@@ -492,7 +492,7 @@ enum pyr_err http_login_check(struct http_logins *logins,
                               enum acl_operation needed,
                               struct pyr_error *reterr)
 {
-    enum pyr_err err = ask_cluster(request, NULL, reterr);
+    enum pyr_err err = ask_cluster(request, nullptr, reterr);
     if (err == PYR_ERR_UNAUTHENTICATED) {
         (void)pthread_mutex_lock(&logins->lock);
         login_drop(logins, request->login, err);
@@ -523,7 +523,7 @@ void http_login_end(struct http_logins *logins, struct http_request *request)
     if (request->login) {
         (void)pthread_mutex_lock(&logins->lock);
         request->login->references--;
-        request->login->used_ns = kernel_now_mono_ns(NULL);
+        request->login->used_ns = kernel_now_mono_ns(nullptr);
         if (find_victim(logins, request->login->used_ns)) {
             (void)pthread_cond_broadcast(&logins->changed);
         }
@@ -536,7 +536,7 @@ void http_login_end(struct http_logins *logins, struct http_request *request)
 static enum pyr_err get_session(struct http_request *request, struct pyr_error *)
 {
     if (!request->login) {
-        json_print_one(request->out, "user", NULL);
+        json_print_one(request->out, "user", nullptr);
         return PYR_OK;
     }
     struct json json = json_start(request->out);
@@ -544,7 +544,7 @@ static enum pyr_err get_session(struct http_request *request, struct pyr_error *
     json_begin_array(&json, "cluster_operations");
     for (uint32_t operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {
         if (request->cluster_operations >> operation & 1) {
-            json_put_text(&json, NULL, acl_operation_names[operation]);
+            json_put_text(&json, nullptr, acl_operation_names[operation]);
         }
     }
     json_finish(&json);
@@ -563,7 +563,7 @@ static void set_cookie(struct http_request *request, const char *value, int seco
 static struct cookie_session *session_slot(struct http_logins *logins, const struct digest *key)
 {
     struct cookie_session *oldest = logins->sessions;
-    struct cookie_session *own = NULL;
+    struct cookie_session *own = nullptr;
     uint32_t own_count = 0;
     for (size_t index = 0; index < SESSIONS_MAX; index++) {
         struct cookie_session *session = &logins->sessions[index];
@@ -591,9 +591,10 @@ static enum pyr_err create_session(struct http_request *request, struct pyr_erro
     }
     (void)pthread_mutex_lock(&logins->lock);
     struct cookie_session *session = session_slot(logins, &request->login->key);
-    *session = (struct cookie_session){.expiry_ns = kernel_now_mono_ns(NULL) + SESSION_S * NS_PER_S,
-                                       .cookie = digest,
-                                       .key = request->login->key};
+    *session =
+        (struct cookie_session){.expiry_ns = kernel_now_mono_ns(nullptr) + SESSION_S * NS_PER_S,
+                                .cookie = digest,
+                                .key = request->login->key};
     (void)http_secret_parse(request->authorization, &session->secret);
     (void)pthread_mutex_unlock(&logins->lock);
     set_cookie(request, cookie, SESSION_S);
@@ -613,7 +614,7 @@ static enum pyr_err delete_session(struct http_request *request, struct pyr_erro
         (void)pthread_mutex_unlock(&logins->lock);
         set_cookie(request, "", 0);
     }
-    json_print_one(request->out, "user", NULL);
+    json_print_one(request->out, "user", nullptr);
     return PYR_OK;
 }
 
@@ -621,7 +622,7 @@ const struct http_route http_session_routes[] = {
     {"GET", "/api/v1/session", HTTP_JSON, get_session, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/session", HTTP_JSON, create_session, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/session", HTTP_JSON, delete_session, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };
 
 /* -- Opening and closing -- */
@@ -638,7 +639,7 @@ enum pyr_err http_logins_open(const struct http_logins_options *options,
     logins->options = *options;
     (void)snprintf(logins->cookie_name, sizeof logins->cookie_name, "__Host-pyralog-%" PRId32 "=",
                    options->api->node.value);
-    (void)pthread_mutex_init(&logins->lock, NULL);
+    (void)pthread_mutex_init(&logins->lock, nullptr);
     client_cond_init(&logins->changed);
     int error = kernel_thread_start(&logins->sweeper, "pyr-logins", sweeper_run, logins);
     if (error != 0) {
@@ -671,7 +672,7 @@ void http_logins_close(struct http_logins *logins)
         return;
     }
     http_logins_stop(logins);
-    (void)pthread_join(logins->sweeper, NULL);
+    (void)pthread_join(logins->sweeper, nullptr);
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         charge_login(logins, &logins->logins[index], -CLIENT_BYTES);
         pyr_client_close(logins->logins[index].client);

@@ -67,14 +67,14 @@ static void admit_all(struct http_queue *queue)
 
 bool http_queue_enter(struct http_queue *queue, struct http_ticket *ticket, uint64_t timeout_ms)
 {
-    uint64_t deadline_ns = kernel_now_mono_ns(NULL) + (timeout_ms * NS_PER_MS);
+    uint64_t deadline_ns = kernel_now_mono_ns(nullptr) + (timeout_ms * NS_PER_MS);
 
     client_cond_init(&ticket->wakeup);
     (void)pthread_mutex_lock(&queue->lock);
     list_push_back(&queue->waiting, &ticket->link);
     admit_all(queue);
     while (!ticket->is_admitted) {
-        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        uint64_t now_ns = kernel_now_mono_ns(nullptr);
         if (now_ns >= deadline_ns || !http_sleep(ticket->request, 0)) {
             list_remove(&ticket->link);
             break;

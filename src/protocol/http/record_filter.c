@@ -65,7 +65,7 @@ static bool matches_bytes(struct bytes data, const char *text)
 static bool has_header(const struct pyr_record *record, const char *filter)
 {
     const struct bytes name = {(const uint8_t *)filter, strcspn(filter, "=")};
-    const char *value = filter[name.count] ? filter + name.count + 1 : NULL;
+    const char *value = filter[name.count] ? filter + name.count + 1 : nullptr;
 
     for (size_t index = 0; index < record->header_count; index++) {
         const struct pyr_header *header = &record->headers[index];

@@ -89,7 +89,7 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
                             .value_bytes = value.count,
                             .headers = upload->headers + upload->header_count,
                             .header_count = header_count};
-    for (cJSON *header = headers ? headers->child : NULL; header; header = header->next) {
+    for (cJSON *header = headers ? headers->child : nullptr; header; header = header->next) {
         key = bytes_of_text(body_take_text(header, "key", error));
         value = body_take_bytes(header, "value", error);
         upload->headers[upload->header_count++] =
@@ -126,7 +126,7 @@ static enum pyr_err append_records(struct http_request *request,
                                    struct client_topic **ret_topic,
                                    struct pyr_error *reterr)
 {
-    struct pyr_producer *producer = NULL;
+    struct pyr_producer *producer = nullptr;
     struct pyr_receipt receipt = {.offset = 0};
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
@@ -145,8 +145,8 @@ static enum pyr_err append_records(struct http_request *request,
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
 {
     cJSON *body = request->state;
-    struct upload upload = {.decoder = NULL};
-    struct pyr_append append = {.records = NULL};
+    struct upload upload = {.decoder = nullptr};
+    struct pyr_append append = {.records = nullptr};
     append.partition =
         (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
     append.expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
@@ -163,7 +163,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     }
     append.records = upload.records;
     append.record_count = upload.record_count;
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     enum pyr_err err = append_records(request, &append, &topic, reterr);
     client_topic_close(request->client->client, topic);
     free(upload.headers);
@@ -207,7 +207,7 @@ size_t records_put_entry(struct json *json,
 {
     size_t bytes = entry->key_bytes;
 
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_portable(json, "key", (struct bytes){entry->key, entry->key_bytes});
     if (with_value) {
         bytes += put_field(json, decoder, FIELD_VALUE,
@@ -226,7 +226,7 @@ size_t records_put_record(struct json *json,
 {
     size_t bytes = 0;
     uint32_t depth = json->depth;
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_text(json, "topic", batch->topic);
     json_put_uint(json, "partition", batch->partition);
     json_put_int(json, "offset", record->offset);
@@ -241,7 +241,7 @@ size_t records_put_record(struct json *json,
         if (index == 0) {
             json_begin_array(json, "headers");
         }
-        json_begin_object(json, NULL);
+        json_begin_object(json, nullptr);
         json_put_bytes(json, "key",
                        (struct bytes){(const uint8_t *)header->key, header->key_bytes});
         json_put_portable(json, "value", (struct bytes){header->value, header->value_bytes});
@@ -311,7 +311,7 @@ static enum pyr_err consumer_open(struct http_request *request,
     if (uncommitted && !options.reads_uncommitted && strcmp(uncommitted, "false") != 0) {
         return err_set(reterr, PYR_ERR_INVALID, "uncommitted must be true or false");
     }
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     TRY(pyr_consumer_open(request->client, &options, &consumer, reterr));
     consumer->budget = *request->budget;
     request->state = consumer;
@@ -329,7 +329,7 @@ static enum pyr_err consumer_start(struct http_request *request,
                                    bool is_tail,
                                    struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
     TRY(http_schemas_open(request, reterr));
     TRY(topic_open(request, &topic, reterr));
     enum pyr_err err = consumer_open(request, topic, partition, is_tail, reterr);
@@ -340,7 +340,7 @@ static enum pyr_err consumer_start(struct http_request *request,
 /* Write the gap that @batch reports as a JSON object. */
 static void put_gap(struct json *json, const struct pyr_batch *batch)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_put_uint(json, "partition", batch->partition);
     json_put_int(json, "offset", batch->gap_first);
     json_put_int(json, "offset_next", batch->offset_next);
@@ -394,7 +394,7 @@ static enum pyr_err page_add(struct page *page,
 enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reterr)
 {
     struct page page = {.request = request, .left = 100};
-    struct pyr_batch batch = {.topic = NULL};
+    struct pyr_batch batch = {.topic = nullptr};
     struct client *client = request->client->client;
     TRY(http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr));
     TRY(consumer_start(request, request->args[1], false, reterr));
@@ -424,7 +424,7 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     json_finish(&json);
     /* Give the fetched batches back now: the client may take long to read the response. */
     pyr_consumer_close(request->state);
-    request->state = NULL;
+    request->state = nullptr;
     if (err != PYR_OK || batch.topic) {
         return err;
     }

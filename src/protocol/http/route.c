@@ -21,7 +21,7 @@ static char *unescape(char *text)
     char *to = text;
     for (const char *at = text; *at; at++, to++) {
         if (*at == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])) {
-            *to = (char)strtol((const char[]){at[1], at[2], '\0'}, NULL, 16);
+            *to = (char)strtol((const char[]){at[1], at[2], '\0'}, nullptr, 16);
             at += 2;
         } else {
             *to = *at;
@@ -97,7 +97,7 @@ const struct http_route *route_find(const struct http_route *routes, struct http
             return route;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Access -- */
@@ -135,7 +135,7 @@ static bool is_same_origin(const struct route_headers *headers)
     if (site && strcmp(site, "same-origin") != 0 && strcmp(site, "none") != 0) {
         return false;
     }
-    const char *name = headers->origin ? strstr(headers->origin, "://") : NULL;
+    const char *name = headers->origin ? strstr(headers->origin, "://") : nullptr;
     return !headers->origin || (name && headers->host && strcasecmp(name + 3, headers->host) == 0);
 }
 
@@ -195,7 +195,7 @@ const char *http_query(const struct http_request *request, const char *name)
             return request->query[index][1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err http_query_int(const struct http_request *request,
@@ -216,10 +216,10 @@ enum pyr_err http_query_int(const struct http_request *request,
 bool http_sleep(const struct http_request *request, uint32_t ms)
 {
     /* A stopping server shuts down every socket. A signal, such as the profiler's, ends a poll. */
-    int64_t end_ms = (int64_t)kernel_now_mono_ns(NULL) / NS_PER_MS + ms;
+    int64_t end_ms = (int64_t)kernel_now_mono_ns(nullptr) / NS_PER_MS + ms;
     struct pollfd watched = {.fd = request->socket, .events = POLLRDHUP};
     for (;;) {
-        int64_t left_ms = end_ms - (int64_t)kernel_now_mono_ns(NULL) / NS_PER_MS;
+        int64_t left_ms = end_ms - (int64_t)kernel_now_mono_ns(nullptr) / NS_PER_MS;
         int count = poll(&watched, 1, left_ms > 0 ? (int)left_ms : 0);
         if (count >= 0 || errno != EINTR) {
             return count == 0;

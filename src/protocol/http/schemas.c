@@ -28,7 +28,7 @@ enum pyr_err http_use_registry(struct http_api *api,
 {
     char login[SECRET_BYTES_MAX];
 
-    api->registry.url = url[0] ? url : NULL;
+    api->registry.url = url[0] ? url : nullptr;
     api->registry.ca_file = ca_file;
     if (url[0] && ca_file[0] && access(ca_file, R_OK) != 0) {
         (void)err_set_errno(reterr, errno, "schemas.registry_ca_file: cannot read '%s'", ca_file);
@@ -119,7 +119,7 @@ enum pyr_err http_schemas_open(struct http_request *request, struct pyr_error *r
 
 struct decoder *http_decoder(const struct http_request *request)
 {
-    return request->schemas ? request->schemas->decoder : NULL;
+    return request->schemas ? request->schemas->decoder : nullptr;
 }
 
 /* The errors of encoding describe the schema, and an external registry is asked with the node's
@@ -135,7 +135,7 @@ static enum pyr_err authorize_encoding(const struct http_request *request, struc
                        request->args[0]);
     }
     if (request->login &&
-        client_run(request->client->client, NULL, &message, NULL, &error) != PYR_OK) {
+        client_run(request->client->client, nullptr, &message, nullptr, &error) != PYR_OK) {
         return err_set(reterr, error.code, "%s", error.message);
     }
     return PYR_OK;
@@ -149,7 +149,7 @@ static bool take_schema(struct http_request *request,
     const char *name = kind == FIELD_KEY ? "key_schema" : "value_schema";
     const cJSON *message =
         body_take(body, kind == FIELD_KEY ? "key_message" : "value_message", cJSON_String, error);
-    const char *schema = NULL;
+    const char *schema = nullptr;
     char number[24];
 
     if (cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(body, name))) {
@@ -176,14 +176,14 @@ struct decoder *http_take_schemas(struct http_request *request,
     bool has_key_schema = has_keys && take_schema(request, body, FIELD_KEY, error);
 
     return take_schema(request, body, FIELD_VALUE, error) || has_key_schema ? http_decoder(request)
-                                                                            : NULL;
+                                                                            : nullptr;
 }
 
 bool http_serve_layout(struct http_request *request, int socket)
 {
     const struct timeval patience = {.tv_sec = 1}; /* A worker that was taken over may not read. */
     struct bytes layout = {0};
-    struct schema_query query = {.subject = NULL};
+    struct schema_query query = {.subject = nullptr};
     struct layout_response response;
 
     memset(&response, 0, sizeof response);
@@ -227,6 +227,6 @@ void http_schemas_close(struct http_request *request)
         decoder_destroy(schemas->decoder);
         remote_close(&schemas->remote);
         io_free(io, schemas);
-        request->schemas = NULL;
+        request->schemas = nullptr;
     }
 }

@@ -17,7 +17,7 @@ static void report_killed(struct http_request *request, const char *statement, u
 {
     struct pyr_sql_profile profile = {.runs = 1, .failures = 1};
 
-    profile.execution_ns = profile.max_ns = kernel_now_mono_ns(NULL) - start_ns;
+    profile.execution_ns = profile.max_ns = kernel_now_mono_ns(nullptr) - start_ns;
     query_remove_literals(statement, false, profile.statement, sizeof profile.statement);
     client_report_query(request->client, &profile);
 }
@@ -40,8 +40,8 @@ static enum pyr_err post_statement(struct http_request *request, struct pyr_erro
     struct worker_call call = {.kind = WORKER_SQL,
                                .job = request->body,
                                .timeout_ms = timeout_ms < 0 ? RUN_MS_DEFAULT : (uint64_t)timeout_ms,
-                               .serve = api->registry.url ? http_serve_layout : NULL};
-    uint64_t start_ns = kernel_now_mono_ns(NULL);
+                               .serve = api->registry.url ? http_serve_layout : nullptr};
+    uint64_t start_ns = kernel_now_mono_ns(nullptr);
     enum pyr_err err = worker_call_run(api, request, &call, reterr);
     if (call.is_cut_short) {
         report_killed(request, statement, start_ns);
@@ -66,5 +66,5 @@ static enum pyr_err get_slow_queries(struct http_request *request, struct pyr_er
 const struct http_route http_sql_routes[] = {
     {"POST", "/api/v1/sql", HTTP_JSON, post_statement, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/sql/slow", HTTP_JSON, get_slow_queries, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

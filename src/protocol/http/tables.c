@@ -116,7 +116,8 @@ static struct pyr_kv_key decode_key(const char *text, bool is_hex, struct pyr_er
     }
     uint8_t *decoded = bytes_unconst(text);
     for (size_t at = 0; at + 1 < digits; at += 2) {
-        decoded[at / 2] = (uint8_t)strtol((const char[]){text[at], text[at + 1], '\0'}, NULL, 16);
+        decoded[at / 2] =
+            (uint8_t)strtol((const char[]){text[at], text[at + 1], '\0'}, nullptr, 16);
     }
     return (struct pyr_kv_key){decoded, digits / 2};
 }
@@ -141,7 +142,7 @@ static cJSON *take_list(cJSON *body, const char *name, struct pyr_error *error)
         (void)err_set(error, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
                       "field '%s': expected 1 to %d elements, found %d", name, ENTRIES_MAX, count);
     }
-    return error->code == PYR_OK ? list->child : NULL;
+    return error->code == PYR_OK ? list->child : nullptr;
 }
 
 /* -- Reading -- */
@@ -200,7 +201,7 @@ static enum pyr_err get_many(struct http_request *request, struct pyr_error *ret
     json_begin_array(&json, "entries");
     for (; item && !ferror(request->out); item = item->next) {
         struct pyr_kv_key key = decode_key(cJSON_GetStringValue(item), table->is_hex, reterr);
-        struct pyr_kv_entry entry = {.value = NULL};
+        struct pyr_kv_entry entry = {.value = nullptr};
         if (!key.data) {
             return err_set(reterr, PYR_ERR_INVALID, "field 'keys': expected only strings");
         }
@@ -274,7 +275,7 @@ static struct pyr_kv_write change_take(cJSON *object,
     const char *problem = !key.data                     ? "needs a key"
                           : is_delete == !!value.data   ? "needs either a value or \"delete\": true"
                           : choice >= 0 && version >= 0 ? "cannot have both 'if' and 'if_version'"
-                                                        : NULL;
+                                                        : nullptr;
     if (body_finish(object, error) == PYR_OK && problem) {
         (void)err_set(error, PYR_ERR_INVALID, "a change %s", problem);
     }
@@ -429,7 +430,7 @@ enum pyr_err http_table_watch_open(struct pyr_kv *kv,
     bool is_valid = true;
     const char *at = position;
     for (uint32_t index = 0; index < info.partitions && is_valid; index++) {
-        char *end = NULL;
+        char *end = nullptr;
         versions[index] = strtoll(at, &end, 10);
         is_valid = end != at && versions[index] >= PYR_READ_FIRST &&
                    *end == (index + 1 < info.partitions ? ',' : '\0');
@@ -478,5 +479,5 @@ const struct http_route http_table_routes[] = {
     {"POST", "/api/v1/tables/{table}/batch", HTTP_JSON, write_batch, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/tables/{table}/increment", HTTP_JSON, increment_key, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/tables/{table}/watch", HTTP_EVENTS, watch_table, HTTP_ROUTE_LONG},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

@@ -160,5 +160,5 @@ const struct http_route http_user_routes[] = {
     {"GET", "/api/v1/acls", HTTP_JSON, get_entries, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/acls", HTTP_JSON, create_acl, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/acls/delete", HTTP_JSON, delete_acl, HTTP_ROUTE_NORMAL},
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

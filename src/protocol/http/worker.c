@@ -101,7 +101,7 @@ static bool take_memory(struct worker_pool *pool, struct worker *worker)
     uint64_t collected_bytes = collector->charged_bytes;
 
     set_charge(collector, 0); /* Any worker may start with that memory. */
-    pool->collector = NULL;
+    pool->collector = nullptr;
     uint64_t available = budget_available(io, account, MEMORY_WORKERS);
     if (budget_admits(io, account, MEMORY_WORKERS, WORKER_BYTES_MIN)) {
         uint64_t busy_bytes =
@@ -177,7 +177,7 @@ static enum pyr_err admit_worker(struct worker *worker, struct pyr_error *reterr
     worker->ticket =
         (struct http_ticket){.request = worker->request, .try_admit = try_admit_worker};
     if (http_queue_enter(&worker->api->workers.queue, &worker->ticket, call->timeout_ms)) {
-        worker->admitted_ns = kernel_now_mono_ns(NULL);
+        worker->admitted_ns = kernel_now_mono_ns(nullptr);
         return PYR_OK;
     }
     if (worker->lacks_slot) {
@@ -199,7 +199,7 @@ static void release_worker(struct worker *worker)
     (void)pthread_mutex_lock(&pool->queue.lock);
     set_charge(worker, 0);
     if (pool->collector == &worker->ticket) {
-        pool->collector = NULL;
+        pool->collector = nullptr;
     }
     (void)pthread_mutex_unlock(&pool->queue.lock);
     http_queue_leave(&pool->queue, &worker->ticket);
@@ -219,7 +219,7 @@ static void filter_environment(char *ret_kept[static 3])
             ret_kept[count++] = *entry;
         }
     }
-    ret_kept[count] = NULL;
+    ret_kept[count] = nullptr;
 }
 
 /* Start a worker whose descriptors are @fds; a negative one stands for /dev/null. Return
@@ -227,7 +227,7 @@ static void filter_environment(char *ret_kept[static 3])
 static int spawn_worker(enum worker_kind kind, const int fds[static WORKER_FD_END], pid_t *ret_pid)
 {
     char *const words[] = {(char[]){"pyralog"}, (char[]){"http-worker"},
-                           bytes_unconst(kinds[kind].command), NULL};
+                           bytes_unconst(kinds[kind].command), nullptr};
     char *environment[3];
     int copies[WORKER_FD_END];
     posix_spawn_file_actions_t actions;
@@ -244,8 +244,8 @@ static int spawn_worker(enum worker_kind kind, const int fds[static WORKER_FD_EN
                 : copies[fd] < 0 ? errno
                                  : posix_spawn_file_actions_adddup2(&actions, copies[fd], fd);
     }
-    error =
-        error ? error : posix_spawn(ret_pid, "/proc/self/exe", &actions, NULL, words, environment);
+    error = error ? error
+                  : posix_spawn(ret_pid, "/proc/self/exe", &actions, nullptr, words, environment);
     (void)posix_spawn_file_actions_destroy(&actions);
     for (int fd = 0; fd < WORKER_FD_END; fd++) {
         (void)close(copies[fd]);
@@ -347,7 +347,7 @@ static enum worker_end check_worker(struct worker *worker)
     if (is_stopping) {
         return WORKER_NODE_STOPS;
     }
-    if (kernel_now_mono_ns(NULL) < worker->admitted_ns + ((uint64_t)GRACE_MS * NS_PER_MS)) {
+    if (kernel_now_mono_ns(nullptr) < worker->admitted_ns + ((uint64_t)GRACE_MS * NS_PER_MS)) {
         return WORKER_RUNNING;
     }
     (void)pthread_mutex_lock(&queue->lock);
@@ -359,10 +359,10 @@ static enum worker_end check_worker(struct worker *worker)
 /* Copy the response of @worker, until it exits or must be killed. */
 static enum worker_end worker_await(struct worker *worker)
 {
-    uint64_t end_ns = kernel_now_mono_ns(NULL) + worker->header.timeout_ms * NS_PER_MS;
+    uint64_t end_ns = kernel_now_mono_ns(nullptr) + worker->header.timeout_ms * NS_PER_MS;
 
     while (worker_read(worker)) {
-        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        uint64_t now_ns = kernel_now_mono_ns(nullptr);
         if (now_ns < end_ns && !http_sleep(worker->request, 0)) {
             (void)shutdown(worker->socket, SHUT_WR);
             end_ns = now_ns;
@@ -464,7 +464,7 @@ enum pyr_err worker_call_run(struct http_api *api,
     worker->socket = worker->service = -1;
     worker->header.timeout_ms = call->timeout_ms;
     worker->header.job_bytes = call->job.count;
-    worker->header.has_service = call->serve != NULL;
+    worker->header.has_service = call->serve != nullptr;
     (void)snprintf(worker->header.addresses, sizeof worker->header.addresses, "%s",
                    api->client_address);
 

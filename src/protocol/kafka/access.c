@@ -250,7 +250,7 @@ static void delete_acls(struct kafka_call *call)
     const struct kafka_delete_acls_request *request = &call->request.delete_acls;
     struct kafka_delete_acls_result *rows =
         KAFKA_ROWS(call, &call->response.delete_acls, filter_results, request->filters_count);
-    struct changes *changes = NULL;
+    struct changes *changes = nullptr;
 
     for (uint32_t index = 0; index < request->filters_count; index++) {
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
@@ -604,7 +604,7 @@ static void add_quotas(struct kafka_call *call,
                    (type != ENTITY_IP || wanted->entity_count == 1);
         names[type] = name.data ? name : bytes_of_text(ACCESS_ANY);
     }
-    bool is_ip = names[ENTITY_IP].data != NULL;
+    bool is_ip = names[ENTITY_IP].data != nullptr;
     for (uint32_t index = 0; index < wanted->ops_count && is_valid; index++) {
         struct wire_access quota = {.kind = ACCESS_QUOTA,
                                     .is_deletion = wanted->ops[index].remove,
@@ -629,7 +629,7 @@ static void alter_quotas(struct kafka_call *call)
     const struct kafka_alter_quotas_request *request = &call->request.alter_quotas;
     struct kafka_quota_result *rows =
         KAFKA_ROWS(call, &call->response.alter_quotas, entries, request->entries_count);
-    struct changes *changes = NULL;
+    struct changes *changes = nullptr;
 
     for (uint32_t index = 0; index < request->entries_count; index++) {
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);

@@ -60,7 +60,7 @@ static void run(struct call_state *state, const struct call_op *done)
         done->on_done(&state->call, done->op, done->ctx);
     } else {
         kafka_step_fn *step = state->step;
-        state->step = NULL;
+        state->step = nullptr;
         call_charge(state);
         step(&state->call);
     }
@@ -74,7 +74,7 @@ static void run(struct call_state *state, const struct call_op *done)
 void call_run_steps(struct call_state *state)
 {
     while (state->step && state->pending_count == 0 && !state->sleep.is_started) {
-        run(state, NULL);
+        run(state, nullptr);
     }
     state->has_waited = true;
     /* Until now, the completed operations have waited for the rest of the request. That is not
@@ -109,8 +109,8 @@ void call_interrupt(struct call_state *state)
 void call_abort(struct call_state *state)
 {
     state->is_aborted = true;
-    state->step = NULL;
-    state->queued = NULL;
+    state->step = nullptr;
+    state->queued = nullptr;
     kafka_cancel_ops(&state->call);
 }
 
@@ -383,7 +383,7 @@ static void on_turn(struct metadata_op *op, struct broker_shard *)
 
     if (!state->is_aborted && !waits_for_memory(&state->call)) {
         state->step = state->later_step;
-        run(state, NULL);
+        run(state, nullptr);
     }
 }
 
@@ -405,7 +405,7 @@ static void await_turn(struct kafka_call *call)
     turn->op.kind = OP_METADATA;
     turn->op.shard_key = broker_index(call->broker);
     turn->read = on_turn;
-    kafka_submit(call, &turn->op, on_turn_end, NULL);
+    kafka_submit(call, &turn->op, on_turn_end, nullptr);
 }
 
 void kafka_run_large(struct kafka_call *call, kafka_step_fn *step)

@@ -130,7 +130,7 @@ void kafka_handle_unregister_broker(struct kafka_call *call)
         return;
     }
     if (epoch_node_is_valid(leave->args.node_leave.node)) {
-        kafka_submit(call, &leave->op, on_unregistered, NULL);
+        kafka_submit(call, &leave->op, on_unregistered, nullptr);
     } else {
         kafka_reject(KAFKA_OUTCOME(&call->response.unregister_broker),
                      KAFKA_BROKER_ID_NOT_REGISTERED, "the cluster has no node with that id");

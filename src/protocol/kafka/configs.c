@@ -82,7 +82,7 @@ static struct kafka_describe_configs_config *add_config(const struct description
         is_wanted = bytes_equal(resource->configuration_keys[index], bytes_of_text(name));
     }
     if (!is_wanted) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(result->configs_count < BROKER_CONFIGS_MAX);
     struct kafka_describe_configs_config *config = &result->configs[result->configs_count++];
@@ -273,7 +273,7 @@ static void describe_resource(const struct description *description)
     struct bytes name = description->resource->resource_name;
     int8_t type = description->resource->resource_type;
     const struct view_topic *topic =
-        type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
+        type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : nullptr;
     bool is_broker = type == RESOURCE_BROKER && check_broker(call, name, outcome);
 
     enum op_kind kind = type == RESOURCE_TOPIC ? OP_TOPIC_CONFIG_LIST : OP_CONFIG_LIST;
@@ -448,7 +448,7 @@ static struct topic_config_changes changes_for_broker(struct kafka_call *call,
 
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_TOPIC; key++) {
         if (changes->replaces_all && cluster_config_is_per_node(key)) {
-            items[count++] = topic_config_pair(cluster_config_name(key, true), NULL);
+            items[count++] = topic_config_pair(cluster_config_name(key, true), nullptr);
         }
     }
     for (uint32_t index = 0; index < changes->count; index++) {
@@ -478,7 +478,7 @@ static void alter_resource(struct kafka_call *call,
 {
     struct kafka_outcome outcome = KAFKA_OUTCOME(result);
     struct bytes name = result->resource_name;
-    struct topic_op *op = NULL;
+    struct topic_op *op = nullptr;
 
     changes = without_unknown_deletions(call, result->resource_type, changes);
     if (result->resource_type == RESOURCE_GROUP) {

@@ -176,7 +176,7 @@ static bool put_key(struct bytes_mut *space, const struct metadata_view *view, s
         put_text(space, view_kafka_name(topic->name), 2);
         put(space, bytes_after(key, 1 + TOPIC_ID_BYTES));
     }
-    return topic != NULL;
+    return topic != nullptr;
 }
 
 /* Return a batch with the translation of @stored, or nothing. *@scratch grows as necessary. */
@@ -207,7 +207,7 @@ static struct bytes translate(struct kafka_call *call,
     struct batch_identity identity = BATCH_IDENTITY_NONE;
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){KAFKA_NEW(call, uint8_t, bytes), bytes});
-    if (builder_add(&builder, &record, NULL) != PYR_OK) {
+    if (builder_add(&builder, &record, nullptr) != PYR_OK) {
         return (struct bytes){0};
     }
     identity.base_offset = stored->offset;

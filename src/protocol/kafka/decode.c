@@ -28,7 +28,7 @@ static const uint8_t *take(struct decoder *decoder, uint64_t count)
 {
     if (decoder->err != PYR_OK || count > decoder->frame.count - decoder->at) {
         fail(decoder, PYR_ERR_CORRUPT, "extends past the end of the frame");
-        return NULL;
+        return nullptr;
     }
     decoder->at += count;
     return decoder->frame.data + decoder->at - count;

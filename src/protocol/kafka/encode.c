@@ -94,7 +94,7 @@ static void add_piece(struct encoder *encoder, struct bytes piece)
  * the previous piece as a new piece. */
 static void end_piece(struct encoder *encoder)
 {
-    add_piece(encoder, (struct bytes){encoder->data ? encoder->data + encoder->piece_at : NULL,
+    add_piece(encoder, (struct bytes){encoder->data ? encoder->data + encoder->piece_at : nullptr,
                                       encoder->at - encoder->piece_at});
     encoder->piece_at = encoder->at;
 }

@@ -306,7 +306,7 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
             row->current_leader =
                 kafka_leader_hint(call, op, row->error_code, &call->response.fetch.node_endpoints,
                                   &call->response.fetch.node_endpoints_count);
-            row->current_leader_count = row->current_leader != NULL;
+            row->current_leader_count = row->current_leader != nullptr;
         }
         set_ready(call);
         return;
@@ -366,7 +366,7 @@ static void update_session(struct kafka_call *call)
 {
     const struct fetch *fetch = call->state;
     struct kafka_fetch_response *response = &call->response.fetch;
-    struct kafka_fetch_response_partition *rows = NULL;
+    struct kafka_fetch_response_partition *rows = nullptr;
     bool is_incremental = fetch_is_incremental(&call->request.fetch);
 
     fetch_session_allow_reads(call_state_of(call)->session, 0);
@@ -560,7 +560,7 @@ static void start_read(struct kafka_call *call,
                        struct fetch_entry *entry,
                        struct kafka_fetch_response_partition *row)
 {
-    const struct view_partition *partition = NULL;
+    const struct view_partition *partition = nullptr;
     struct fetch *shared = call->state;
     struct partition_read *read = add_read(call, wanted->partition, entry, row);
     struct fetch_op *fetch = &read->fetch;
@@ -659,7 +659,7 @@ static void start_topic_reads(struct kafka_call *call,
     struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
     const struct fetch_session *session = fetch_session_of(call);
     bool may_repeat = call->request.fetch.topics_count > 1 || topic->partitions_count > 1;
-    const struct view_topic *known = may_repeat ? find_topic(call, key) : NULL;
+    const struct view_topic *known = may_repeat ? find_topic(call, key) : nullptr;
     struct kafka_fetch_response_partition *rows =
         KAFKA_RESERVE(call, response, partitions, topic->partitions_count);
 
@@ -669,7 +669,7 @@ static void start_topic_reads(struct kafka_call *call,
         const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
         if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
             struct fetch_entry *entry =
-                session ? fetch_session_find(session, key, wanted->partition) : NULL;
+                session ? fetch_session_find(session, key, wanted->partition) : nullptr;
             start_read(call, key, wanted, entry, &rows[response->partitions_count++]);
         }
     }

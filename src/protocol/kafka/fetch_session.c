@@ -31,7 +31,8 @@ static struct call_state *waiting_fetch(struct kafka_session *connection)
 {
     struct call_state *first = LIST_FRONT(&connection->calls, struct call_state, link);
 
-    return first && first->header.key == KAFKA_API_Fetch && first->sleep.is_started ? first : NULL;
+    return first && first->header.key == KAFKA_API_Fetch && first->sleep.is_started ? first
+                                                                                    : nullptr;
 }
 
 static void move_to_back(struct fetch_entry *entry, bool is_idle)
@@ -58,7 +59,7 @@ static void on_watch_done(struct op *op)
     struct call_state *waiting = waiting_fetch(connection);
     struct watch_result result = {.entry = entry, .watch = entry->watch};
 
-    op->done = NULL;
+    op->done = nullptr;
     connection->watch_count--;
     if (!list_is_linked(&entry->link)) {
         io_free(io_of(connection), entry);
@@ -215,7 +216,7 @@ struct fetch_entry *fetch_session_find(const struct fetch_session *session,
                                        struct bytes topic,
                                        int32_t partition)
 {
-    return session->buckets ? *place_of(session, topic, partition) : NULL;
+    return session->buckets ? *place_of(session, topic, partition) : nullptr;
 }
 
 static bool grow_table(struct fetch_session *session)
@@ -234,7 +235,7 @@ static bool grow_table(struct fetch_session *session)
         while (old[index]) {
             struct fetch_entry *entry = old[index];
             old[index] = entry->bucket_next;
-            entry->bucket_next = NULL;
+            entry->bucket_next = nullptr;
             *place_of(session, entry->topic, entry->wanted.partition) = entry;
         }
     }
@@ -340,7 +341,7 @@ void fetch_session_close(struct kafka_session *connection)
     session->bytes = 0;
     charge(session);
     cache_of(connection)->session_count--;
-    connection->fetch_session = NULL;
+    connection->fetch_session = nullptr;
     io_free(io_of(connection), session->buckets);
     io_free(io_of(connection), session);
 }
@@ -456,5 +457,5 @@ int16_t fetch_session_begin(struct kafka_call *call)
 struct fetch_session *fetch_session_of(struct kafka_call *call)
 {
     return call->response.fetch.session_id != 0 ? call_state_of(call)->session->fetch_session
-                                                : NULL;
+                                                : nullptr;
 }

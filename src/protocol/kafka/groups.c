@@ -45,7 +45,7 @@ const struct view_partition *kafka_coordinator_partition(const struct metadata_v
 
     key = key.count > 0 ? key : bytes_of_text(KAFKA_EMPTY_GROUP);
     return known ? view_partition(known, partitioner_partition(key, known->topic.partition_count))
-                 : NULL;
+                 : nullptr;
 }
 
 struct op *kafka_create_internal_topic(struct kafka_call *call, const char *topic)
@@ -53,14 +53,14 @@ struct op *kafka_create_internal_topic(struct kafka_call *call, const char *topi
     const struct metadata_view *view = service_metadata(call->broker);
 
     if (!view_is_ready(view) || view_topic_by_name(view, bytes_of_text(topic))) {
-        return NULL;
+        return nullptr;
     }
     /* The controller supplies the settings of the topic. */
     struct topic_op *creation = KAFKA_NEW(call, struct topic_op, 1);
     creation->op.kind = OP_TOPIC_CREATE;
     creation->op.timeout_ms = CREATE_WAIT_MS;
     creation->args.name = bytes_of_text(topic);
-    kafka_submit(call, &creation->op, NULL, NULL);
+    kafka_submit(call, &creation->op, nullptr, nullptr);
     return &creation->op;
 }
 
@@ -80,11 +80,11 @@ struct group_op *kafka_group_op(struct kafka_call *call,
     /* Every permission on a group implies this one. The service checks the operation's own. */
     *ret_error = kafka_authorize(call, OP_GROUP_DESCRIBE, group);
     if (*ret_error != KAFKA_NONE) {
-        return NULL;
+        return nullptr;
     }
-    if (group_name_check(group, NULL) != PYR_OK) {
+    if (group_name_check(group, nullptr) != PYR_OK) {
         *ret_error = KAFKA_INVALID_GROUP_ID;
-        return NULL;
+        return nullptr;
     }
     /* Refuse operations on offsets while this node's metadata may be stale. Offsets are stored by
      * topic id, so those of a topic that the node does not know yet would seem to be missing, and
@@ -95,7 +95,7 @@ struct group_op *kafka_group_op(struct kafka_call *call,
                         kind == OP_SHARE_RESET || kind == OP_SHARE_DELETE;
     if (!partition || !view_is_ready(view) || (names_topics && !view->is_current)) {
         *ret_error = KAFKA_NOT_COORDINATOR;
-        return NULL;
+        return nullptr;
     }
     struct group_op *request = KAFKA_NEW(call, struct group_op, 1);
     request->op.kind = kind;
@@ -129,7 +129,7 @@ static const char *topic_of(struct kafka_call *call)
     if (key_type == KEY_TYPE_TRANSACTION) {
         return TXN_TOPIC;
     }
-    return key_type == KEY_TYPE_GROUP ? OFFSETS_TOPIC : NULL;
+    return key_type == KEY_TYPE_GROUP ? OFFSETS_TOPIC : nullptr;
 }
 
 /* Return the coordinator of @key in @topic if Kafka's clients can reach it, or else NULL. */
@@ -139,12 +139,13 @@ static const struct cluster_node *coordinator_of(struct kafka_call *call,
                                                  struct bytes key)
 {
     const struct view_partition *partition =
-        topic && view_is_ready(view) ? kafka_coordinator_partition(view, topic, key) : NULL;
+        topic && view_is_ready(view) ? kafka_coordinator_partition(view, topic, key) : nullptr;
     const struct cluster_node *node =
-        partition ? view_node(view, view_leader(partition).node) : NULL;
+        partition ? view_node(view, view_leader(partition).node) : nullptr;
 
-    return node && kafka_node_is_listed(call, node) && view_node_is_serving(view, node->id) ? node
-                                                                                            : NULL;
+    return node && kafka_node_is_listed(call, node) && view_node_is_serving(view, node->id)
+               ? node
+               : nullptr;
 }
 
 /* Return why the coordinator of @key in @topic is not available. */
@@ -234,6 +235,6 @@ void kafka_handle_find_coordinator(struct kafka_call *call)
 {
     const char *topic = topic_of(call);
 
-    call->state = topic ? kafka_create_internal_topic(call, topic) : NULL;
+    call->state = topic ? kafka_create_internal_topic(call, topic) : nullptr;
     kafka_then(call, find_coordinators);
 }

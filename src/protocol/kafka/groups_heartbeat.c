@@ -13,7 +13,7 @@ static struct kafka_member_assignment *group_by_topic(struct kafka_call *call, s
     struct kafka_member_topic *topics =
         KAFKA_RESERVE(call, result, topic_partitions, member_set_count(set));
     int32_t *numbers = KAFKA_NEW(call, int32_t, member_set_count(set));
-    struct kafka_member_topic *topic = NULL;
+    struct kafka_member_topic *topic = nullptr;
 
     for (uint32_t index = 0; index < member_set_count(set); index++) {
         const struct member_partition *partition = member_set_at(set, index);
@@ -60,7 +60,7 @@ static const char *find_problem(const struct kafka_consumer_group_heartbeat_requ
                     request->topic_partitions_count > 0)) {
         return "a joining member must send a rebalance timeout and an empty list of partitions";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether @request is an incremental heartbeat with the epoch of a join. librdkafka sends
@@ -79,7 +79,7 @@ static struct bytes encode_names(struct kafka_call *call, const struct bytes *na
     }
     struct bytes *sorted =
         memcpy(KAFKA_NEW(call, struct bytes, count), names, count * sizeof *names);
-    uint8_t *data = KAFKA_NEW(call, uint8_t, member_names_put(names, count, NULL));
+    uint8_t *data = KAFKA_NEW(call, uint8_t, member_names_put(names, count, nullptr));
 
     member_names_sort(sorted, count);
     return (struct bytes){data, member_names_put(sorted, count, data)};
@@ -209,7 +209,7 @@ void kafka_handle_share_group_heartbeat(struct kafka_call *call)
         .subscribed_topic_names_count = share->subscribed_topic_names_count};
 
     if (share->member_epoch == MEMBER_EPOCH_JOIN && share->subscribed_topic_names_count == 0) {
-        request.subscribed_topic_names = NULL; /* Only a consumer may join without topics. */
+        request.subscribed_topic_names = nullptr; /* Only a consumer may join without topics. */
     }
     KAFKA_ROWS(call, &request, topic_partitions, 0);
     submit_heartbeat(call, GROUP_KIND_SHARE, &request);
@@ -261,7 +261,7 @@ static void describe_member(struct kafka_call *call,
 {
     const struct group_description *description = call->state;
     struct member_record record = {0};
-    enum pyr_err err = member_record_get(kafka_copy(call, member->metadata), &record, NULL);
+    enum pyr_err err = member_record_get(kafka_copy(call, member->metadata), &record, nullptr);
     ASSERT(err == PYR_OK);
     struct bytes *names = KAFKA_NEW(call, struct bytes, record.names.count / sizeof(uint32_t));
 

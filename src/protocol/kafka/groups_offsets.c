@@ -171,7 +171,7 @@ static void commit_offsets(struct kafka_call *call,
 
 void kafka_handle_offset_commit(struct kafka_call *call)
 {
-    commit_offsets(call, &call->request.offset_commit, NULL, &call->response.offset_commit);
+    commit_offsets(call, &call->request.offset_commit, nullptr, &call->response.offset_commit);
 }
 
 void kafka_handle_txn_offset_commit(struct kafka_call *call)
@@ -326,7 +326,7 @@ static void list_requested(struct kafka_call *call,
             partitions[index].partition_index = topic->partition_indexes[index];
             partitions[index].error_code = error;
             fill_offset(call, &partitions[index], rows);
-            rows = rows ? rows + 1 : NULL;
+            rows = rows ? rows + 1 : nullptr;
         }
     }
 }
@@ -395,7 +395,8 @@ static void finish_fetch(struct kafka_call *call,
         list_all(call, fetch, result);
     } else if (result->error_code == KAFKA_NONE || call->version < 2) {
         /* Version 1 has no field for the group's error, and reports it for each partition. */
-        list_requested(call, wanted, result, fetch ? fetch->result.offsets_response.offsets : NULL);
+        list_requested(call, wanted, result,
+                       fetch ? fetch->result.offsets_response.offsets : nullptr);
         move_refused_last(call, result);
     }
     if (call->version < 8) {
@@ -431,7 +432,7 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
         const struct view_topic *topic =
             kafka_may(call, OP_METADATA, named->name)
                 ? view_topic_by_name(service_metadata(call->broker), named->name)
-                : NULL;
+                : nullptr;
         const struct topic_id id = topic ? topic->topic.id : (struct topic_id){0};
         for (uint32_t index = 0; index < named->partition_indexes_count; index++, row++) {
             /* This node's metadata may lag, so do not check that the partition exists. For an
@@ -455,17 +456,17 @@ static void on_confirmed(struct kafka_call *call, struct op *op, void *ctx)
         submit_fetch(call, group);
     } else {
         group->result->error_code = KAFKA_NOT_COORDINATOR;
-        finish_fetch(call, group->result, NULL);
+        finish_fetch(call, group->result, nullptr);
     }
 }
 
 static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx)
 {
-    const struct group_op *fetch = op->status == STATUS_OK ? (const struct group_op *)op : NULL;
+    const struct group_op *fetch = op->status == STATUS_OK ? (const struct group_op *)op : nullptr;
     struct group_fetch *group = ctx;
 
     if (fetch && fetch->view.kind == GROUP_KIND_SHARE) {
-        fetch = NULL; /* Its rows are not committed offsets. */
+        fetch = nullptr; /* Its rows are not committed offsets. */
     }
     if (fetch && !group->is_confirmed &&
         (fetch->has_unknown_topic || resolve_topics(call, group))) {
@@ -495,7 +496,7 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
     if (!fetch) {
         /* A group with an invalid name is like any other group that does not exist. */
         group->result->error_code = (int16_t)(error == KAFKA_INVALID_GROUP_ID ? KAFKA_NONE : error);
-        finish_fetch(call, group->result, NULL);
+        finish_fetch(call, group->result, nullptr);
         return;
     }
     fetch->member = group->wanted->member_id;

@@ -35,7 +35,7 @@ static int16_t check_destination(struct kafka_call *call)
     const struct kafka_api_versions_request *request = &call->request.api_versions;
     uint8_t cluster[KAFKA_CLUSTER_ID_BYTES];
 
-    if ((request->cluster_id.data != NULL) != (request->node_id != -1)) {
+    if ((request->cluster_id.data != nullptr) != (request->node_id != -1)) {
         return KAFKA_INVALID_REQUEST;
     }
     if (!request->cluster_id.data) {

@@ -53,7 +53,7 @@ static const struct kafka_api apis[KAFKA_API_KEY_END] = {
 
 const struct kafka_api *kafka_api_of(int32_t key)
 {
-    return key >= 0 && key < KAFKA_API_KEY_END && apis[key].name ? &apis[key] : NULL;
+    return key >= 0 && key < KAFKA_API_KEY_END && apis[key].name ? &apis[key] : nullptr;
 }
 
 const struct kafka_layout *kafka_layout_of(enum kafka_struct type)
@@ -152,7 +152,7 @@ bool kafka_walk_next_slow(struct kafka_walk *walk)
         }
         walk->tagged = field - walk->tagged_count++;
     }
-    walk->field = NULL;
+    walk->field = nullptr;
     walk->value = level->row;
     level->next = level->layout->fields;
     level->row += level->layout->bytes;

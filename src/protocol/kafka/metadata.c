@@ -120,7 +120,7 @@ struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_partition *partition = view_partition_by_log(view, &op->log);
     if (!partition || (code != KAFKA_NOT_LEADER_OR_FOLLOWER && code != KAFKA_FENCED_LEADER_EPOCH)) {
-        return NULL;
+        return nullptr;
     }
     struct view_leader leader = view_leader(partition);
     if (op->current_epoch > leader.epoch) { /* A replica learns of its new leader first. */
@@ -133,7 +133,7 @@ struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
                          ? leader.epoch > op->leader_epoch
                          : !is_self && leader.epoch >= op->leader_epoch;
     if (!is_useful || !is_serving(call, view, node)) {
-        return NULL;
+        return nullptr;
     }
     struct kafka_current_leader *hint = KAFKA_NEW(call, struct kafka_current_leader, 1);
     *hint = (struct kafka_current_leader){leader.node.value, leader.epoch};
@@ -187,7 +187,7 @@ void kafka_node_address(struct kafka_call *call,
         host = (struct bytes){host.data + 1, host.count - 2};
     }
     *ret_host = kafka_copy(call, host);
-    *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
+    *ret_port = colon ? (uint16_t)strtoul(colon + 1, nullptr, 10) : -1;
 }
 
 /* Return the address of the client's listener on this node, or no bytes if it is not known yet. */
@@ -306,7 +306,7 @@ static bool is_creatable(struct bytes name)
         return false;
     }
     memcpy(text, name.data, name.count);
-    return strlen(text) == name.count && cluster_topic_name_check(text, NULL) == PYR_OK;
+    return strlen(text) == name.count && cluster_topic_name_check(text, nullptr) == PYR_OK;
 }
 
 /* Return the Kafka error code for the requested topic @wanted, which is missing from the cluster
@@ -334,7 +334,7 @@ static void wanted_fill(struct kafka_call *call,
                         struct kafka_metadata_response_topic *row)
 {
     const struct view_topic *topic =
-        wanted->name.data ? view_topic_by_name(view, wanted->name) : NULL;
+        wanted->name.data ? view_topic_by_name(view, wanted->name) : nullptr;
     int16_t refusal = KAFKA_NONE;
     if (wanted->name.data) {
         refusal = kafka_authorize(call, OP_METADATA, wanted->name);
@@ -537,7 +537,7 @@ static void create_offsets_topic(struct kafka_call *call)
         struct wanted *wanted = &lookup->topics[index];
         if (bytes_equal(wanted->name, bytes_of_text(OFFSETS_KAFKA_TOPIC)) &&
             kafka_may(call, OP_METADATA, wanted->name)) {
-            wanted->is_new = kafka_create_internal_topic(call, OFFSETS_TOPIC) != NULL;
+            wanted->is_new = kafka_create_internal_topic(call, OFFSETS_TOPIC) != nullptr;
             return;
         }
     }
@@ -587,7 +587,7 @@ static void resolve(struct kafka_call *call)
         const struct kafka_metadata_request_topic *named = &request->topics[index];
         struct topic_id id;
         memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
-        const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
+        const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : nullptr;
         if (topic && kafka_may(call, OP_METADATA, topic->name)) {
             topics[index].name = kafka_copy(call, view_kafka_name(topic->name));
         } else if (has_id(named)) {

@@ -28,7 +28,7 @@ static struct find_offset_op *new_lookup(struct kafka_call *call,
     find->op.has_leader_epoch = leader_epoch != -1;
     find->needs_leader = true;
     *ret_error = kafka_route(call, &find->op, topic, index);
-    return *ret_error == KAFKA_NONE ? find : NULL;
+    return *ret_error == KAFKA_NONE ? find : nullptr;
 }
 
 /* -- ListOffsets -- */

@@ -158,7 +158,7 @@ static void fail_partition(struct kafka_call *call,
     row->current_leader =
         kafka_leader_hint(call, op, row->error_code, &call->response.produce.node_endpoints,
                           &call->response.produce.node_endpoints_count);
-    row->current_leader_count = row->current_leader != NULL;
+    row->current_leader_count = row->current_leader != nullptr;
     if (call->has_no_response) {
         /* A producer with acks=0 gets no response, so only closing the connection makes it refresh
          * its metadata. */

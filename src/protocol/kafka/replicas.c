@@ -348,7 +348,7 @@ static void poll_elections(struct kafka_call *call)
             op->op.log = partition->log;
             op->op.shard_key = partition->shard_key;
             op->args.leader_move.node = partition->replicas[0];
-            kafka_submit(call, &op->op, NULL, NULL);
+            kafka_submit(call, &op->op, nullptr, nullptr);
         }
     }
     timeout_ms =
@@ -470,11 +470,12 @@ static const struct log_usage *find_usage(const struct kafka_call *call,
 {
     const struct log_usage_op *ops = call->state;
     const struct log_usage_op *op =
-        partition ? &ops[partition->shard_key % broker_node_of(call->broker)->dir->shards] : NULL;
+        partition ? &ops[partition->shard_key % broker_node_of(call->broker)->dir->shards]
+                  : nullptr;
 
     return op && op->count > 0 ? bsearch(&(struct log_usage){.log = partition->log}, op->logs,
                                          op->count, sizeof *op->logs, compare_logs)
-                               : NULL;
+                               : nullptr;
 }
 
 static void describe_topic_usage(struct kafka_call *call,
@@ -544,7 +545,7 @@ void kafka_handle_describe_log_dirs(struct kafka_call *call)
     for (uint32_t shard = 0; shard < dir->shards; shard++) {
         ops[shard].op.kind = OP_LOG_USAGE;
         ops[shard].op.shard_key = shard;
-        kafka_submit(call, &ops[shard].op, on_usage, NULL);
+        kafka_submit(call, &ops[shard].op, on_usage, nullptr);
     }
     kafka_then(call, describe_log_dir);
 }

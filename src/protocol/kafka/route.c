@@ -10,7 +10,7 @@ bool kafka_may(struct kafka_call *call, enum op_kind kind, struct bytes name)
 int16_t kafka_authorize(struct kafka_call *call, enum op_kind kind, struct bytes name)
 {
     const struct acl_action action = op_permission(kind, name);
-    enum status status = session_check(call->session, action, NULL);
+    enum status status = session_check(call->session, action, nullptr);
     bool has_coordinator = action.resource == ACL_GROUP || action.resource == ACL_TRANSACTIONAL_ID;
     return (int16_t)(status == STATUS_BUSY && has_coordinator ? KAFKA_NOT_COORDINATOR
                                                               : kafka_error_of(status));

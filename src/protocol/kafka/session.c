@@ -25,7 +25,7 @@ static kafka_step_fn *const handlers[KAFKA_API_KEY_END] = {
 
 kafka_step_fn *kafka_handler_of(int32_t key)
 {
-    return kafka_api_of(key) ? handlers[key] : NULL;
+    return kafka_api_of(key) ? handlers[key] : nullptr;
 }
 
 /* -- Ending a connection -- */
@@ -76,7 +76,7 @@ static void reject(struct call_state *state, const char *reason)
 static void mute(struct kafka_session *session)
 {
     session->is_mute = true;
-    session->waiting = NULL;
+    session->waiting = nullptr;
     LIST_FOREACH (link, &session->calls) {
         struct call_state *state = container_of(link, struct call_state, link);
         if (!state->call.has_no_response) {
@@ -121,7 +121,7 @@ static void free_session_if_unused(struct kafka_session *session)
 /* Return the call whose link is @link, or NULL for the end of the queue. */
 static struct call_state *call_at(struct kafka_session *session, struct list_node *link)
 {
-    return link == &session->calls.sentinel ? NULL : container_of(link, struct call_state, link);
+    return link == &session->calls.sentinel ? nullptr : container_of(link, struct call_state, link);
 }
 
 /* Return whether the call @state can be served from the reserve. A Produce always can, because
@@ -137,7 +137,7 @@ static bool fits_reserve(const struct kafka_session *session, struct call_state 
     }
     struct region trial = {.io = state->region.io, .bytes_max = SMALL_REQUEST_BYTES};
     state->is_large = kafka_decode_request(state->frame.bytes, &trial, &state->call.request,
-                                           NULL) == PYR_ERR_NO_MEMORY;
+                                           nullptr) == PYR_ERR_NO_MEMORY;
     region_clear(&trial);
     return !state->is_large;
 }
@@ -176,7 +176,7 @@ static const char *check_login(const struct call_state *state)
     const struct session *session = state->call.session;
     int16_t key = state->header.key;
     if (key == KAFKA_API_SaslHandshake || key == KAFKA_API_SaslAuthenticate) {
-        return NULL;
+        return nullptr;
     }
     if (key != KAFKA_API_ApiVersions && !session_is_logged_in(session)) {
         session_refuse(session);
@@ -187,7 +187,7 @@ static const char *check_login(const struct call_state *state)
     uint64_t grace_ns = session->resume_ns + NS_PER_S > session->expires_ns ? 60 * NS_PER_S : 0;
     bool has_expired =
         session->expires_ns != 0 && state->start_ns > session->expires_ns + grace_ns; /* ACC-5 */
-    return has_expired ? "the login has expired, and the client did not reauthenticate" : NULL;
+    return has_expired ? "the login has expired, and the client did not reauthenticate" : nullptr;
 }
 
 /* Return whether clients send requests of the API @key to their bootstrap server. */
@@ -401,7 +401,7 @@ static const char *guess_client(const uint8_t *prefix)
         return "the client seems to speak Pyralog's native protocol, but this is the Kafka port; "
                "use the node's client port";
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr)
@@ -412,7 +412,7 @@ static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct
         return PYR_OK;
     }
     bool is_tiny = bytes >= 0 && bytes < KAFKA_HEADER_BYTES_MIN;
-    const char *guess = is_tiny ? NULL : guess_client(prefix);
+    const char *guess = is_tiny ? nullptr : guess_client(prefix);
     if (guess) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%s", guess);
     }
@@ -434,7 +434,7 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     struct kafka_session *session =
         io_alloc(io_loop_io(loop), sizeof *session, alignof(struct kafka_session));
     if (!session) {
-        return NULL;
+        return nullptr;
     }
     *session = (struct kafka_session){.loop = loop,
                                       .host = host,
@@ -466,7 +466,7 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     struct kafka_session *session = (struct kafka_session *)opaque;
     struct io *io = io_loop_io(session->loop);
     struct call_state *state = session->is_mute || session->is_refused
-                                   ? NULL
+                                   ? nullptr
                                    : io_alloc(io, sizeof *state, alignof(struct call_state));
     if (!state) {
         session->host->frame_release(session->connection, frame);
@@ -478,7 +478,7 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     }
     /* If the header does not parse, queue the request anyway. The error is reported when the
      * request's turn comes, after the responses to earlier requests. */
-    if (kafka_decode_header(frame->bytes, &state->header, NULL) != PYR_OK) {
+    if (kafka_decode_header(frame->bytes, &state->header, nullptr) != PYR_OK) {
         state->header.key = (int16_t)get_be16(frame->bytes.data + KAFKA_PREFIX_BYTES);
     }
     if (!session->has_bare_sasl) {

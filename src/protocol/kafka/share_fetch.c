@@ -364,7 +364,7 @@ static const char *check_share_request(const struct kafka_share_fetch_request *r
             has_acks |= request->topics[at].partitions[index].acknowledgement_batches_count > 0;
         }
     }
-    if (group_name_check(request->group_id, NULL) != PYR_OK) {
+    if (group_name_check(request->group_id, nullptr) != PYR_OK) {
         return "the group id must be 1 to 255 bytes long and contain no NUL";
     }
     if (request->member_id.count == 0 || request->member_id.count > MEMBER_ID_BYTES_MAX) {
@@ -379,7 +379,7 @@ static const char *check_share_request(const struct kafka_share_fetch_request *r
     }
     return *count > SHARE_SESSION_PARTITIONS_MAX
                ? "a member can read at most 10,000 partitions from one node; add members"
-               : NULL;
+               : nullptr;
 }
 
 /* Check the request of @share, and collect its partitions. Return false if it is invalid. */
@@ -424,7 +424,7 @@ static void finish_share_fetch(struct kafka_call *call)
     uint32_t count = response->error_code == KAFKA_NONE ? share->part_count : 0;
     struct kafka_share_fetch_response_partition *row =
         KAFKA_NEW(call, struct kafka_share_fetch_response_partition, count);
-    struct kafka_share_fetch_response_topic *topic = NULL;
+    struct kafka_share_fetch_response_topic *topic = nullptr;
 
     KAFKA_RESERVE(call, response, responses, count);
     for (uint32_t index = 0; index < count; index++) {

@@ -64,7 +64,7 @@ static void list_all_share_offsets(struct kafka_call *call,
                                    struct kafka_share_offsets_partition *partitions,
                                    struct kafka_share_offsets_group *result)
 {
-    const struct view_topic *previous = NULL;
+    const struct view_topic *previous = nullptr;
 
     KAFKA_RESERVE(call, result, topics, found->offset_count);
     for (uint32_t index = 0; index < found->offset_count; index++) {
@@ -90,7 +90,7 @@ static void on_share_offsets_described(struct kafka_call *call, struct op *op, v
     const struct share_describe_op *describe = (const struct share_describe_op *)op;
     const struct wire_offsets_response *found = &describe->base.result.offsets_response;
     struct kafka_share_offsets_group *result = ctx;
-    struct kafka_share_offsets_partition *partitions = NULL;
+    struct kafka_share_offsets_partition *partitions = nullptr;
 
     report_share_error(call, op, KAFKA_OUTCOME(result), &result->topics_count);
     if (op->status == STATUS_OK && !result->topics) {

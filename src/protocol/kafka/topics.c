@@ -196,7 +196,7 @@ static void delete_topic(struct kafka_call *call, struct kafka_delete_topics_res
         kafka_reject(KAFKA_OUTCOME(row),
                      call->version < 3 ? KAFKA_INVALID_REQUEST : KAFKA_TOPIC_DELETION_DISABLED,
                      "topics cannot be deleted, because delete.topic.enable is false");
-    } else if (has_id == (row->name.data != NULL)) {
+    } else if (has_id == (row->name.data != nullptr)) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REQUEST,
                      "give either the name or the id of the topic");
     } else if (!has_id && may_only_see_absence(call, row->name)) {

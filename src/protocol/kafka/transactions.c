@@ -20,15 +20,15 @@ struct message_op *kafka_txn_op(struct kafka_call *call,
     /* The permission of OP_TXN_VERIFY is on the cluster, and the caller has checked it. */
     *ret_error = kafka_authorize(call, kind == OP_TXN_VERIFY ? OP_TXN_ADD : kind, id);
     if (*ret_error != KAFKA_NONE) {
-        return NULL;
+        return nullptr;
     }
     if (id.count == 0 || id.count > WIRE_TXN_ID_BYTES_MAX) {
         *ret_error = KAFKA_INVALID_REQUEST;
-        return NULL;
+        return nullptr;
     }
     if (!partition || !view_is_ready(view)) {
         *ret_error = KAFKA_NOT_COORDINATOR;
-        return NULL;
+        return nullptr;
     }
     struct message_op *request = KAFKA_NEW(call, struct message_op, 1);
     request->op.kind = kind;

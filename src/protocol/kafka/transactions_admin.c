@@ -116,7 +116,7 @@ static void apply_pattern(struct kafka_call *call)
             return;
         }
         if (topic_regex_match(listing->pattern, rows[listing->matched_count].transactional_id,
-                              &matches, NULL) != PYR_OK) {
+                              &matches, nullptr) != PYR_OK) {
             response->error_code = KAFKA_INVALID_REGULAR_EXPRESSION;
             response->transaction_states_count = 0;
         } else if (matches) {
@@ -146,7 +146,7 @@ void kafka_handle_list_transactions(struct kafka_call *call)
         call_charge(call_state_of(call));
         enum pyr_err err =
             topic_regex_compile(request->transactional_id_pattern, &call_state_of(call)->region,
-                                &listing->pattern, NULL);
+                                &listing->pattern, nullptr);
         if (err != PYR_OK) {
             response->error_code = err == PYR_ERR_INVALID ? KAFKA_INVALID_REGULAR_EXPRESSION
                                                           : KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
@@ -182,7 +182,7 @@ static void list_partitions(struct kafka_call *call,
     struct kafka_topic_partitions *topics =
         KAFKA_RESERVE(call, result, topics, row->partition_count);
     int32_t *number = KAFKA_NEW(call, int32_t, row->partition_count);
-    const struct view_topic *previous = NULL;
+    const struct view_topic *previous = nullptr;
 
     for (uint32_t index = 0; index < row->partition_count; index++) {
         const struct topic_id id = cluster_log_topic(&row->partitions[index].log, number);

@@ -34,7 +34,7 @@ static void settings_out(struct region *rows,
         }
     }
     struct wire_config_change *configs =
-        count > 0 ? region_alloc(rows, count, sizeof *configs) : NULL;
+        count > 0 ? region_alloc(rows, count, sizeof *configs) : nullptr;
     if (configs) {
         row->configs = memcpy(configs, found, count * sizeof *configs);
         row->config_count = count;
@@ -87,8 +87,8 @@ static const struct view_topic *find_topic(const struct op *op,
 
     *row = (struct wire_topic){.name = name};
     row->error = is_hidden && view->is_current ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND;
-    const struct view_topic *topic = is_hidden ? NULL : view_topic_by_name(view, name);
-    return topic && bytes_equal(topic->name, name) ? topic : NULL; /* Only Kafka has an alias. */
+    const struct view_topic *topic = is_hidden ? nullptr : view_topic_by_name(view, name);
+    return topic && bytes_equal(topic->name, name) ? topic : nullptr; /* Only Kafka has an alias. */
 }
 
 /* An empty list in @args stands for all topics. */
@@ -120,7 +120,7 @@ static void response_fill(struct region *rows,
     for (uint32_t index = 0;
          topics && index < count && response->topic_count < args->page_count_max; index++) {
         struct wire_topic *row = &topics[response->topic_count];
-        const struct view_topic *topic = NULL;
+        const struct view_topic *topic = nullptr;
         if (args->topic_count > 0) {
             topic = find_topic(&request->op.op, broker, args->topics[index].name, row);
         } else if (kv_compare(view->topics[index]->name, request->after) > 0 &&
@@ -152,7 +152,7 @@ static uint64_t partitions_count(struct broker_shard *broker,
         struct bytes name = args->topics[index].name;
         const struct view_topic *topic = !op || is_visible(op, broker, name)
                                              ? view_topic_by_name(service_metadata(broker), name)
-                                             : NULL;
+                                             : nullptr;
         count += topic ? (uint64_t)topic->topic.partition_count : 0;
         *ret_has_missing |= !topic;
     }
@@ -206,7 +206,7 @@ void native_metadata_in(struct native_metadata *metadata,
     struct op *op = &metadata->op.op;
     bool has_missing = false;
 
-    (void)partitions_count(broker, NULL, args, &has_missing);
+    (void)partitions_count(broker, nullptr, args, &has_missing);
     /* Only a controller that holds its leader lease can be sure that a topic does not exist, and
      * only shard 0 can check that lease. */
     op->shard_key = has_missing ? 0 : broker_index(broker);

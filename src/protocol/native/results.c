@@ -180,9 +180,9 @@ static void result_out(const struct native_request *request, struct wire_message
     response->as.outcome.error = status_error(op->status);
     response->as.outcome.message = bytes_of_text(op->message);
 
-    struct node_id *leader = op->leader.value != 0 ? wire_leader_hint(response) : NULL;
+    struct node_id *leader = op->leader.value != 0 ? wire_leader_hint(response) : nullptr;
     uint8_t *verdict =
-        op->status != STATUS_OK ? wire_field_find(response, "verdict", WIRE_TYPE_U8) : NULL;
+        op->status != STATUS_OK ? wire_field_find(response, "verdict", WIRE_TYPE_U8) : nullptr;
     if (leader) {
         *leader = op->leader;
     }
@@ -200,7 +200,7 @@ void native_encode(struct native_request *request, struct wire_message *response
     response->kind = (enum wire_kind)((int)request->kind + 1);
     response->version = request->version;
     response->correlation = request->correlation;
-    if (wire_encode(response, head, &head.count, NULL) == PYR_OK) {
+    if (wire_encode(response, head, &head.count, nullptr) == PYR_OK) {
         request->head = head;
         return;
     }
@@ -218,7 +218,7 @@ void native_encode(struct native_request *request, struct wire_message *response
         op->message = status_text(op->status);
         return;
     }
-    enum pyr_err err = wire_encode(response, head, &head.count, NULL);
+    enum pyr_err err = wire_encode(response, head, &head.count, nullptr);
     ASSERT(err == PYR_OK);
     request->head = head;
 }

@@ -70,7 +70,7 @@ static size_t encode_error(const struct broker_node *node,
     const struct wire_message response = rejection_of(node, error);
     size_t bytes = 0;
 
-    return wire_encode(&response, out, &bytes, NULL) == PYR_OK ? bytes : 0;
+    return wire_encode(&response, out, &bytes, nullptr) == PYR_OK ? bytes : 0;
 }
 
 /* -- Responses -- */
@@ -132,7 +132,7 @@ static void response_release(struct response *response)
  * follow them. Return false if memory runs out. */
 static bool response_assemble(struct native_request *request)
 {
-    const struct fetch_op *fetch = request->kind == WIRE_FETCH ? &request->as.fetch : NULL;
+    const struct fetch_op *fetch = request->kind == WIRE_FETCH ? &request->as.fetch : nullptr;
     uint32_t count = 1 + (fetch ? fetch->piece_count : 0);
     struct bytes *pieces = count <= NATIVE_PIECES
                                ? request->pieces
@@ -184,7 +184,7 @@ static void announce_pause(struct protocol_session *session)
     struct native_request *notice =
         pause_ms >= ANNOUNCED_PAUSE_MS && !session->is_closed
             ? (struct native_request *)service_op_create(service->broker)
-            : NULL;
+            : nullptr;
     if (!notice) {
         return;
     }

@@ -135,8 +135,8 @@ void decoder_destroy(struct decoder *decoder)
 static struct cached_layout *make_space(struct decoder *decoder, size_t bytes)
 {
     for (;;) {
-        struct cached_layout *unused = NULL;
-        struct cached_layout *oldest = NULL;
+        struct cached_layout *unused = nullptr;
+        struct cached_layout *oldest = nullptr;
         for (struct cached_layout *one = decoder->layouts;
              one < decoder->layouts + DECODER_LAYOUTS_MAX; one++) {
             unused = one->used == 0 ? one : unused;

@@ -61,7 +61,7 @@ enum pyr_err documents_put(struct outbuf *out,
     open_document(&walk, schema);
     while (walk.depth > 0 && !out->has_failed) {
         const struct json_node *reference = walk.open[walk.depth - 1].reference;
-        struct json_node *target = NULL;
+        struct json_node *target = nullptr;
         if (!reference) {
             close_document(&walk, out);
         } else if (was_followed(&walk, reference)) {

@@ -47,7 +47,8 @@ void remote_set_url(struct remote *remote, const char *url)
         bool is_escape =
             at[0] == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2]);
         strbuf_format(&login, "%c",
-                      is_escape ? (int)strtol((const char[]){at[1], at[2], '\0'}, NULL, 16) : *at);
+                      is_escape ? (int)strtol((const char[]){at[1], at[2], '\0'}, nullptr, 16)
+                                : *at);
         at += is_escape ? 2 : 0;
     }
     char *password = data;
@@ -65,7 +66,7 @@ enum pyr_err remote_of_cluster(struct remote *remote,
 {
     struct wire_message message = {.kind = WIRE_SCHEMA_ACCESS};
     struct client_call call;
-    enum pyr_err err = client_run(client->client, NULL, &message, &call, reterr);
+    enum pyr_err err = client_run(client->client, nullptr, &message, &call, reterr);
 
     if (err == PYR_OK) {
         remote->tls = client_tls(client->client);
@@ -80,7 +81,7 @@ enum pyr_err remote_of_cluster(struct remote *remote,
 void remote_close(struct remote *remote)
 {
     http_disconnect(remote->connection);
-    remote->connection = NULL;
+    remote->connection = nullptr;
     region_clear(&remote->region);
     secret_erase(remote->authorization, sizeof remote->authorization);
 }
@@ -136,11 +137,11 @@ static enum pyr_err send_request(struct remote *remote,
      * choice. */
     (void)snprintf(login, sizeof login, "Authorization: %s", remote->authorization);
     call->headers[0] = "Accept: application/vnd.schemaregistry.v1+json, application/json";
-    call->headers[1] = remote->ca_file && remote->authorization[0] ? login : NULL;
+    call->headers[1] = remote->ca_file && remote->authorization[0] ? login : nullptr;
     enum pyr_err err = http_call(call, reterr);
     (void)fclose(call->out);
     secret_erase(login, sizeof login);
-    call->headers[1] = NULL;
+    call->headers[1] = nullptr;
     return response->has_failed ? err_set(reterr, PYR_ERR_TOO_LARGE, "its response is too large")
                                 : err;
 }
@@ -181,7 +182,7 @@ enum pyr_err remote_call(struct remote *remote,
                              .url = url,
                              .authorization = remote->authorization,
                              .content_type =
-                                 body.data ? "application/vnd.schemaregistry.v1+json" : NULL,
+                                 body.data ? "application/vnd.schemaregistry.v1+json" : nullptr,
                              .body = body,
                              .timeout_ms = remote->timeout_ms,
                              .out_bytes_max = response.bytes_max,
@@ -191,7 +192,7 @@ enum pyr_err remote_call(struct remote *remote,
                              .ca_file = remote->ca_file,
                              .connection = &remote->connection,
                              .hides_url = true};
-    struct json_node *parsed = NULL;
+    struct json_node *parsed = nullptr;
 
     base_bytes -= base_bytes > 0 && remote->url[base_bytes - 1] == '/';
     (void)snprintf(url, sizeof url, "%.*s%s", (int)base_bytes, remote->url, path);
@@ -251,7 +252,7 @@ static enum pyr_err compile_remote(struct remote *remote,
 {
     struct outbuf job = remote_buffer(remote);
     struct outbuf result = job;
-    struct json_node *parsed = NULL;
+    struct json_node *parsed = nullptr;
 
     outbuf_format(&job, "{\"was_text\":%s,\"schema\":{",
                   json_is(json_get(schema, "was_text"), JSON_TRUE) ? "true" : "false");
@@ -276,7 +277,7 @@ static enum pyr_err fetch_from_remote(void *ctx,
                                       struct pyr_error *reterr)
 {
     struct remote *remote = ctx;
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
 
     remote->layout = out;
     enum pyr_err err = remote_get(remote, path_of_query(query).text, &schema, reterr);
@@ -285,7 +286,7 @@ static enum pyr_err fetch_from_remote(void *ctx,
         *ret_id = is_by_id ? query->id.number : (int32_t)json_get_int(schema, "id", 0);
         err = compile_remote(remote, schema, out, reterr);
     }
-    remote->layout = NULL;
+    remote->layout = nullptr;
     region_clear(&remote->region);
     return err;
 }

@@ -148,7 +148,7 @@ static enum pyr_err begin_avro_value(struct avro_decoder *decoder,
                                      const struct layout_type *type,
                                      struct bytes name)
 {
-    const struct layout_member *member = NULL;
+    const struct layout_member *member = nullptr;
     struct event event = {.name = name};
     struct bytes value = {0};
 

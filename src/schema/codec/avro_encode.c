@@ -186,7 +186,7 @@ static enum pyr_err encode_avro_scalar(struct avro_encoder *encoder,
                                        struct pyr_error *reterr)
 {
     struct outbuf *out = encoder->out;
-    const struct layout_member *symbol = NULL;
+    const struct layout_member *symbol = nullptr;
 
     TRY(codec_step(encoder->steps, 1 + type->member_count + value->text.count, reterr));
     switch ((uint32_t)type->kind) {
@@ -208,7 +208,7 @@ static enum pyr_err encode_avro_scalar(struct avro_encoder *encoder,
         return value->kind == JSON_STRING ? PYR_OK
                                           : json_refuse(reterr, value, "expected a string");
     case KIND_ENUM:
-        symbol = value->kind == JSON_STRING ? layout_find_member(type, value->text) : NULL;
+        symbol = value->kind == JSON_STRING ? layout_find_member(type, value->text) : nullptr;
         outbuf_put_varint(out, symbol ? symbol - type->members : 0);
         return symbol ? PYR_OK
                       : json_refuse(reterr, value, "expected a symbol of the enum %.*s",
@@ -246,7 +246,7 @@ static enum pyr_err check_container(struct avro_encoder *encoder,
     }
     TRY(codec_step(encoder->steps, (uint64_t)type->member_count * (1 + (value->count / 8)),
                    reterr));
-    JSON_FOREACH (member, encoder->is_default ? NULL : value) {
+    JSON_FOREACH (member, encoder->is_default ? nullptr : value) {
         if (!layout_find_member(type, member->name)) {
             return json_refuse(reterr, member, "the record %.*s has no such field",
                                TEXT_ARGS(type->name));
@@ -285,8 +285,8 @@ static bool fits_branch(struct avro_encoder *encoder,
                         const struct json_node *value)
 {
     size_t start = encoder->out->count;
-    enum pyr_err err = is_avro_container(type) ? check_container(encoder, type, value, NULL)
-                                               : encode_avro_scalar(encoder, type, value, NULL);
+    enum pyr_err err = is_avro_container(type) ? check_container(encoder, type, value, nullptr)
+                                               : encode_avro_scalar(encoder, type, value, nullptr);
 
     encoder->out->count = start;
     return err == PYR_OK;
@@ -301,7 +301,7 @@ static const struct layout_member *find_named_branch(const struct layout_type *t
             return &type->members[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the first branch of the union @type that has @rank and fits @value, or NULL. */
@@ -316,7 +316,7 @@ static const struct layout_member *find_fitting_branch(struct avro_encoder *enco
             return branch;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the branch of @type for *@value, and unwrap that if it names the branch. If none fits,
@@ -326,7 +326,7 @@ static const struct layout_member *choose_branch(struct avro_encoder *encoder,
                                                  const struct json_node **value)
 {
     const struct layout_member *named = find_named_branch(type, *value);
-    const struct layout_member *found = NULL;
+    const struct layout_member *found = nullptr;
     uint32_t other_count = 0;
 
     /* Any object fits a map, so a key that is the name of a type counts for more. */
@@ -340,7 +340,7 @@ static const struct layout_member *choose_branch(struct avro_encoder *encoder,
     }
     for (uint32_t index = 0; index < type->member_count; index++) {
         if (type->members[index].type->kind != KIND_NULL) {
-            found = other_count++ == 0 ? &type->members[index] : NULL;
+            found = other_count++ == 0 ? &type->members[index] : nullptr;
         }
     }
     return found;
@@ -434,5 +434,5 @@ bool avro_encode_default(const struct layout_type *type,
     struct codec_steps steps = codec_steps_for(0);
     struct avro_encoder encoder = {.out = out, .steps = &steps, .is_default = true};
 
-    return run_avro_encoder(&encoder, type, value, NULL) == PYR_OK && !out->has_failed;
+    return run_avro_encoder(&encoder, type, value, nullptr) == PYR_OK && !out->has_failed;
 }

@@ -69,18 +69,18 @@ static bool take_index(struct bytes *data, int32_t *ret_index)
 /* Skip the position at the start of @data, and return the message type there, or NULL. */
 static const struct layout_type *take_position(const struct layout_type *scope, struct bytes *data)
 {
-    const struct layout_type *message = NULL;
+    const struct layout_type *message = nullptr;
     int32_t count = 0;
     ASSERT(scope->kind == KIND_SCOPE); /* REG-4 */
 
     if (!take_index(data, &count)) {
-        return NULL;
+        return nullptr;
     }
     for (int32_t level = 0; level < MAX(count, 1); level++) {
         int32_t index = 0; /* The first message has an empty position. */
         if (!scope || (count > 0 && !take_index(data, &index)) ||
             (uint32_t)index >= scope->member_count) {
-            return NULL;
+            return nullptr;
         }
         message = scope->members[index].type;
         ASSERT(message->kind == KIND_MESSAGE); /* REG-4 */
@@ -104,7 +104,7 @@ static const struct layout_member *find_enclosing(const struct layout_type *scop
             return &scope->members[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Append the position of the message type @name, and return that type, or NULL. */
@@ -117,7 +117,7 @@ static const struct layout_type *put_position(const struct layout_type *scope,
 
     if (name.count == 0) {
         outbuf_put_byte(out, 0);
-        return scope->member_count > 0 ? scope->members[0].type : NULL;
+        return scope->member_count > 0 ? scope->members[0].type : nullptr;
     }
     for (int64_t count = 1; count <= CODEC_DEPTH_MAX; count++) {
         const struct layout_member *member = find_enclosing(scope, name, skipped);
@@ -134,7 +134,7 @@ static const struct layout_type *put_position(const struct layout_type *scope,
         }
         scope = member->type->item;
     }
-    return NULL;
+    return nullptr;
 }
 
 enum pyr_err codec_translate_position(const struct layout *from,
@@ -190,8 +190,8 @@ bool codec_positions_match(struct bytes left, struct bytes right, struct region 
     if (bytes_equal(left, right)) {
         return true;
     }
-    return layout_get(left, region, &left_layout, NULL) == PYR_OK &&
-           layout_get(right, region, &right_layout, NULL) == PYR_OK &&
+    return layout_get(left, region, &left_layout, nullptr) == PYR_OK &&
+           layout_get(right, region, &right_layout, nullptr) == PYR_OK &&
            hash_positions(&left_layout) == hash_positions(&right_layout);
 }
 
@@ -226,7 +226,7 @@ static enum pyr_err parse_value(struct bytes json,
 static enum pyr_err copy_json(struct bytes data, struct outbuf *out, struct pyr_error *reterr)
 {
     struct region region = {.io = out->io, .bytes_max = TREE_FACTOR * out->bytes_max};
-    struct json_node *value = NULL;
+    struct json_node *value = nullptr;
     enum pyr_err err = parse_value(data, out, &region, &value, reterr);
 
     if (err == PYR_OK) {
@@ -294,7 +294,7 @@ enum pyr_err codec_encode(const struct layout *layout,
                           struct pyr_error *reterr)
 {
     struct region region = {.io = out->io, .bytes_max = TREE_FACTOR * out->bytes_max};
-    struct json_node *value = NULL;
+    struct json_node *value = nullptr;
 
     if (layout->format == SCHEMA_JSON) {
         return copy_json(json, out, reterr);

@@ -88,7 +88,7 @@ static void sort_members(struct json_node *object, struct region *region)
         count++;
     }
     qsort(members, count, sizeof *members, compare_members);
-    object->child = NULL;
+    object->child = nullptr;
     object->count = 0;
     while (count > 0) {
         json_prepend(object, members[--count].node);
@@ -131,6 +131,6 @@ void json_tree_put(struct outbuf *out, const struct json_node *root)
             put_node_end(out, node);
         }
         outbuf_put_text(out, node == root ? "" : ",");
-        node = node == root ? NULL : node->next;
+        node = node == root ? nullptr : node->next;
     }
 }

@@ -61,7 +61,7 @@ const struct layout_member *layout_find_member(const struct layout_type *type, s
             return &type->members[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* -- Storing -- */
@@ -159,7 +159,7 @@ static struct layout_type *load_reference(struct loader *loader)
 {
     int32_t index = load_number(loader, -1, (int64_t)loader->type_count - 1);
 
-    return index >= 0 ? &loader->types[index] : NULL;
+    return index >= 0 ? &loader->types[index] : nullptr;
 }
 
 static void load_member(struct loader *loader, struct layout_member *member)
@@ -224,7 +224,7 @@ static bool is_valid_type(const struct layout_type *type, enum schema_format for
     bool is_valid = type->kind < KIND_NULL || is_avro == (format == SCHEMA_AVRO);
 
     if (type->kind == KIND_ARRAY || type->kind == KIND_MAP) {
-        is_valid &= type->item != NULL;
+        is_valid &= type->item != nullptr;
     }
     if (type->logical == LOGICAL_WRAPPER || type->logical == LOGICAL_MAP_ENTRY) {
         is_valid &= type->kind == KIND_MESSAGE &&
@@ -267,7 +267,7 @@ enum pyr_err layout_get(struct bytes data,
     layout.format = (enum schema_format)load_number(&loader, 0, SCHEMA_FORMAT_COUNT - 1);
     layout.type_count = loader.type_count = load_count(&loader, TYPE_BYTES_MIN);
     loader.types = region_alloc(region, loader.type_count, sizeof *loader.types);
-    layout.root = loader.types ? load_reference(&loader) : NULL;
+    layout.root = loader.types ? load_reference(&loader) : nullptr;
     for (uint32_t index = 0; loader.types && index < loader.type_count && !region->has_failed;
          index++) {
         struct layout_type *type = &loader.types[index];

@@ -151,7 +151,7 @@ static int64_t scan_part(struct scanner *scanner, const char *marks, size_t digi
 
 static int64_t scan_date(struct scanner *scanner)
 {
-    struct date date = {.year = scan_part(scanner, NULL, 4, 9999)};
+    struct date date = {.year = scan_part(scanner, nullptr, 4, 9999)};
 
     date.month = scan_part(scanner, "-", 2, 12);
     date.day = scan_part(scanner, "-", 2, 31);
@@ -173,7 +173,7 @@ static uint32_t scan_nanoseconds(struct scanner *scanner)
     uint32_t nanoseconds = 0;
 
     for (uint32_t unit = 100000000; unit > 0 && is_at_digit(scanner); unit /= 10) {
-        nanoseconds += unit * (uint32_t)scan_part(scanner, NULL, 1, 9);
+        nanoseconds += unit * (uint32_t)scan_part(scanner, nullptr, 1, 9);
     }
     return nanoseconds;
 }
@@ -184,14 +184,14 @@ bool logical_parse_time(struct bytes text, enum layout_logical logical, struct i
     struct instant instant = {.seconds = logical != LOGICAL_TIME ? scan_date(&scanner) : 0};
 
     if (logical != LOGICAL_DATE) {
-        instant.seconds += scan_minutes(&scanner, logical != LOGICAL_TIME ? "T " : NULL);
+        instant.seconds += scan_minutes(&scanner, logical != LOGICAL_TIME ? "T " : nullptr);
         instant.seconds += scan_part(&scanner, ":", 2, 59);
     }
     if (logical != LOGICAL_DATE && scan_mark(&scanner, ".")) {
         instant.nanoseconds = scan_nanoseconds(&scanner);
     }
     if (logical == LOGICAL_TIMESTAMP && scan_mark(&scanner, "+")) {
-        instant.seconds -= scan_minutes(&scanner, NULL);
+        instant.seconds -= scan_minutes(&scanner, nullptr);
     } else if (logical == LOGICAL_TIMESTAMP && !scan_mark(&scanner, "Z")) {
         instant.seconds += scan_minutes(&scanner, "-");
     }
@@ -211,9 +211,9 @@ static int64_t scan_zone(struct scanner *scanner)
         (void)scan_mark(scanner, "Zz");
         return 0;
     }
-    int64_t seconds = 3600 * scan_part(scanner, NULL, 2, 23);
+    int64_t seconds = 3600 * scan_part(scanner, nullptr, 2, 23);
     if (scan_mark(scanner, ":") || is_at_digit(scanner)) {
-        seconds += 60 * scan_part(scanner, NULL, 2, 59);
+        seconds += 60 * scan_part(scanner, nullptr, 2, 59);
     }
     return is_behind ? -seconds : seconds;
 }
@@ -230,7 +230,7 @@ bool logical_parse_iso_time(struct bytes text, struct instant *ret_instant)
     if (scanner.rest.count > 0) {
         instant.seconds += scan_minutes(&scanner, "Tt ");
         if (scan_mark(&scanner, ":")) {
-            instant.seconds += scan_part(&scanner, NULL, 2, 59);
+            instant.seconds += scan_part(&scanner, nullptr, 2, 59);
             instant.nanoseconds = scan_mark(&scanner, ".") ? scan_nanoseconds(&scanner) : 0;
         }
         instant.seconds -= scan_zone(&scanner);
@@ -315,7 +315,7 @@ static void scan_digits(struct scanner *scanner, struct digits *digits, bool is_
 {
     scanner->has_failed |= !is_at_digit(scanner);
     while (is_at_digit(scanner) && digits->count < DECIMAL_DIGITS_MAX) {
-        digits->values[digits->count] = (uint8_t)scan_part(scanner, NULL, 1, 9);
+        digits->values[digits->count] = (uint8_t)scan_part(scanner, nullptr, 1, 9);
         digits->count += digits->count > 0 || digits->values[0] != 0;
         digits->scale += is_fraction;
     }

@@ -16,7 +16,7 @@ static const char base64_digits[] =
 void outbuf_free(struct outbuf *out)
 {
     io_free(out->io, out->data);
-    out->data = NULL;
+    out->data = nullptr;
     out->capacity = 0;
     outbuf_clear(out);
 }
@@ -140,7 +140,7 @@ void outbuf_put_real(struct outbuf *out, double value, bool is_float)
     }
     for (int digits = is_float ? 6 : 15; digits <= 17; digits++) {
         (void)snprintf(text, sizeof text, "%.*g", digits, value);
-        if (is_float ? strtof(text, NULL) == (float)value : strtod(text, NULL) == value) {
+        if (is_float ? strtof(text, nullptr) == (float)value : strtod(text, nullptr) == value) {
             break;
         }
     }
@@ -163,7 +163,7 @@ static size_t put_escaped(struct outbuf *out, struct bytes rest)
     size_t count = strbuf_utf8_bytes(rest);
 
     count = MAX(count, 1);
-    json_put_string(&json, NULL, (struct bytes){rest.data, count});
+    json_put_string(&json, nullptr, (struct bytes){rest.data, count});
     ASSERT(text.count >= 2); /* The quotes, which are left out. */
     outbuf_put(out, (struct bytes){(const uint8_t *)data + 1, text.count - 2});
     return count;

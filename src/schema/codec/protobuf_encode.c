@@ -215,12 +215,12 @@ static bool is_named(const struct layout_member *field, struct bytes name)
 static const struct json_node *value_of(const struct json_node *object,
                                         const struct layout_member *field)
 {
-    const struct json_node *value = NULL;
+    const struct json_node *value = nullptr;
 
     JSON_FOREACH (member, object) {
         value = is_named(field, member->name) ? member : value;
     }
-    return json_is(value, JSON_NULL) ? NULL : value;
+    return json_is(value, JSON_NULL) ? nullptr : value;
 }
 
 static enum pyr_err check_names(struct protobuf_encoder *encoder,

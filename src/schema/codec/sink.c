@@ -222,7 +222,7 @@ static void put_json_token(struct outbuf *out, const struct event *event)
 
 static void put_json_name(struct outbuf *out, const struct event *event)
 {
-    bool is_from_layout = event->type != NULL; /* Such a name needs no escapes. */
+    bool is_from_layout = event->type != nullptr; /* Such a name needs no escapes. */
 
     if (is_from_layout) {
         outbuf_put_byte(out, '"');

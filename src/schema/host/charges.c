@@ -27,7 +27,7 @@ static struct owner_charge *find_total(const struct registry_totals *totals, uin
     const struct owner_charge wanted = {.account = account};
 
     if (totals->count == 0) {
-        return NULL;
+        return nullptr;
     }
     return bsearch(&wanted, totals->items, totals->count, sizeof wanted, compare_accounts);
 }
@@ -51,7 +51,7 @@ static bool read_totals(struct table_host *table, struct registry_totals *totals
     static_assert(OWNER_CHARGE_BYTES <= KV_VALUE_BYTES_RESIDENT, "a total is never evicted");
 
     table->slot->skips_left = UINT32_MAX;
-    bool is_whole = kv_scan_begin(&scan, &table->engine, table->slot, &range, NULL) == PYR_OK;
+    bool is_whole = kv_scan_begin(&scan, &table->engine, table->slot, &range, nullptr) == PYR_OK;
     for (const struct kv_entry *entry; is_whole && (entry = kv_scan_next(&scan));) {
         struct owner_charge total;
         if (!parse_total(kv_entry_key(entry), kv_entry_value(entry), &total)) {

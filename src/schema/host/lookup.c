@@ -108,7 +108,7 @@ static enum task_result end_lookup(struct lookup_task *lookup,
 
     struct op *op = &lookup->op->op;
 
-    lookup->op = NULL;
+    lookup->op = nullptr;
     if (status == STATUS_OK) {
         op_complete(lookup->task.broker, op, status);
     } else {
@@ -164,7 +164,8 @@ static enum task_result find_schema_id(struct task *task)
     struct lookup_task *lookup = (struct lookup_task *)task;
 
     TASK_TRY(run_lookup_scan(lookup));
-    prepare_scan(lookup, key_of_use(lookup->op->result.schema_lookup_response.id, NULL), visit_use);
+    prepare_scan(lookup, key_of_use(lookup->op->result.schema_lookup_response.id, nullptr),
+                 visit_use);
     return TASK_NEXT;
 }
 
@@ -188,7 +189,7 @@ static enum task_result check_schema_uses(struct task *task)
 
 static enum task_result respond_with_layout(struct lookup_task *lookup)
 {
-    bool is_found = lookup->op->result.schema_lookup_response.layout.data != NULL;
+    bool is_found = lookup->op->result.schema_lookup_response.layout.data != nullptr;
 
     return end_lookup(lookup, is_found ? STATUS_OK : STATUS_NOT_FOUND,
                       "it has just been deleted from the schema registry");
@@ -248,7 +249,7 @@ static void stop_lookups(struct task *task)
     }
     queue_fail_all(task->broker, &lookups->queue, STATUS_NOT_LEADER, "the node is stopping",
                    (struct node_id){0});
-    lookups->task = NULL;
+    lookups->task = nullptr;
 }
 
 static const struct task_kind lookup_task_kind = {

@@ -30,7 +30,7 @@ static enum task_result ask_for_page(struct task *task,
                                                                  .level = READ_LEADER,
                                                                  .timeout_ms = scan->timeout_ms},
                                                        .prefix = bytes_of_text(scan->prefix.text),
-                                                       .has_after = after.data != NULL,
+                                                       .has_after = after.data != nullptr,
                                                        .after = after,
                                                        .bytes_max = SCAN_PAGE_BYTES}};
     TASK_TRY(task_call(task, &call));

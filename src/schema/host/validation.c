@@ -150,7 +150,7 @@ static enum task_result install_subjects(struct task *task)
 
 static void stop_refresh(struct task *task)
 {
-    ((struct refresh_task *)task)->validation->task = NULL;
+    ((struct refresh_task *)task)->validation->task = nullptr;
 }
 
 static void clear_refresh(struct task *task)
@@ -174,7 +174,8 @@ static const struct task_kind refresh_task_kind = {
 /* Without memory for the task, the next write tries again. */
 static void start_refresh(struct hosted_partition *hosted, struct schema_validation *validation)
 {
-    struct refresh_task *refresh = validation->task ? NULL : task_start(&refresh_task_kind, hosted);
+    struct refresh_task *refresh =
+        validation->task ? nullptr : task_start(&refresh_task_kind, hosted);
 
     if (refresh) {
         refresh->validation = validation;
@@ -229,10 +230,10 @@ static enum status check_batch_schemas(struct hosted_partition *hosted,
     if (status == STATUS_OK && (is_new || batch->has_unknown_schema)) {
         batch->schemas.keys = validation->is_required[SUBJECT_OF_KEYS]
                                   ? &validation->subjects[SUBJECT_OF_KEYS].set
-                                  : NULL;
+                                  : nullptr;
         batch->schemas.values = validation->is_required[SUBJECT_OF_VALUES]
                                     ? &validation->subjects[SUBJECT_OF_VALUES].set
-                                    : NULL;
+                                    : nullptr;
         batch->refuses_unknown_schemas = batch->has_unknown_schema;
         batch->has_unknown_schema = false;
         produce->is_validated = false;

@@ -9,7 +9,7 @@ static const struct bytes no_step;
 
 static struct bytes short_name(struct bytes full)
 {
-    const uint8_t *dot = full.count > 0 ? memrchr(full.data, '.', full.count) : NULL;
+    const uint8_t *dot = full.count > 0 ? memrchr(full.data, '.', full.count) : nullptr;
 
     return dot ? bytes_after(full, (size_t)(dot + 1 - full.data)) : full;
 }
@@ -50,8 +50,8 @@ static void compare_avro_field(struct comparison *comparison,
     const struct layout_member *written = layout_find_member(writer, field->name);
 
     for (uint32_t index = 0; !written && index < writer->member_count; index++) {
-        written =
-            has_alias(field->source, writer->members[index].name) ? &writer->members[index] : NULL;
+        written = has_alias(field->source, writer->members[index].name) ? &writer->members[index]
+                                                                        : nullptr;
     }
     if (written) {
         comparison_require(comparison, (struct pair_key){field->type, written->type, 0},

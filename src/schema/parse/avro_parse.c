@@ -57,7 +57,7 @@ static enum pyr_err check_name(const struct avro_parser *parser,
 /* Return the size of the namespace of @full, with its dot. */
 static size_t namespace_bytes(struct bytes full)
 {
-    const uint8_t *dot = full.count > 0 ? memrchr(full.data, '.', full.count) : NULL;
+    const uint8_t *dot = full.count > 0 ? memrchr(full.data, '.', full.count) : nullptr;
 
     return dot ? (size_t)(dot + 1 - full.data) : 0;
 }
@@ -86,7 +86,7 @@ static struct bytes qualify(struct region *region, struct bytes space, struct by
 /* Return the latest type that is called @full, or NULL. */
 static struct layout_type *find_named(const struct avro_parser *parser, struct bytes full)
 {
-    struct layout_type *found = NULL;
+    struct layout_type *found = nullptr;
 
     for (struct layout_type *type = parser->definition->layout.first; type; type = type->next) {
         found = full.count > 0 && bytes_equal(type->name, full) ? type : found;
@@ -117,7 +117,7 @@ static enum pyr_err parse_aliases(struct avro_parser *parser,
 
     JSON_FOREACH (alias, aliases) {
         is_valid &= alias->kind == JSON_STRING;
-        alias->link = is_valid ? region_alloc(parser->region, 1, sizeof *alias) : NULL;
+        alias->link = is_valid ? region_alloc(parser->region, 1, sizeof *alias) : nullptr;
         if (alias->link) {
             alias->link->text = qualify(parser->region, space, alias->text);
         }
@@ -238,7 +238,7 @@ static enum pyr_err parse_members(struct avro_parser *parser,
         TRY(parse_member(parser, type, member, space));
     }
     const struct json_node *fallback =
-        type->kind == KIND_ENUM ? json_get(type->source, "default") : NULL;
+        type->kind == KIND_ENUM ? json_get(type->source, "default") : nullptr;
     if (fallback && !layout_find_member(type, json_text(fallback))) {
         return json_refuse(parser->error, fallback, "the default must be one of the symbols");
     }
@@ -319,7 +319,7 @@ static void replace_with_name(struct json_node *node, struct bytes name)
 {
     node->kind = JSON_STRING;
     node->text = name;
-    node->child = NULL;
+    node->child = nullptr;
     node->count = 0;
 }
 
@@ -400,7 +400,7 @@ static enum pyr_err parse_document(struct avro_parser *parser, struct bytes text
 
     parser->uses_end = &parser->uses;
     parser->first_index = definition->layout.type_count;
-    definition->layout.root = NULL;
+    definition->layout.root = nullptr;
     TRY(json_tree_parse(text, parser->region, &definition->tree, parser->error));
     TRY(add_use(parser, definition->tree, (struct bytes){0}, &definition->layout.root));
     for (const struct type_use *use = parser->uses; use; use = use->next) {

@@ -96,7 +96,7 @@ static enum pyr_err put_compiled(struct checker *checker,
     outbuf_put_text(out, ",\"layout\":");
     outbuf_put_base64(out, outbuf_bytes(part));
     /* A descriptor can declare what no text can, such as a map with a message as its key. */
-    if (layout_get(outbuf_bytes(part), &checker->scratch, &loaded, NULL) != PYR_OK) {
+    if (layout_get(outbuf_bytes(part), &checker->scratch, &loaded, nullptr) != PYR_OK) {
         return checker->scratch.has_failed
                    ? definition_too_large(reterr)
                    : err_set(reterr, PYR_ERR_INVALID,

@@ -132,7 +132,7 @@ static const char *extend_path(struct region *region, const char *path, struct b
 /* Return the only requirement to report of the failed @pair, or NULL to report all. */
 static const struct requirement *explanation_of(const struct pair *pair)
 {
-    const struct requirement *chosen = pair->needs_any ? pair->requirements : NULL;
+    const struct requirement *chosen = pair->needs_any ? pair->requirements : nullptr;
 
     for (const struct requirement *one = chosen; one; one = one->next) {
         chosen = one->pair ? chosen : one;
@@ -195,7 +195,7 @@ void comparison_run(struct comparison *comparison,
     ASSERT(format == writer->layout.format);
 
     comparison->buckets = region_alloc(region, COMPARISON_BUCKETS, sizeof(struct pair *));
-    struct pair *root = comparison->buckets ? find_pair(comparison, roots[format]) : NULL;
+    struct pair *root = comparison->buckets ? find_pair(comparison, roots[format]) : nullptr;
     while (comparison->current && !region->has_failed) {
         rules[format](comparison);
         comparison->current = comparison->current->next;

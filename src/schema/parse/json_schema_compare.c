@@ -148,7 +148,7 @@ static uint32_t possible_types(const struct json_node *schema)
     const struct json_node *values = json_get(schema, "enum");
     uint32_t types = constant ? type_of_value(constant) : values ? 0 : TYPE_ANY;
 
-    JSON_FOREACH (value, constant ? NULL : values) {
+    JSON_FOREACH (value, constant ? nullptr : values) {
         types |= type_of_value(value);
     }
     return types & declared_types(schema);
@@ -168,9 +168,9 @@ static void compare_values(const struct schemas *pair)
     const struct json_node *wanted = either(pair->reader, "const", "enum");
     const struct json_node *constant = json_get(pair->writer, "const");
     const struct json_node *values = json_get(pair->writer, "enum");
-    bool is_looser = constant ? allows_value(pair->reader, constant) : values != NULL;
+    bool is_looser = constant ? allows_value(pair->reader, constant) : values != nullptr;
 
-    JSON_FOREACH (value, constant || !wanted ? NULL : values) {
+    JSON_FOREACH (value, constant || !wanted ? nullptr : values) {
         is_looser &= allows_value(pair->reader, value);
     }
     if (wanted && !is_looser) {
@@ -261,9 +261,9 @@ static bool matches_pattern(struct bytes pattern, struct bytes name)
     int error = 0;
     PCRE2_SIZE position = 0;
     pcre2_code *code =
-        pcre2_compile(pattern.data, pattern.count, PCRE2_UTF, &error, &position, NULL);
-    pcre2_match_data *match = code ? pcre2_match_data_create(1, NULL) : NULL;
-    bool matches = match && pcre2_match(code, name.data, name.count, 0, 0, match, NULL) >= 0;
+        pcre2_compile(pattern.data, pattern.count, PCRE2_UTF, &error, &position, nullptr);
+    pcre2_match_data *match = code ? pcre2_match_data_create(1, nullptr) : nullptr;
+    bool matches = match && pcre2_match(code, name.data, name.count, 0, 0, match, nullptr) >= 0;
 
     pcre2_match_data_free(match);
     pcre2_code_free(code);
@@ -280,7 +280,7 @@ static const struct json_node *schema_of_property(const struct json_node *schema
 {
     const struct json_node *declared = json_find(json_get(schema, "properties"), name);
 
-    JSON_FOREACH (pattern, declared ? NULL : json_get(schema, "patternProperties")) {
+    JSON_FOREACH (pattern, declared ? nullptr : json_get(schema, "patternProperties")) {
         if (matches_pattern(pattern->name, name)) {
             return pattern;
         }
@@ -361,7 +361,7 @@ static void compare_dependencies(const struct schemas *pair, const char *keyword
         const struct json_node *theirs = json_find(json_get(pair->writer, keyword), mine->name);
         bool is_list = mine->kind == JSON_ARRAY;
         bool is_covered = theirs && is_list == (theirs->kind == JSON_ARRAY);
-        JSON_FOREACH (name, is_list ? mine : NULL) {
+        JSON_FOREACH (name, is_list ? mine : nullptr) {
             is_covered &= list_contains(theirs, name);
         }
         if (!is_covered) {
@@ -395,7 +395,7 @@ static const struct json_node *take_item(struct items *items)
 {
     const struct json_node *item = items->next;
 
-    items->next = item ? item->next : NULL;
+    items->next = item ? item->next : nullptr;
     return item ? item : items->rest;
 }
 

@@ -129,7 +129,7 @@ static struct json_node *find_identified(struct json_node *root, struct bytes na
             return node->parent;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the parsed document or the embedded schema that @address stands for in @root, or NULL. */
@@ -137,7 +137,7 @@ static struct json_node *find_document(const struct json_schema_parser *parser,
                                        struct json_node *root,
                                        struct bytes address)
 {
-    struct json_node *similar = NULL;
+    struct json_node *similar = nullptr;
 
     JSON_FOREACH (document, parser->definition->documents) {
         const struct bytes name = json_text(json_get(document, "name"));
@@ -165,7 +165,7 @@ static void take_pointer_step(struct bytes *rest, struct strbuf *step)
             byte = rest->data[++at] == '1' ? '/' : '~';
         } else if (byte == '%' && at + 2 < rest->count) {
             byte = (uint8_t)strtol(
-                (const char[]){(char)rest->data[at + 1], (char)rest->data[at + 2], 0}, NULL, 16);
+                (const char[]){(char)rest->data[at + 1], (char)rest->data[at + 2], 0}, nullptr, 16);
             at += 2;
         }
         strbuf_put_bytes(step, (struct bytes){&byte, 1});
@@ -185,7 +185,7 @@ static struct json_node *follow_pointer(struct json_node *node, struct bytes poi
             continue;
         }
         node = node->child;
-        for (long index = strtol(data, NULL, 10); node && index > 0; index--) {
+        for (long index = strtol(data, nullptr, 10); node && index > 0; index--) {
             node = node->next;
         }
     }
@@ -198,7 +198,7 @@ static struct json_node *find_target(const struct json_schema_parser *parser,
     const struct bytes text = reference->text;
     const uint8_t *mark = memchr(text.data, '#', text.count);
     const struct bytes address = {text.data, mark ? (size_t)(mark - text.data) : text.count};
-    const struct bytes fragment = bytes_after(text, address.count + (mark != NULL));
+    const struct bytes fragment = bytes_after(text, address.count + (mark != nullptr));
     struct json_node *base = reference->parent;
 
     for (; base->parent; base = base->parent) { /* An embedded schema may have its own id. */
@@ -210,7 +210,7 @@ static struct json_node *find_target(const struct json_schema_parser *parser,
     }
     base = address.count > 0 ? find_document(parser, base, address) : base;
     if (fragment.count > 0 && fragment.data[0] != '/') {
-        return base ? find_identified(base, fragment, true) : NULL;
+        return base ? find_identified(base, fragment, true) : nullptr;
     }
     return follow_pointer(base, fragment);
 }
@@ -275,26 +275,26 @@ static const char *expectation_of(const struct json_node *value, enum shape shap
 
     switch ((uint32_t)shape) {
     case SHAPE_TEXT:
-        return value->kind == JSON_STRING ? NULL : "a string";
+        return value->kind == JSON_STRING ? nullptr : "a string";
     case SHAPE_BOOLEAN:
-        return is_boolean ? NULL : "true or false";
+        return is_boolean ? nullptr : "true or false";
     case SHAPE_NUMBER:
     case SHAPE_BOUND:
-        return value->kind == JSON_NUMBER || (shape == SHAPE_BOUND && is_boolean) ? NULL
+        return value->kind == JSON_NUMBER || (shape == SHAPE_BOUND && is_boolean) ? nullptr
                                                                                   : "a number";
     case SHAPE_LIST:
     case SHAPE_SCHEMA_LIST:
-        return value->kind == JSON_ARRAY ? NULL : "an array";
+        return value->kind == JSON_ARRAY ? nullptr : "an array";
     case SHAPE_NAMES:
-        return is_name_list(value) ? NULL : "an array of strings";
+        return is_name_list(value) ? nullptr : "an array of strings";
     case SHAPE_TYPES:
         return is_type_list(value)
-                   ? NULL
+                   ? nullptr
                    : "null, boolean, integer, number, string, array, object, or a list of them";
     case SHAPE_NAME_MAP:
-        return is_name_map(value) ? NULL : "an object of arrays of strings";
+        return is_name_map(value) ? nullptr : "an object of arrays of strings";
     default:
-        return shape < SHAPE_SCHEMA_MAP || value->kind == JSON_OBJECT ? NULL : "an object";
+        return shape < SHAPE_SCHEMA_MAP || value->kind == JSON_OBJECT ? nullptr : "an object";
     }
 }
 
@@ -310,7 +310,7 @@ static enum pyr_err check_keyword(struct json_schema_parser *parser,
     if (shape == SHAPE_SCHEMA || (shape == SHAPE_ITEMS && value->kind != JSON_ARRAY)) {
         return add_place(parser, value);
     }
-    JSON_FOREACH (part, shape > SHAPE_SCHEMA ? value : NULL) {
+    JSON_FOREACH (part, shape > SHAPE_SCHEMA ? value : nullptr) {
         TRY(shape == SHAPE_DEPENDENCIES && is_name_list(part) ? PYR_OK : add_place(parser, part));
     }
     return PYR_OK;
@@ -391,7 +391,7 @@ static enum pyr_err move_link_to_branch(struct json_schema_parser *parser, struc
     nodes[0] = (struct json_node){.kind = JSON_OBJECT, .parent = all, .link = schema->link};
     *end = &nodes[0];
     all->count++;
-    schema->link = NULL;
+    schema->link = nullptr;
     return PYR_OK;
 }
 
@@ -400,7 +400,7 @@ static enum pyr_err parse_json_document(struct json_schema_parser *parser,
 {
     struct definition *definition = parser->definition;
 
-    parser->places = NULL;
+    parser->places = nullptr;
     parser->places_end = &parser->places;
     TRY(json_tree_parse(json_text(json_get(document, "schema")), definition->region,
                         &definition->tree, parser->error));
@@ -432,7 +432,7 @@ enum pyr_err json_schema_parse(struct definition *definition, struct pyr_error *
     struct json_schema_parser parser = {.definition = definition, .error = reterr};
 
     JSON_FOREACH (document, definition->documents) {
-        document->link = NULL;
+        document->link = nullptr;
     }
     JSON_FOREACH (document, definition->documents) {
         enum pyr_err err = parse_json_document(&parser, document);

@@ -19,7 +19,7 @@ static const struct layout_member *field_numbered(const struct layout_type *mess
             return &message->members[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the first field of @message that is in @oneof, or NULL. */
@@ -31,7 +31,7 @@ static const struct layout_member *first_in_oneof(const struct layout_type *mess
             return &message->members[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return "MESSAGE.FIELD". */
@@ -72,14 +72,14 @@ static const char *type_rule(const struct layout_type *reader, const struct layo
 {
     if (reader->kind < KIND_MESSAGE && writer->kind < KIND_MESSAGE) {
         return class_of(reader->kind) != class_of(writer->kind) ? "FIELD_SCALAR_KIND_CHANGED"
-                                                                : NULL;
+                                                                : nullptr;
     }
     if (reader->kind != writer->kind ||
         (reader->logical == LOGICAL_MAP_ENTRY) != (writer->logical == LOGICAL_MAP_ENTRY)) {
         return "FIELD_KIND_CHANGED";
     }
     return reader->logical == LOGICAL_MAP_ENTRY || bytes_equal(reader->name, writer->name)
-               ? NULL
+               ? nullptr
                : "FIELD_NAMED_TYPE_CHANGED";
 }
 
@@ -110,7 +110,7 @@ static void check_moved_field(const struct message_pair *pair,
     for (; other < field; other++) {
         const struct layout_member *rival = bytes_equal(other->oneof, field->oneof)
                                                 ? field_numbered(pair->writer, other->number)
-                                                : NULL;
+                                                : nullptr;
         if (rival && (written->oneof.count == 0 || !bytes_equal(rival->oneof, written->oneof))) {
             comparison_refuse(
                 pair->comparison, "MULTIPLE_FIELDS_MOVED_TO_ONEOF", field_path(pair, field),

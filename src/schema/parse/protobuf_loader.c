@@ -22,11 +22,11 @@ protobuf_compile_fn *schema_load_protobuf(void)
     /* Where it is installed, and where it is in a build directory. */
     static const char *const paths[] = {"$ORIGIN/" PROTOBUF_INSTALL_DIR "/libpyralog_protobuf.so",
                                         "$ORIGIN/../schema/libpyralog_protobuf.so"};
-    protobuf_compile_fn *compile = NULL;
+    protobuf_compile_fn *compile = nullptr;
 
     for (size_t index = 0; index < COUNT_OF(paths) && !compile; index++) {
         void *library = dlopen(paths[index], RTLD_NOW | RTLD_LOCAL);
-        void *symbol = library ? dlsym(library, "pyr_protobuf_compile") : NULL;
+        void *symbol = library ? dlsym(library, "pyr_protobuf_compile") : nullptr;
         memcpy(&compile, &symbol, sizeof compile);
     }
     return compile;

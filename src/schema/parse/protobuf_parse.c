@@ -60,7 +60,7 @@ static enum pyr_err compile_files(struct protobuf_parser *parser, struct pyr_err
         region_alloc(parser->region, definition->documents->count, sizeof *files);
     struct protobuf_request request = {files, 0, definition->normalizes, keep_part, parser};
 
-    JSON_FOREACH (document, files ? definition->documents : NULL) {
+    JSON_FOREACH (document, files ? definition->documents : nullptr) {
         const struct protobuf_file file = file_of(parser->region, document);
         files[request.file_count++] = file;
         if (!document->next) {
@@ -167,7 +167,7 @@ static struct layout_type *type_declared(struct protobuf_parser *parser,
         found = found->next;
     }
     if (!found || found->type) {
-        return found ? found->type : NULL;
+        return found ? found->type : nullptr;
     }
     struct layout_type *type = found->type =
         layout_add(&parser->definition->layout, found->kind, parser->region);
@@ -190,7 +190,7 @@ static struct layout_type *scope_of(struct protobuf_parser *parser, const struct
     struct layout_member *members =
         region_alloc(parser->region, list ? list->count : 0, sizeof *members);
     if (!scope || !members) {
-        return NULL;
+        return nullptr;
     }
     scope->members = members;
     JSON_FOREACH (node, list) {
@@ -216,7 +216,7 @@ static struct layout_type *type_of_field(struct protobuf_parser *parser,
         kind++;
     }
     if (name.count > 0 && kind != KIND_GROUP) {
-        return type_declared(parser, NULL, bytes_after(name, 1)); /* It starts with a dot. */
+        return type_declared(parser, nullptr, bytes_after(name, 1)); /* It starts with a dot. */
     }
     if (!parser->scalars[kind]) {
         parser->scalars[kind] = layout_add(&parser->definition->layout, kind, parser->region);
@@ -246,7 +246,7 @@ static void define_field(struct protobuf_parser *parser,
     for (int64_t index = 0; oneof && index < oneof_index; index++) {
         oneof = oneof->next;
     }
-    field->oneof = json_text(json_get(oneof_index >= 0 ? oneof : NULL, "name"));
+    field->oneof = json_text(json_get(oneof_index >= 0 ? oneof : nullptr, "name"));
     field->json_name = json_text(json_get(node, "jsonName"));
     field->type = type_of_field(parser, node);
     field->is_packed = packed ? packed->kind == JSON_TRUE : is_in_proto3(node);
@@ -269,9 +269,9 @@ static void define_members(struct protobuf_parser *parser, struct layout_type *t
         json_get(type->source, type->kind == KIND_ENUM ? "value" : "field");
     const struct json_node *nested = json_get(type->source, "nestedType");
 
-    type->item = nested && !type->is_imported ? scope_of(parser, nested) : NULL;
+    type->item = nested && !type->is_imported ? scope_of(parser, nested) : nullptr;
     type->members = region_alloc(parser->region, list ? list->count : 0, sizeof *type->members);
-    JSON_FOREACH (node, type->members ? list : NULL) {
+    JSON_FOREACH (node, type->members ? list : nullptr) {
         struct layout_member *member = &type->members[type->member_count++];
         member->name = json_text(json_get(node, "name"));
         member->number = (int32_t)json_get_int(node, "number", 0);
@@ -289,7 +289,7 @@ enum pyr_err protobuf_parse(struct definition *definition, struct pyr_error *ret
 {
     struct protobuf_parser parser = {.definition = definition, .region = definition->region};
     struct layout *layout = &definition->layout;
-    struct json_node *set = NULL;
+    struct json_node *set = nullptr;
 
     if (!definition->compile_protobuf) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,

@@ -63,7 +63,7 @@ static void *run_compiler(void *ctx)
             registry->compiler.id = 0;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void wake_compiler(void *ctx)
@@ -82,8 +82,8 @@ enum pyr_err registry_open(struct registry *registry,
     registry->access = node->access;
     registry->compiler.wake = wake_compiler;
     registry->compiler.ctx = registry;
-    (void)pthread_mutex_init(&registry->changes.lock, NULL);
-    (void)pthread_mutex_init(&registry->commits.lock, NULL);
+    (void)pthread_mutex_init(&registry->changes.lock, nullptr);
+    (void)pthread_mutex_init(&registry->commits.lock, nullptr);
     (void)sem_init(&registry->wakeup, 0, 0);
     int error = kernel_thread_start(&registry->thread, "pyr-compiler", run_compiler, registry);
     if (error != 0) {
@@ -99,7 +99,7 @@ void registry_close(struct registry *registry)
     if (registry->has_thread) {
         registry->is_closing = true;
         wake_compiler(registry);
-        (void)pthread_join(registry->thread, NULL);
+        (void)pthread_join(registry->thread, nullptr);
         (void)sem_destroy(&registry->wakeup);
     }
     pyr_client_close(registry->client);

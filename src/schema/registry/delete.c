@@ -29,7 +29,7 @@ static enum pyr_err find_other_use(const struct deletion *deletion,
     struct subject_version use;
 
     *ret_is_used = false;
-    storage_scan(call, key_of_use(id, NULL));
+    storage_scan(call, key_of_use(id, nullptr));
     for (struct bytes key, value; !*ret_is_used && storage_next(call, &key, &value);) {
         *ret_is_used = key_parse_use(key, value, &use) &&
                        (deletion->is_permanent || !use.is_deleted) &&
@@ -87,7 +87,7 @@ static enum pyr_err delete_one(const struct deletion *deletion,
 {
     struct registry_call *call = deletion->call;
     int32_t id = version.id.number;
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     bool is_used = false;
 
     TRY(check_referrers(deletion, &version, reterr));
@@ -101,7 +101,7 @@ static enum pyr_err delete_one(const struct deletion *deletion,
         return PYR_OK;
     }
     TRY(schema_read(call, id, &schema, reterr));
-    references_write(call, id, schema, deletion->is_permanent ? NULL : "deleted");
+    references_write(call, id, schema, deletion->is_permanent ? nullptr : "deleted");
     if (!deletion->is_permanent) {
         return PYR_OK;
     }

@@ -94,7 +94,7 @@ static const struct subject_version *next_version(struct registry_call *call,
             return storage;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct registry_key key_of_query_prefix(const struct registry_call *call)
@@ -117,7 +117,7 @@ static enum pyr_err put_subjects(struct registry_call *call,
     struct subject_run run = {.latest.number = 0};
     struct subject_run ended;
     struct subject_version storage;
-    const struct subject_version *version = NULL;
+    const struct subject_version *version = nullptr;
 
     TRY(list_begin(call, &list, reterr));
     storage_scan(call, prefix);
@@ -142,7 +142,7 @@ enum pyr_err registry_list_schemas(struct registry_call *call, struct pyr_error 
     struct subject_run run = {.latest.number = 0};
     struct subject_run ended;
     struct subject_version storage;
-    const struct subject_version *version = NULL;
+    const struct subject_version *version = nullptr;
 
     TRY(list_begin(call, &list, reterr));
     storage_scan(call, key_of_query_prefix(call));
@@ -150,7 +150,7 @@ enum pyr_err registry_list_schemas(struct registry_call *call, struct pyr_error 
         version = next_version(call, ACL_READ, &storage);
         const struct subject_version *shown = !is_latest_only                  ? version
                                               : run_add(&run, version, &ended) ? &ended.latest
-                                                                               : NULL;
+                                                                               : nullptr;
         if (shown && list_admits(&list, shown->is_deleted)) {
             TRY(version_put_object(call, list.out, shown, reterr));
             region_clear(&call->region);
@@ -188,7 +188,7 @@ enum pyr_err registry_get_version(struct registry_call *call, struct pyr_error *
 enum pyr_err registry_get_version_text(struct registry_call *call, struct pyr_error *reterr)
 {
     struct subject_version version;
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
 
     TRY(readable_version_of_path(call, &version, reterr));
     TRY(schema_read(call, version.id.number, &schema, reterr));
@@ -220,7 +220,7 @@ static bool has_properties(const struct http_request *request, const struct json
     const char *keys[HTTP_QUERY_MAX];
     size_t key_count = 0;
     size_t value_count = 0;
-    bool is_match = properties != NULL;
+    bool is_match = properties != nullptr;
 
     for (size_t index = 0; index < HTTP_QUERY_MAX && request->query[index][0]; index++) {
         if (strcmp(request->query[index][0], "key") == 0) {
@@ -242,7 +242,7 @@ enum pyr_err registry_find_by_metadata(struct registry_call *call, struct pyr_er
     TRY(versions_require(call, with_deleted, &versions, reterr));
     for (size_t index = versions.count; index-- > 0;) {
         const struct subject_version *version = &versions.items[index];
-        struct json_node *schema = NULL;
+        struct json_node *schema = nullptr;
         TRY(with_deleted || !version->is_deleted
                 ? schema_read(call, version->id.number, &schema, reterr)
                 : PYR_OK);
@@ -273,7 +273,7 @@ static enum pyr_err schema_of_path(struct registry_call *call,
     if (logical_parse_uuid(bytes_of_text(name), guid)) {
         TRY(storage_get(call, key_of_guid(guid), &value, reterr));
         id = key_number(value);
-    } else if (parse_number(name, (struct parse_range){INT32_MIN, INT32_MAX}, &id, NULL) !=
+    } else if (parse_number(name, (struct parse_range){INT32_MIN, INT32_MAX}, &id, nullptr) !=
                PYR_OK) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "HTTP 404 Not Found");
     }
@@ -285,8 +285,8 @@ static enum pyr_err schema_of_path(struct registry_call *call,
     if (call->is_unrestricted) {
         return PYR_OK;
     }
-    storage_scan(call, key_of_use(*ret_id, NULL));
-    bool is_allowed = next_version(call, ACL_READ, &storage) != NULL;
+    storage_scan(call, key_of_use(*ret_id, nullptr));
+    bool is_allowed = next_version(call, ACL_READ, &storage) != nullptr;
     TRY(storage_scan_error(call, reterr));
     return is_allowed ? PYR_OK
                       : err_set(reterr, PYR_ERR_DENIED,
@@ -297,7 +297,7 @@ static enum pyr_err schema_of_path(struct registry_call *call,
 
 enum pyr_err registry_get_schema(struct registry_call *call, struct pyr_error *reterr)
 {
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
@@ -312,7 +312,7 @@ enum pyr_err registry_get_schema(struct registry_call *call, struct pyr_error *r
 
 enum pyr_err registry_get_schema_text(struct registry_call *call, struct pyr_error *reterr)
 {
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
@@ -322,23 +322,23 @@ enum pyr_err registry_get_schema_text(struct registry_call *call, struct pyr_err
 
 enum pyr_err registry_list_schema_subjects(struct registry_call *call, struct pyr_error *reterr)
 {
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
-    return put_subjects(call, key_of_use(id, NULL), reterr);
+    return put_subjects(call, key_of_use(id, nullptr), reterr);
 }
 
 enum pyr_err registry_list_schema_versions(struct registry_call *call, struct pyr_error *reterr)
 {
     struct result_list list;
     struct subject_version version;
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
     TRY(list_begin(call, &list, reterr));
-    storage_scan(call, key_of_use(id, NULL));
+    storage_scan(call, key_of_use(id, nullptr));
     while (next_version(call, ACL_DESCRIBE, &version)) {
         if (list_admits(&list, version.is_deleted)) {
             outbuf_put_text(list.out, "{\"subject\":");

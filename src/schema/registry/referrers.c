@@ -37,7 +37,7 @@ static enum pyr_err visit_referrer(struct registry_call *call,
     struct outbuf uses = registry_buffer(call); /* An array of struct subject_version. */
     struct subject_version use;
 
-    storage_scan(call, key_of_use(id, NULL));
+    storage_scan(call, key_of_use(id, nullptr));
     for (struct bytes key, value; !*ret_is_readable && storage_next(call, &key, &value);) {
         if (key_parse_use(key, value, &use)) {
             *ret_is_readable = registry_may(call, ACL_READ, use.subject);
@@ -85,7 +85,7 @@ enum pyr_err readable_version_of_path(struct registry_call *call,
     bool is_readable = false;
 
     if (err == PYR_ERR_DENIED && !registry_denies(call, ACL_READ, call->subject) &&
-        parse_number(call->request->args[1], numbers, &number, NULL) == PYR_OK) {
+        parse_number(call->request->args[1], numbers, &number, nullptr) == PYR_OK) {
         const struct subject_version named = {.subject = call->subject, .number = (int32_t)number};
         TRY(find_readable_referrer(call, &named, &is_readable, reterr));
         err = is_readable ? PYR_OK : registry_require(call, ACL_READ, call->subject, reterr);

@@ -71,7 +71,7 @@ static enum pyr_err put_reference(struct registry_call *call,
 {
     const struct bytes subject = json_text(json_get(reference, "subject"));
     int64_t number = json_get_int(reference, "version", -1);
-    struct subject_versions versions = {.latest = NULL};
+    struct subject_versions versions = {.latest = nullptr};
 
     if (json_text(json_get(reference, "name")).count == 0 || subject.count == 0 || number < -1 ||
         number > INT32_MAX) {
@@ -217,7 +217,7 @@ static enum pyr_err put_job(const struct candidate *candidate,
     TRY(documents_put(job, candidate->given, load_if_readable, call, reterr));
     outbuf_put_text(job, "},\"others\":[");
     for (size_t index = strcmp(level, "NONE") == 0 ? 0 : count; index-- > 0;) {
-        struct json_node *schema = NULL;
+        struct json_node *schema = nullptr;
         if (others[index].is_deleted) {
             continue;
         }
@@ -291,7 +291,7 @@ static enum pyr_err check_by_level(struct candidate *candidate, struct pyr_error
     if (strstr(candidate->settings.level, "TRANSITIVE")) {
         return check_candidate(candidate, versions->items, versions->count, reterr);
     }
-    return check_candidate(candidate, versions->latest, versions->latest != NULL, reterr);
+    return check_candidate(candidate, versions->latest, versions->latest != nullptr, reterr);
 }
 
 /* Like identify_candidate, with @text as the text to store. */
@@ -303,7 +303,7 @@ static enum pyr_err identify_text(struct candidate *candidate,
     static const char *const inherited[] = {"metadata", "ruleSet"};
     struct registry_call *call = candidate->call;
     struct outbuf form = registry_buffer(call);
-    struct json_node *latest = NULL;
+    struct json_node *latest = nullptr;
     struct bytes value;
 
     if (inherits && candidate->versions.latest) {
@@ -348,7 +348,7 @@ static enum pyr_err identify_candidate(struct candidate *candidate,
 static const struct subject_version *find_version(const struct candidate *candidate,
                                                   bool with_deleted)
 {
-    const struct subject_version *found = NULL;
+    const struct subject_version *found = nullptr;
 
     for (size_t index = 0; index < candidate->versions.count; index++) {
         const struct subject_version *one = &candidate->versions.items[index];
@@ -387,7 +387,7 @@ enum pyr_err registry_look_up(struct registry_call *call, struct pyr_error *rete
                                TEXT_ARGS(call->subject));
     }
     for (int round = 0; round < 2 && !find_version(&candidate, with_deleted); round++) {
-        TRY(check_candidate(&candidate, NULL, 0, reterr));
+        TRY(check_candidate(&candidate, nullptr, 0, reterr));
         TRY(identify_candidate(&candidate, round == 1, reterr));
     }
     const struct subject_version *version = find_version(&candidate, with_deleted);
@@ -472,7 +472,7 @@ enum pyr_err schema_recompile(struct registry_call *call, int32_t id, struct pyr
     }
     TRY(schema_read(call, id, &candidate.given, reterr));
     use_descriptor(&candidate);
-    enum pyr_err err = check_candidate(&candidate, NULL, 0, reterr);
+    enum pyr_err err = check_candidate(&candidate, nullptr, 0, reterr);
     if (err == PYR_OK) {
         write_layout(&candidate, id);
         outbuf_put_text(&call->response, "the layout was replaced"); /* For the audit log. */
@@ -581,7 +581,7 @@ static enum pyr_err write_version(const struct candidate *candidate,
                                   struct pyr_error *reterr)
 {
     struct registry_call *call = candidate->call;
-    struct json_node *existing = NULL;
+    struct json_node *existing = nullptr;
     uint8_t hash[SCHEMA_GUID_BYTES];
 
     TRY(storage_get_json(call, key_of_id("schema", version->id.number), &existing, reterr));
@@ -595,7 +595,7 @@ static enum pyr_err write_version(const struct candidate *candidate,
     }
     const struct json_node *named = existing                                  ? existing
                                     : candidate->settings.mode == MODE_IMPORT ? call->body
-                                                                              : NULL;
+                                                                              : nullptr;
     if (!logical_parse_uuid(json_text(json_get(named, "guid")), version->id.guid)) {
         memcpy(version->id.guid, candidate->hash, SCHEMA_GUID_BYTES);
     }
@@ -662,7 +662,7 @@ static enum pyr_err import_candidate(struct candidate *candidate, struct pyr_err
             "Subject '%.*s' is in import mode, so a new schema needs an id and a version below %d.",
             TEXT_ARGS(call->subject), INT32_MAX);
     }
-    TRY(check_candidate(candidate, NULL, 0, reterr));
+    TRY(check_candidate(candidate, nullptr, 0, reterr));
     TRY(identify_candidate(candidate, false, reterr));
     for (size_t index = 0; index < candidate->versions.count; index++) {
         const struct subject_version *one = &candidate->versions.items[index];

@@ -103,7 +103,7 @@ static enum pyr_err read_rights(struct registry_call *call, struct pyr_error *re
         call->is_unrestricted = true;
         return PYR_OK;
     }
-    TRY(client_run(call->request->client->client, NULL, &message, &call->rights, reterr));
+    TRY(client_run(call->request->client->client, nullptr, &message, &call->rights, reterr));
     call->is_unrestricted = response->is_unrestricted;
     call->acls = (struct access_table){response->rows, response->row_count};
     return PYR_OK;
@@ -351,5 +351,5 @@ const struct http_route registry_routes[] = {
 #include "schema/registry/routes.def"
 #undef REGISTRY_ROUTE
 #undef REGISTRY_ALIAS
-    {.pattern = NULL},
+    {.pattern = nullptr},
 };

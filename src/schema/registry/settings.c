@@ -198,7 +198,7 @@ enum pyr_err registry_set_config(struct registry_call *call, struct pyr_error *r
     TRY(refuse_unknown_config(call, reterr));
     size_t index = find_name(has_level ? given : json_get(config.own, "compatibilityLevel"),
                              level_names, COUNT_OF(level_names));
-    const char *level = index < COUNT_OF(level_names) ? level_names[index] : NULL;
+    const char *level = index < COUNT_OF(level_names) ? level_names[index] : nullptr;
     if (has_level ? !level : !has_normalize) {
         return registry_refuse(
             call, REFUSAL_BAD_LEVEL, reterr,
@@ -210,7 +210,7 @@ enum pyr_err registry_set_config(struct registry_call *call, struct pyr_error *r
                has_normalize ? normalize : json_get(config.own, "normalize"));
     TRY(setting_write(call, "config", reterr));
     call->response.count = 0;
-    put_config(&call->response, "compatibility", has_level ? level : NULL, normalize);
+    put_config(&call->response, "compatibility", has_level ? level : nullptr, normalize);
     return PYR_OK;
 }
 

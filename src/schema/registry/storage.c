@@ -27,7 +27,7 @@ static enum pyr_err blame_table(enum pyr_err err, struct pyr_error *reterr)
 
 enum pyr_err storage_open(struct registry_call *call, struct pyr_error *reterr)
 {
-    enum pyr_err err = pyr_kv_connect(call->client, REGISTRY_TOPIC, NULL, &call->kv, reterr);
+    enum pyr_err err = pyr_kv_connect(call->client, REGISTRY_TOPIC, nullptr, &call->kv, reterr);
 
     if (err == PYR_OK) {
         err = pyr_kv_reader_open(call->kv, &call->reader, reterr);
@@ -51,7 +51,7 @@ static enum pyr_err read_entry(struct registry_call *call,
 {
     enum pyr_err err = PYR_OK;
 
-    *ret_entry = (struct pyr_kv_entry){.value = NULL};
+    *ret_entry = (struct pyr_kv_entry){.value = nullptr};
     if (call->kv) {
         err = pyr_kv_get_many(call->reader, &(struct pyr_kv_key){key, strlen(key)}, 1, ret_entry,
                               reterr);
@@ -79,7 +79,7 @@ enum pyr_err storage_get_json(struct registry_call *call,
 {
     struct bytes value;
 
-    *ret_value = NULL;
+    *ret_value = nullptr;
     TRY(storage_get(call, key, &value, reterr));
     if (value.data && json_tree_parse(value, &call->region, ret_value, reterr) != PYR_OK) {
         TRY(registry_charge(call, reterr));
@@ -242,7 +242,7 @@ static enum pyr_err commit_writes(struct registry_call *call,
         return err_set(reterr, PYR_ERR_CONDITION, "the table was just created");
     }
     enum pyr_err err = pyr_kv_write(call->kv, (const void *)call->writes.data,
-                                    call->writes.count / sizeof guard, NULL, reterr);
+                                    call->writes.count / sizeof guard, nullptr, reterr);
     audit_change(call, err);
     if (err == PYR_ERR_OUT_OF_RANGE) { /* From registry_admit_change. */
         const char *owner = call->request->owner.text;

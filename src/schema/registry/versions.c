@@ -27,7 +27,7 @@ enum pyr_err versions_read(struct registry_call *call,
             capacity = MAX(2 * capacity, 16);
             struct subject_version *larger = region_alloc(&call->region, capacity, sizeof *larger);
             versions.items =
-                larger ? memcpy(larger, versions.items, versions.count * sizeof *larger) : NULL;
+                larger ? memcpy(larger, versions.items, versions.count * sizeof *larger) : nullptr;
         }
         if (versions.items && subject_version_get(key, value, &versions.items[versions.count])) {
             versions.items[versions.count++].subject = subject;
@@ -49,7 +49,7 @@ enum pyr_err versions_require(struct registry_call *call,
                               struct pyr_error *reterr)
 {
     TRY(versions_read(call, call->subject, ret_versions, reterr));
-    if (with_deleted ? ret_versions->count > 0 : ret_versions->latest != NULL) {
+    if (with_deleted ? ret_versions->count > 0 : ret_versions->latest != nullptr) {
         return PYR_OK;
     }
     return registry_refuse(call, REFUSAL_NO_SUBJECT, reterr, "Subject '%.*s' not found.",
@@ -73,7 +73,7 @@ enum pyr_err version_of_path(struct registry_call *call,
 
     *ret_version = (struct subject_version){.number = 0};
     if (!is_latest &&
-        parse_number(name, (struct parse_range){1, INT32_MAX}, &number, NULL) != PYR_OK) {
+        parse_number(name, (struct parse_range){1, INT32_MAX}, &number, nullptr) != PYR_OK) {
         return registry_refuse(call, REFUSAL_BAD_VERSION, reterr,
                                "The specified version '%.40s' is not a valid version id. Allowed "
                                "values are between [1, 2^31-1] and the string \"latest\"",
@@ -162,7 +162,7 @@ void schema_put_members(const struct registry_call *call,
     /* Neither the printed text nor the descriptor alone has the positions of nested messages. */
     bool is_exact = registry_flag(call, "exact");
     const struct json_node *descriptor =
-        is_exact || wants_descriptor(call) ? json_get(schema, "descriptor") : NULL;
+        is_exact || wants_descriptor(call) ? json_get(schema, "descriptor") : nullptr;
 
     for (size_t index = 0; index < COUNT_OF(names); index++) {
         const struct json_node *member = json_get(schema, names[index]);
@@ -185,7 +185,7 @@ enum pyr_err version_put_object(struct registry_call *call,
                                 const struct subject_version *version,
                                 struct pyr_error *reterr)
 {
-    struct json_node *schema = NULL;
+    struct json_node *schema = nullptr;
 
     TRY(schema_read(call, version->id.number, &schema, reterr));
     outbuf_put_text(out, "{\"subject\":");

@@ -28,12 +28,13 @@ static struct segment *eligible_segment(const struct segment_compact *compact, i
     const struct segment_log *log = compact->log;
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
-        return NULL;
+        return nullptr;
     }
     struct segment *segment = log->rows[index];
     bool is_sealed =
         segment->state == SEGMENT_STATE_SEALED || segment->state == SEGMENT_STATE_CLEANED;
-    return is_sealed && segment->info.end.offset <= compact->options.offset_limit ? segment : NULL;
+    return is_sealed && segment->info.end.offset <= compact->options.offset_limit ? segment
+                                                                                  : nullptr;
 }
 
 static void drop_view(struct segment_compact *compact)
@@ -122,7 +123,7 @@ static void release_group(struct segment_compact *compact)
         }
         segment->is_claimed = false;
         segment_handle_release(segment->pinned);
-        segment->pinned = NULL;
+        segment->pinned = nullptr;
     }
     if (group->is_swapping) {
         /* SEG-6: the segment files are only partly replaced, and only recovery can finish that. */
@@ -228,7 +229,7 @@ static void install_output(struct segment_compact *compact)
         group->output->info = group->info;
         segment_log_replace(log, first, first + count, group->output);
     }
-    group->output = NULL;
+    group->output = nullptr;
 }
 
 enum segment_compact_step segment_compact_next(struct segment_compact *compact)
@@ -391,7 +392,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     bool has_work = options->drop ? plan_drop(compact, options->drop) : plan_compaction(compact);
     if (!has_work) {
         io_free(log->io, compact);
-        *ret_compact = NULL;
+        *ret_compact = nullptr;
         return PYR_OK;
     }
     if (options->drop && !copy_drop_inputs(compact)) {

@@ -50,7 +50,7 @@ static enum pyr_err decompress_into_built(struct segment_rewrite *rewrite,
     const struct bytes_mut out = {rewrite->built.data + BATCH_HEADER_BYTES, bytes_max};
 
     rewrite->work_bytes += bytes_max;
-    TRY(compress_decode(codec, packed, rewrite->workspace, out, &count, NULL));
+    TRY(compress_decode(codec, packed, rewrite->workspace, out, &count, nullptr));
     *ret_records = (struct bytes){out.data, count};
     return PYR_OK;
 }
@@ -69,7 +69,7 @@ static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
         *ret_records = packed;
         return PYR_OK;
     }
-    TRY(compress_decoded_bytes_max(codec, packed, &count, NULL));
+    TRY(compress_decoded_bytes_max(codec, packed, &count, nullptr));
     /* The count may be an upper bound that exceeds the whole budget. Only a batch from a time with
      * a larger budget needs more than a leader accepts now. */
     size_t accepted = (size_t)budget_fraction(rewrite->io, FRACTION_DECOMPRESSED);
@@ -87,7 +87,7 @@ static bool records_are_valid(const struct batch_header *header, struct bytes re
     record_iter_init(&walk, header, records);
     while (record_iter_next(&walk, &view)) {
     }
-    return record_iter_end(&walk, NULL) == PYR_OK;
+    return record_iter_end(&walk, nullptr) == PYR_OK;
 }
 
 /* Decode the verified batch @data. *@ret_must_keep is set if compaction must keep the batch
@@ -217,7 +217,7 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     while (record_iter_next(&walk, &view)) {
         if (keep_record(rewrite, &view)) {
             TRY(builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp,
-                                    NULL));
+                                    nullptr));
         }
     }
     ASSERT(builder->record_count <= header->record_count);

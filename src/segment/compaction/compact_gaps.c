@@ -151,7 +151,7 @@ static enum pyr_err write_copy(struct segment_compact *compact,
     const struct bytes_mut data = {compact->next_copies.data, iter->data.count};
     const struct record_offset end = {batch_offset_end(&iter->header)};
     struct segment_batch batch;
-    const char *why = NULL;
+    const char *why = nullptr;
     ASSERT(iter->header.base_offset == gap->record_offset.value);
 
     if (compact->drop.settles_transactions) {

@@ -314,7 +314,7 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
     while (run->data.count > 0 && has_budget(compact)) {
         struct segment_batch batch = {0};
         struct bytes kept = {0};
-        const char *why = NULL;
+        const char *why = nullptr;
         struct bytes one = next_batch(&run->data, &batch);
         group->offset = batch.offset_end;
         if (batch_internal_count(one.data) > 0) {
@@ -450,7 +450,7 @@ static enum pyr_err write_group(struct segment_compact *compact)
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
         (void)!segment_files_remove(compact->io, compact->dir, group->info.identity.offset_base,
-                                    SEGMENT_SUFFIX_CLEANED, NULL);
+                                    SEGMENT_SUFFIX_CLEANED, nullptr);
     }
     return err;
 }

@@ -32,7 +32,7 @@ void offset_map_deinit(struct offset_map *map)
         io_discard_pages((struct bytes_mut){(void *)map->rows, map->row_count * sizeof *map->rows});
     }
     io_free(map->io, map->rows);
-    map->rows = NULL;
+    map->rows = nullptr;
 }
 
 uint64_t offset_map_space(const struct offset_map *map)

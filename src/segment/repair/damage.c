@@ -16,7 +16,7 @@ struct segment_damage *segment_damage_at(struct segment_log *log, int64_t offset
     size_t index = segment_log_index_of(log, offset);
 
     if (index == log->count || log->rows[index]->info.identity.offset_base > offset) {
-        return NULL;
+        return nullptr;
     }
     return &log->rows[index]->damage;
 }

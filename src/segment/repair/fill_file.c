@@ -19,7 +19,7 @@ enum pyr_err fill_file_write(struct io *io,
                              struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     segment_path_join(path, dir, SEGMENT_FILL_FILE_NAME);
     int errnum = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
@@ -39,7 +39,7 @@ static size_t verified_prefix_bytes(struct bytes data)
     struct batch_header header;
     size_t bytes = 0;
 
-    while (batch_read_verified(bytes_after(data, bytes), &header, NULL) == PYR_OK) {
+    while (batch_read_verified(bytes_after(data, bytes), &header, nullptr) == PYR_OK) {
         bytes += header.bytes;
     }
     return bytes;
@@ -62,7 +62,7 @@ enum pyr_err fill_file_read(struct io *io,
         io_path_read(io, path, (struct bytes_mut){header, sizeof header}, position, &count);
     TRY(err_check_errno(reterr, errnum, "read '%s'", path));
     size_t bytes = (size_t)MIN(position_end - position, FILL_READ_BYTES);
-    if (segment_batch_peek(header, position_end - position, &first) == NULL) {
+    if (segment_batch_peek(header, position_end - position, &first) == nullptr) {
         bytes = MAX(first.bytes, bytes);
     }
 

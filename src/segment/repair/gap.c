@@ -52,7 +52,7 @@ static enum pyr_err load_range(struct segment_view *view,
                                    position_end - position};
     int errnum = data.data ? io_read_whole(io, view->handle->log, data, position, &count) : ENOMEM;
     if (io_error_is_damage(errnum)) {
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
         if (errnum == 0 || errnum == EINVAL) {
             errnum = io_read_around_damage(file ? file : view->handle->log, data, position,
@@ -77,7 +77,7 @@ static struct bytes step_batch(const struct interval *interval, struct digest_en
     const uint8_t *header = interval->data.data + (point->position - interval->before.position);
     int64_t left = (int64_t)interval->after.position - point->position;
     struct segment_batch batch;
-    const char *why = NULL;
+    const char *why = nullptr;
 
     if (segment_chain_step(&interval->view->info, header, left, point, &batch, &why) != PYR_OK) {
         return (struct bytes){0};
@@ -124,7 +124,7 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
             is_end_doubtful = false;
         }
         bool has_gap_ended = has_gap && interval->gap_end.position < start.position;
-        if (has_gap_ended || segment_batch_verify(batch, NULL) == PYR_OK) {
+        if (has_gap_ended || segment_batch_verify(batch, nullptr) == PYR_OK) {
             continue;
         }
         if (!has_gap) {
@@ -132,7 +132,7 @@ static bool split_by_checksums(struct interval *interval, struct digest_entry po
             has_gap = true;
         }
         interval->gap_end = point;
-        is_end_doubtful = batch_read_verified(batch, &(struct batch_header){0}, NULL) != PYR_OK;
+        is_end_doubtful = batch_read_verified(batch, &(struct batch_header){0}, nullptr) != PYR_OK;
     }
     if (is_end_doubtful) {
         interval->gap_end.offset = interval->after.offset;
@@ -151,7 +151,8 @@ static void pass_plausible_batches(const struct interval *interval, struct diges
         struct digest_entry next = *point;
         const struct bytes batch = step_batch(interval, &next);
         if (batch.count == 0 || next.epoch != interval->after.epoch ||
-            next.offset > interval->after.offset || segment_batch_verify(batch, NULL) != PYR_OK) {
+            next.offset > interval->after.offset ||
+            segment_batch_verify(batch, nullptr) != PYR_OK) {
             return;
         }
         *point = next;
@@ -305,7 +306,7 @@ static uint32_t count_aborts(const struct interval *interval,
     while (point.position < position_end) {
         const struct bytes batch = step_batch(interval, &point);
         ASSERT(batch.count > 0); /* split_interval() has stepped over the same headers. */
-        if (segment_batch_verify(batch, NULL) == PYR_OK && aborted_offset_first(batch) >= 0) {
+        if (segment_batch_verify(batch, nullptr) == PYR_OK && aborted_offset_first(batch) >= 0) {
             count++;
         }
     }
@@ -321,7 +322,7 @@ static void describe_lost_batches(const struct interval *interval, struct segmen
     while (point.position < interval->gap_end.position) {
         struct batch_header header;
         const struct bytes batch = step_batch(interval, &point);
-        bool is_lost = batch.count > 0 && batch_read_verified(batch, &header, NULL) == PYR_OK &&
+        bool is_lost = batch.count > 0 && batch_read_verified(batch, &header, nullptr) == PYR_OK &&
                        batch_is_lost(&header);
         if (!is_lost) {
             gap->is_final = false;
@@ -665,7 +666,7 @@ static bool is_worth_keeping(struct bytes data)
 {
     struct batch_header header;
 
-    while (batch_read_verified(data, &header, NULL) == PYR_OK && batch_is_lost(&header)) {
+    while (batch_read_verified(data, &header, nullptr) == PYR_OK && batch_is_lost(&header)) {
         data = bytes_after(data, header.bytes);
     }
     for (size_t index = 0; index < data.count; index++) {

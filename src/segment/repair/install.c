@@ -272,7 +272,7 @@ static enum pyr_err history_write(struct segment_install *install,
     end.kind = DIGEST_ENTRY_END;
     end.batch_epoch = end.epoch;
     rows[count - 1] = end;
-    enum pyr_err err = segment_writer_history(&install->writer, rows, count, NULL);
+    enum pyr_err err = segment_writer_history(&install->writer, rows, count, nullptr);
     io_free(install->io, rows);
     return err;
 }
@@ -303,9 +303,9 @@ static enum pyr_err segment_begin(struct segment_install *install)
         return PYR_ERR_NO_MEMORY;
     }
     TRY(segment_writer_open(&install->writer, install->io, install->dir, SEGMENT_SUFFIX_CLEANED,
-                            &(*segment)->info, NULL));
+                            &(*segment)->info, nullptr));
     install->writer.writes_log = true;
-    TRY(segment_writer_create_files(&install->writer, NULL));
+    TRY(segment_writer_create_files(&install->writer, nullptr));
     return history_write(install, epoch_first, end);
 }
 
@@ -318,14 +318,14 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
             break;
         }
         TRY(segment_begin(install));
-        TRY(segment_writer_pad(&install->writer, end.offset, end.internal_count, NULL));
+        TRY(segment_writer_pad(&install->writer, end.offset, end.internal_count, nullptr));
         struct segment_info *info = install->writer.info;
         info->end.offset = end.offset;
         info->end.epoch = end.epoch;
         info->end.clock_ms = end.clock_ms;
-        TRY(segment_writer_seal(&install->writer, NULL));
+        TRY(segment_writer_seal(&install->writer, nullptr));
         if (!MUTANT(install_without_sync)) { /* SEG-17 */
-            TRY(segment_writer_sync(&install->writer, NULL));
+            TRY(segment_writer_sync(&install->writer, nullptr));
         }
         segment_writer_close(&install->writer);
         install->writer = (struct segment_writer){0};
@@ -353,7 +353,7 @@ static enum pyr_err batch_write(struct segment_install *install,
     struct segment_batch batch;
     struct batch_header header;
     const char *why = segment_batch_peek(batches->data, (int64_t)batches->count, &batch);
-    if (why || batch_read_verified(*batches, &header, NULL) != PYR_OK ||
+    if (why || batch_read_verified(*batches, &header, nullptr) != PYR_OK ||
         batch.offset_end > manifest->end.offset) {
         return PYR_ERR_CORRUPT;
     }
@@ -380,8 +380,8 @@ static enum pyr_err batch_write(struct segment_install *install,
          * epoch and the order of the gap's internal entries. Readers do not need it. */
         return header.record_count == 0 && !batch_is_lost(&header) ? PYR_OK : PYR_ERR_CORRUPT;
     }
-    TRY(segment_writer_pad(&install->writer, batch.offset_base, internal_before, NULL));
-    return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
+    TRY(segment_writer_pad(&install->writer, batch.offset_base, internal_before, nullptr));
+    return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, nullptr);
 }
 
 /* Write a lost batch from @offset to @offset_end, unless that range is empty. */
@@ -407,7 +407,7 @@ static enum pyr_err lost_batch_write(struct segment_install *install,
 
     int64_t internal_count = install->gap_end.internal_count - batch_internal_count(data);
     TRY(batch_write(install, &(struct bytes){data, sizeof data}, &internal_count));
-    return segment_writer_flush(&install->writer, NULL); /* The writer may point into `data`. */
+    return segment_writer_flush(&install->writer, nullptr); /* The writer may point into `data`. */
 }
 
 /* Write the gap that @install has collected, if there is one.
@@ -461,7 +461,7 @@ enum pyr_err segment_install_write(struct segment_install *install,
     }
     /* Flush before returning, because the writer may still point into the caller's @batches. */
     if (install->writer.info) {
-        TRY(segment_writer_flush(&install->writer, NULL));
+        TRY(segment_writer_flush(&install->writer, nullptr));
     }
     return seal_below(install, offset_next);
 }
@@ -562,7 +562,7 @@ void segment_install_discard(struct segment_install *install)
         if (install->segments[index]) {
             int64_t base = install->segments[index]->info.identity.offset_base;
             (void)!segment_files_remove(install->io, install->dir, base, SEGMENT_SUFFIX_CLEANED,
-                                        NULL);
+                                        nullptr);
         }
     }
 }
@@ -584,8 +584,8 @@ enum pyr_err segment_install_commit(struct segment_install *install)
         state.count += TRAILER_BYTES;
         checksum_put(install->encoded, state.count);
     }
-    TRY(io_dir_sync(install->io, install->dir, NULL));
-    return state_file_write(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME, state, NULL);
+    TRY(io_dir_sync(install->io, install->dir, nullptr));
+    return state_file_write(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME, state, nullptr);
 }
 
 enum pyr_err segment_install_rename(struct io *io,
@@ -642,7 +642,7 @@ void segment_install_apply(struct segment_install *install,
     for (uint32_t index = 0; index < manifest->segment_count; index++) {
         log->rows[index] = install->segments[index];
         log->rows[index]->serial = ++log->serial_last;
-        install->segments[index] = NULL;
+        install->segments[index] = nullptr;
         segment_versions_note(log, &log->rows[index]->info);
     }
     log->rewritten_serial = log->serial_last; /* The copy may lack markers of the old segments. */

@@ -54,7 +54,7 @@ static int read_candidate(struct intact_scan *scan, struct candidate *found)
 {
     struct segment_batch *header = &found->header;
     int64_t left = scan->file_bytes - scan->position;
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
     struct segment_batch next;
 
     TRY_ERRNO(intact_load(scan, BATCH_HEADER_BYTES, &data));
@@ -77,7 +77,7 @@ static bool candidate_is_intact(const struct intact_scan *scan,
                                 bool follows_damage)
 {
     struct batch_header header;
-    if (found->data.count == 0 || batch_read_verified(found->data, &header, NULL) != PYR_OK) {
+    if (found->data.count == 0 || batch_read_verified(found->data, &header, nullptr) != PYR_OK) {
         return false;
     }
     const struct epoch_range epochs = segment_outline_epochs(scan->outline, header.base_offset);

@@ -228,7 +228,7 @@ const struct unmarked_txn *lost_markers_find(const struct lost_markers *search,
                                              const struct batch_header *header)
 {
     if (!batch_is_transactional(header) || batch_is_control(header)) {
-        return NULL;
+        return nullptr;
     }
     for (size_t index = 0; index < search->count; index++) {
         const struct unmarked_txn *txn = &search->rows[index];
@@ -237,7 +237,7 @@ const struct unmarked_txn *lost_markers_find(const struct lost_markers *search,
             return txn;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void lost_markers_deinit(struct lost_markers *search, struct segment_log *log)

@@ -33,7 +33,7 @@ static enum pyr_err mirror_restore_tail(struct mirror_startup *startup,
                                         const struct mirror_file *log,
                                         struct pyr_error *reterr)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     enum pyr_err err = mirror_file_verify(log, SEGMENT_SUFFIX_COPY, reterr);
     if (err != PYR_ERR_CORRUPT) {
@@ -445,7 +445,7 @@ static bool mirror_may_retry(int errnum)
 enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
 {
     int64_t base = job->info.identity.offset_base;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int64_t bytes = 0;
 
     int errnum = mirror_open_copy(job->io, job->dir, base, &file);
@@ -472,7 +472,7 @@ enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
 enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_info *info)
 {
     int64_t base = info->identity.offset_base;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int64_t bytes = 0;
 
     int errnum = mirror_open_copy(job->io, job->dir, base, &file);
@@ -484,7 +484,7 @@ enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_
                      bytes >= info->end.position && io_sync(job->io, file) == 0;
     io_close(job->io, file);
     if (!is_synced) { /* After a failed fsync, reads may still return the data that was dropped. */
-        (void)!segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, NULL);
+        (void)!segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, nullptr);
         job->needs_mirror_check = true;
     }
     return PYR_OK;

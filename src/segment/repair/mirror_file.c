@@ -116,7 +116,7 @@ static int mirror_verify_batches(struct mirror_reader *reader, const struct segm
     while (point.position < info->end.position) {
         uint8_t header[BATCH_HEADER_BYTES] = {0};
         struct segment_batch batch;
-        const char *why = NULL;
+        const char *why = nullptr;
         int64_t start = point.position;
         TRY_ERRNO(mirror_reader_fill(reader, start, (struct bytes_mut){header, sizeof header}));
         if (segment_chain_step(info, header, reader->end - start, &point, &batch, &why) != PYR_OK) {
@@ -262,7 +262,7 @@ static enum pyr_err mirror_write_copy(const struct mirror_file *file,
                                       struct pyr_error *reterr)
 {
     struct mirror_reader reader;
-    struct io_file *copy = NULL;
+    struct io_file *copy = nullptr;
     struct bytes part = {0};
 
     int read_errnum = mirror_reader_open(&reader, file, from);

@@ -227,7 +227,7 @@ static enum pyr_err assemble_batch(struct assembly *assembly,
         segment_clock_after(data, MAX(info->end.clock_ms, assembly->remains->clock_ms));
     struct segment_batch batch;
     struct digest_entry entry;
-    const char *why = NULL;
+    const char *why = nullptr;
 
     bool is_lost = batch_is_lost(&header);
     if (is_lost && assembly->result.offset_lost < 0) {
@@ -521,7 +521,7 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
     merge_rewind(&merge);
     if (err != PYR_OK) {
         (void)!segment_files_remove(outline.io, outline.dir, outline.start.offset,
-                                    SEGMENT_SUFFIX_CLEANED, NULL);
+                                    SEGMENT_SUFFIX_CLEANED, nullptr);
         return err;
     }
     ASSERT(assembly.result.info.end.offset <= remains->outline.end.offset); /* SEG-21 */

@@ -30,13 +30,13 @@ enum pyr_err segment_file_open(struct io *io,
                                struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE);
     int errnum = io_open(io, path, flags, &file);
     if (errnum != 0 && (errnum != ENOENT || (flags & IO_OPEN_CREATE))) {
         return err_set_errno(reterr, errnum, "open '%s'", path);
     }
-    *ret_file = errnum == 0 ? file : NULL;
+    *ret_file = errnum == 0 ? file : nullptr;
     return PYR_OK;
 }
 
@@ -342,7 +342,7 @@ static bool is_blank(struct walk *walk)
     struct bytes data = {0};
     int64_t left = walk->log_bytes - walk->rebuild->info.end.position;
     size_t count = left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES;
-    if (scan_fill(walk, count, &data, NULL) != PYR_OK) {
+    if (scan_fill(walk, count, &data, nullptr) != PYR_OK) {
         return false;
     }
     for (size_t index = 0; index < data.count && index < count; index++) {
@@ -447,7 +447,7 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
             return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " of '%s' is inside a batch",
                            rebuild->offset_end, rebuild->dir);
         }
-        const char *why = NULL;
+        const char *why = nullptr;
         TRY(scan_add_batch(walk, data, &batch, &why, reterr));
         rebuild->batches++;
         rebuild->records += batch.record_count;
@@ -494,7 +494,7 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     rebuild->info.start.clock_ms = start.clock_ms;
     rebuild->info.end = rebuild->info.start;
     struct digest_index points = {.io = rebuild->io, .digest = digest, .info = &rebuild->info};
-    TRY(digest_index_restore(&points, rebuild->offset_trusted, NULL, &restored, reterr));
+    TRY(digest_index_restore(&points, rebuild->offset_trusted, nullptr, &restored, reterr));
     rebuild->info = restored.info;
     *ret_is_new = false;
     return PYR_OK;
@@ -657,7 +657,7 @@ static enum pyr_err scan_whole_log(struct walk *walk,
         struct segment_batch batch = {0};
         struct bytes data = {0};
         struct digest_entry entry;
-        const char *why = NULL;
+        const char *why = nullptr;
 
         TRY(scan_next(walk, &data, &batch, reterr));
         if (rebuild->why[0] != '\0') {
@@ -796,8 +796,8 @@ enum pyr_err segment_probe_digest(struct io *io,
  * match the last entry of the segment's checksummed index (.digest file). */
 static bool is_index_good(struct io *io, const char *dir, struct segment_info *info)
 {
-    struct io_file *index = NULL;
-    struct io_file *times = NULL;
+    struct io_file *index = nullptr;
+    struct io_file *times = nullptr;
     int64_t index_bytes = -1;
     int64_t time_bytes = -1;
     int64_t offset_base = info->identity.offset_base;
@@ -805,9 +805,9 @@ static bool is_index_good(struct io *io, const char *dir, struct segment_info *i
     uint8_t on_disk[SEGMENT_TIME_ENTRY_BYTES];
     bool is_good =
         segment_file_open(io, &(struct segment_file_name){dir, offset_base, SEGMENT_KIND_INDEX},
-                          IO_OPEN_READ, &index, NULL) == PYR_OK &&
+                          IO_OPEN_READ, &index, nullptr) == PYR_OK &&
         segment_file_open(io, &(struct segment_file_name){dir, offset_base, SEGMENT_KIND_TIMEINDEX},
-                          IO_OPEN_READ, &times, NULL) == PYR_OK &&
+                          IO_OPEN_READ, &times, nullptr) == PYR_OK &&
         index && times && io_bytes(io, index, &index_bytes) == 0 &&
         io_bytes(io, times, &time_bytes) == 0;
     is_good = is_good && index_bytes == (int64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES &&
@@ -833,8 +833,8 @@ enum pyr_err segment_probe(struct io *io,
                            struct pyr_error *reterr)
 {
     struct segment_info info = {.identity = *identity, .time_last = -1};
-    struct io_file *digest = NULL;
-    struct io_file *log = NULL;
+    struct io_file *digest = nullptr;
+    struct io_file *log = nullptr;
     int64_t log_bytes = -1;
     ASSERT(identity->offset_base >= 0);
     TRY(segment_file_open(

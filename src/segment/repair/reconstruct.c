@@ -157,7 +157,7 @@ static enum pyr_err commit_files(struct segment_writer *writer,
     }
     segment_writer_close(writer);
     if (err != PYR_OK) {
-        (void)!segment_files_remove(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED, NULL);
+        (void)!segment_files_remove(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED, nullptr);
         return err;
     }
     /* After a crash between the renames, recovery finds the old damage and starts over. */
@@ -214,7 +214,7 @@ enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
     const struct segment_file_name name = {outline->dir, outline->start.offset, SEGMENT_KIND_LOG};
     struct segment_rebuild scan = scan_of(outline);
     struct segment_writer writer = {0};
-    struct io_file *log = NULL;
+    struct io_file *log = nullptr;
 
     scan.clock_ms = outline->end.clock_ms;
     segment_outline_reserve_history(outline, &scan.info);
@@ -360,7 +360,7 @@ static enum pyr_err check_digest_entries(const struct segment_log *log,
 {
     const struct segment_file_name name = {log->dir, info->identity.offset_base,
                                            SEGMENT_KIND_DIGEST};
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     struct digest_entry entry;
 
     TRY(segment_file_open(log->io, &name, IO_OPEN_READ, &file, reterr));
@@ -449,7 +449,7 @@ enum pyr_err segment_accept_original(const struct segment_log *log,
                                             .log = log->log,
                                             .start = seen.start};
     struct segment_rebuild scan = scan_of(&outline);
-    enum pyr_err err = segment_scan(&scan, NULL, reterr);
+    enum pyr_err err = segment_scan(&scan, nullptr, reterr);
     if (err != PYR_OK || scan.file_bytes == 0) {
         return err == PYR_ERR_CORRUPT ? PYR_OK : err;
     }
@@ -489,7 +489,7 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
                                       .epochs = point->epochs,
                                       .epoch_count = point->epoch_count};
     struct segment_rebuild scan = scan_of(&outline);
-    err = segment_scan(&scan, NULL, reterr);
+    err = segment_scan(&scan, nullptr, reterr);
     if (err != PYR_OK) {
         return err == PYR_ERR_CORRUPT ? PYR_OK : err;
     }

@@ -77,7 +77,7 @@ static struct segment *next_to_recreate(const struct segment_log *log)
             return segment;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool plan_next_segment(struct segment_log *log, struct segment_recreate *job)
@@ -184,7 +184,7 @@ static enum pyr_err copy_back(struct segment_recreate *job,
 static enum pyr_err fill_up(struct segment_recreate *job, enum segment_kind kind)
 {
     int64_t bytes = required_bytes(&job->info, kind, job->pinned_end);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     char path[PATH_BYTES_MAX];
 
     segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
@@ -226,7 +226,7 @@ static enum pyr_err recreate_as_lost(struct segment_recreate *job)
 
 static enum pyr_err recreate_segment(struct segment_recreate *job)
 {
-    if (segment_check_files(job->io, job->dir, &job->info, job->pinned_end, NULL) == PYR_OK) {
+    if (segment_check_files(job->io, job->dir, &job->info, job->pinned_end, nullptr) == PYR_OK) {
         return PYR_OK;
     }
     job->has_changed = true;
@@ -244,7 +244,7 @@ static enum pyr_err recreate_segment(struct segment_recreate *job)
     TRY(fill_up(job, SEGMENT_KIND_DIGEST));
     TRY(fill_up(job, SEGMENT_KIND_LOG));
     /* Reads do not use Kafka's indexes, so after a failure they can wait for the next check. */
-    (void)!segment_rebuild_index(job->io, job->dir, &job->info, false, &(uint32_t){0}, NULL);
+    (void)!segment_rebuild_index(job->io, job->dir, &job->info, false, &(uint32_t){0}, nullptr);
     return io_dir_commit(job->io, job->dir, &job->error);
 }
 
@@ -262,7 +262,7 @@ static void seal_lost_segment(struct segment_log *log, struct segment *segment)
         segment_bypass_clear(log);
     }
     segment->state = SEGMENT_STATE_SEALED; /* Even if the original was compacted. */
-    segment_log_set_tails(log, segment, NULL);
+    segment_log_set_tails(log, segment, nullptr);
     if (log->synced.segment == segment->info.identity.offset_base) {
         log->synced = segment_end_of(&segment->info);
     }
@@ -313,6 +313,6 @@ enum pyr_err segment_recreate_apply(struct segment_log *log,
     }
     pass->has_changed = false;
     pass->offset = job->info.identity.offset_base + 1;
-    pass->is_due = next_to_recreate(log) != NULL;
+    pass->is_due = next_to_recreate(log) != nullptr;
     return PYR_OK;
 }

@@ -108,7 +108,7 @@ static const char *verify_replacement(const struct segment_info *info,
                                       const struct segment_repair *repair,
                                       struct bytes batches)
 {
-    const char *why = NULL;
+    const char *why = nullptr;
     struct digest_entry point = repair->before;
     struct bytes rest = batches;
     ASSERT(repair->before.position < repair->after.position);
@@ -121,8 +121,8 @@ static const char *verify_replacement(const struct segment_info *info,
             return why;
         }
         struct bytes whole = {rest.data, batch.bytes};
-        bool is_good = batch_read_verified(whole, &header, NULL) == PYR_OK;
-        why = is_good ? NULL : "a batch is damaged";
+        bool is_good = batch_read_verified(whole, &header, nullptr) == PYR_OK;
+        why = is_good ? nullptr : "a batch is damaged";
         rest = bytes_after(rest, batch.bytes);
     }
     bool is_match = rest.count == 0 && point.position == repair->after.position &&
@@ -155,7 +155,7 @@ enum pyr_err segment_repair_write(struct segment_view *view,
 {
     const struct segment_info *info = &view->info;
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     ASSERT(!info->is_cleaned);
     ASSERT(repair->after.position <= info->end.position);
 
@@ -238,8 +238,8 @@ enum pyr_err segment_tail_verify(struct io *io,
 {
     const struct segment_file_name names[] = {{dir, identity->offset_base, SEGMENT_KIND_LOG},
                                               {dir, identity->offset_base, SEGMENT_KIND_DIGEST}};
-    struct io_file *log = NULL;
-    struct io_file *digest = NULL;
+    struct io_file *log = nullptr;
+    struct io_file *digest = nullptr;
     ASSERT(identity->offset_base >= 0);
 
     TRY(segment_file_open(io, &names[0], IO_OPEN_READ, &log, reterr));

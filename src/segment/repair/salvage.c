@@ -75,7 +75,7 @@ static int salvage_read_open_file(struct salvage *salvage,
 static int salvage_read_file(struct salvage *salvage, const char *name, struct io_file *copy)
 {
     struct io *io = salvage->io;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     char path[PATH_BYTES_MAX];
 
     if (!segment_path_try_join(path, salvage->dir, name)) {
@@ -129,7 +129,7 @@ static int salvage_write_copy(struct salvage *salvage, const char *name, struct 
 static bool salvage_replace(struct salvage *salvage, const char *name)
 {
     struct io *io = salvage->io;
-    struct io_file *copy = NULL;
+    struct io_file *copy = nullptr;
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
 
@@ -144,7 +144,7 @@ static bool salvage_replace(struct salvage *salvage, const char *name)
         (void)!io_remove(io, path_new);
         return false;
     }
-    return segment_quarantine(io, salvage->dir, name, NULL) == PYR_OK &&
+    return segment_quarantine(io, salvage->dir, name, nullptr) == PYR_OK &&
            salvage_check(salvage, io_rename(io, path_new, path)) &&
            salvage_check(salvage, io_sync_dir(io, salvage->dir));
 }
@@ -159,7 +159,7 @@ static bool salvage_sealed_logs(struct salvage *salvage,
     for (size_t index = 0; index < entries->count; index++) {
         const struct io_entry *entry = &entries->rows[index];
         if (is_sealed_log(entry, active_base) &&
-            salvage_check(salvage, salvage_read_file(salvage, entry->name, NULL)) &&
+            salvage_check(salvage, salvage_read_file(salvage, entry->name, nullptr)) &&
             salvage->bad_bytes > 0) {
             is_replaced |= salvage_replace(salvage, entry->name);
         }
@@ -172,14 +172,14 @@ static bool salvage_entries(struct salvage *salvage,
                             const struct io_entries *entries,
                             int64_t active_base)
 {
-    const char *found = NULL;
+    const char *found = nullptr;
 
     for (size_t index = 0; index < entries->count; index++) {
         const struct io_entry *entry = &entries->rows[index];
         if (!is_always_read_by_recovery(entry, active_base)) {
             continue;
         }
-        if (!salvage_check(salvage, salvage_read_file(salvage, entry->name, NULL)) ||
+        if (!salvage_check(salvage, salvage_read_file(salvage, entry->name, nullptr)) ||
             salvage_read_nothing(salvage) || (found && salvage->bad_bytes > 0)) {
             return false;
         }
@@ -217,7 +217,7 @@ enum pyr_err segment_salvage(struct io *io,
 int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max, const char *path)
 {
     struct salvage salvage = {.io = io, .chunk = io_alloc(io, SALVAGE_CHUNK_BYTES, BLOCK_BYTES)};
-    struct io_file *copy = NULL;
+    struct io_file *copy = nullptr;
     if (!salvage.chunk) {
         return ENOMEM;
     }

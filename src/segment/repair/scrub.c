@@ -183,12 +183,12 @@ void segment_scrub_run(struct segment_scrub *scrub)
     scrub->duration_ns = io_now_mono_ns(scrub->view.io) - start_ns;
     scrub->offset_corrupt = scrub->offset;
     scrub->lacks_files =
-        scrub->err != PYR_OK &&
-        segment_check_files(scrub->view.io, scrub->view.dir, &scrub->view.info, 0, NULL) != PYR_OK;
+        scrub->err != PYR_OK && segment_check_files(scrub->view.io, scrub->view.dir,
+                                                    &scrub->view.info, 0, nullptr) != PYR_OK;
     direct_reader_close(&scrub->direct_reader, scrub->view.io);
     segment_handle_release(scrub->view.handle);
-    scrub->view.handle = NULL;
-    scrub->view.direct_reader = NULL;
+    scrub->view.handle = nullptr;
+    scrub->view.direct_reader = nullptr;
 }
 
 enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,

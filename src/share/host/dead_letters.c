@@ -56,14 +56,14 @@ struct dead_letter_write {
 static uint8_t *allocate_buffer(struct dead_letter_write *write, size_t bytes, size_t alignment)
 {
     struct io *io = write->task.broker->io;
-    uint8_t *buffer = NULL;
+    uint8_t *buffer = nullptr;
 
     if (budget_admits(io, write->account, MEMORY_REQUESTS, bytes)) {
         buffer = io_alloc_raw(io, bytes, alignment);
     }
     if (!buffer) {
         (void)err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
-        return NULL;
+        return nullptr;
     }
     budget_charge(io, write->account, MEMORY_REQUESTS, (int64_t)bytes);
     write->charged_bytes += bytes;
@@ -114,7 +114,7 @@ static enum pyr_err add_record(struct dead_letter_write *write,
         }
         builder_init(builder, write->batch);
     }
-    return builder_add(builder, &record, builder->record_count == 0 ? &write->error : NULL);
+    return builder_add(builder, &record, builder->record_count == 0 ? &write->error : nullptr);
 }
 
 /* Add as many dead letters as fit, with their originals from @batches, which cover offsets up to
@@ -134,7 +134,7 @@ static void add_records(struct dead_letter_write *write,
         int64_t offset = write->records[index].offset;
         while (record.offset < offset && kv_replay_next(&replay, &record)) {
         }
-        err = add_record(write, builder, record.offset == offset ? &record : NULL);
+        err = add_record(write, builder, record.offset == offset ? &record : nullptr);
     }
     err = kv_replay_end(&replay, &end, &write->error);
     (void)err; /* The caller checks write->error. */
@@ -200,7 +200,7 @@ static const char *target_fault(const struct view_topic *topic)
                "errors.deadletterqueue.group.enable=true";
     }
     return topic_config_number(&topic->topic, TOPIC_CONFIG_DEAD_LETTERS)
-               ? NULL
+               ? nullptr
                : "the topic does not allow it; set its errors.deadletterqueue.group.enable to true";
 }
 
@@ -226,7 +226,7 @@ static const char *permission_fault(const struct hosted_share *share, struct byt
     if (!author_may(broker, author, (struct acl_action){operation, ACL_TOPIC, source})) {
         return "the user who last set the group's dead-letter settings may not read the record";
     }
-    return NULL;
+    return nullptr;
 }
 
 static enum task_result finish_records(struct dead_letter_write *write)
@@ -408,7 +408,7 @@ static enum task_result check_written(struct task *task)
 
 static void stop_write(struct task *task)
 {
-    ((struct dead_letter_write *)task)->share->dead_letters = NULL;
+    ((struct dead_letter_write *)task)->share->dead_letters = nullptr;
 }
 
 /* A failure is only a warning: a group's owner chooses the topic, and a fault of the cluster in
@@ -434,7 +434,7 @@ bool dead_letters_start(struct hosted_share *share)
         write->share = share;
         share->dead_letters = &write->task;
     }
-    return write != NULL;
+    return write != nullptr;
 }
 
 /* -- On the leader of the dead-letter topic -- */

@@ -83,9 +83,9 @@ static void select_batches(struct hosted_share *share,
 
 static const void *copy_result(struct op *op, const void *data, size_t bytes)
 {
-    void *copy = bytes > 0 ? region_alloc(&op->results, bytes, 1) : NULL;
+    void *copy = bytes > 0 ? region_alloc(&op->results, bytes, 1) : nullptr;
 
-    return copy ? memcpy(copy, data, bytes) : NULL;
+    return copy ? memcpy(copy, data, bytes) : nullptr;
 }
 
 /* Acquire what is still available of the records that @op has read. */
@@ -128,7 +128,7 @@ static void settle_read(struct broker_shard *broker, struct share_fetch_op *op, 
 
     if (op->acquired_count == 0 && fetch->result) {
         fetch_result_free(broker, fetch->result);
-        fetch->result = NULL;
+        fetch->result = nullptr;
         fetch->piece_count = 0;
         fetch->bytes = 0;
     }
@@ -143,7 +143,7 @@ static struct hosted_share *find_reader(const struct hosted_partition *hosted,
 {
     struct hosted_share *share = share_host_lookup(hosted, op->group);
 
-    return share && share->reading == op ? share : NULL;
+    return share && share->reading == op ? share : nullptr;
 }
 
 /* Continue the OP_SHARE_FETCH @fetch, whose read of the log has ended with @status. */
@@ -160,7 +160,7 @@ static void share_fetch_on_read(struct hosted_partition *hosted,
         (fetch->bytes_granted == fetch->bytes_max && fetch->bytes_max < op->bytes_limit);
 
     if (share) {
-        share->reading = NULL;
+        share->reading = nullptr;
         share_host_wake(share);
     }
     if (!share || !task_is_in_scope(&share->task)) {
@@ -168,7 +168,7 @@ static void share_fetch_on_read(struct hosted_partition *hosted,
         fetch->op.leader = hosted_leader(hosted);
     } else if (status == STATUS_OFFSET_OUT_OF_RANGE) { /* Retention has overtaken the read. */
         status = STATUS_OK;
-        fetch->op.message = NULL;
+        fetch->op.message = nullptr;
     } else if (status == STATUS_OK && !fetch->op.is_canceled && share->is_loaded &&
                fetch->offset.value <= share->state.end) {
         status = acquire(share, op);
@@ -272,7 +272,7 @@ bool share_fetch_poll(struct hosted_share *share)
 {
     bool needs_poll = false;
 
-    for (struct op *op = share->fetches.first, *next = NULL; op; op = next) {
+    for (struct op *op = share->fetches.first, *next = nullptr; op; op = next) {
         bool is_first = !next;
         bool may_read = is_first || (has_records_to_acquire(share) &&
                                      !backlog_slice_is_over(share->hosted->broker));

@@ -67,7 +67,7 @@ static bool knows_end(const struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
 
-    return replica_leads(hosted->replica, NULL) && status.committed > status.epoch_start &&
+    return replica_leads(hosted->replica, nullptr) && status.committed > status.epoch_start &&
            hosted_start_state(hosted) != LOG_START_ATTACHING;
 }
 
@@ -147,7 +147,7 @@ static enum task_result fail_share(struct hosted_share *share,
 static bool needs_call(const struct hosted_share *share)
 {
     bool has_work = share->is_loaded ? share->state.sequence > share->saved_sequence
-                                     : share->fetches.first != NULL;
+                                     : share->fetches.first != nullptr;
 
     return has_work || share->wanted_ns > share->confirmed_ns;
 }
@@ -311,7 +311,7 @@ static void stop_share(struct task *task)
     queue_fail_all(task->broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
                    hosted_leader(task->hosted));
     list_remove(&share->link);
-    move_share(share, NULL);
+    move_share(share, nullptr);
     timer_cancel(&task->broker->timers, &share->timer);
     (void)kv_map_delete(&shares->by_group, bytes_of_text(share->group));
     budget_charge(task->broker->io, share->state.account, MEMORY_SHARE_STATE,
@@ -330,7 +330,7 @@ static const struct task_kind share_task = {
 struct hosted_share *share_host_lookup(const struct hosted_partition *hosted, struct bytes group)
 {
     const struct partition_shares *shares = feature_state(hosted, &share_feature);
-    struct hosted_share *share = NULL;
+    struct hosted_share *share = nullptr;
     struct kv_view found;
 
     if (shares && kv_map_get(&shares->by_group, group, &found)) {
@@ -344,7 +344,7 @@ static struct hosted_share *lookup_share(const struct hosted_partition *hosted, 
 {
     struct hosted_share *share = share_host_lookup(hosted, group);
 
-    return share && task_is_in_scope(&share->task) ? share : NULL;
+    return share && task_is_in_scope(&share->task) ? share : nullptr;
 }
 
 /* Like lookup_share, for a request that uses the share partition. */
@@ -362,7 +362,7 @@ static struct hosted_share *find_share(struct hosted_partition *hosted, struct b
 
 static enum pyr_err check_leader(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    if (hosted->is_closing || !replica_leads(hosted->replica, NULL)) {
+    if (hosted->is_closing || !replica_leads(hosted->replica, nullptr)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                        hosted->name);
     }
@@ -449,7 +449,7 @@ static enum pyr_err acknowledge(struct hosted_share *share,
                        "the leader has changed");
     }
     if (!share->config.may_renew &&
-        share_acks_check(ack->acks, ack->ack_count, false, NULL) != PYR_OK) {
+        share_acks_check(ack->acks, ack->ack_count, false, nullptr) != PYR_OK) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "cannot renew a lock: the group's share.renew.acknowledge.enable is false");
     }

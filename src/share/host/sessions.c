@@ -154,7 +154,7 @@ static enum status update_session(struct share_sessions *sessions,
         session_bytes(value) - (request->epoch == SHARE_EPOCH_OPEN ? 0 : session_bytes(old.value));
     if (request->slots.count > SHARE_SESSION_PARTITIONS_MAX ||
         (added > 0 && !budget_admits(io, account, MEMORY_SESSIONS, (uint64_t)added)) ||
-        kv_map_put(&sessions->map, key, value, request->epoch % INT32_MAX + 1, NULL) != PYR_OK) {
+        kv_map_put(&sessions->map, key, value, request->epoch % INT32_MAX + 1, nullptr) != PYR_OK) {
         return STATUS_SHARE_SESSIONS_FULL;
     }
     budget_charge(io, account, MEMORY_SESSIONS, added);
@@ -197,7 +197,7 @@ static void on_closed(struct op *op)
         const struct view_partition *partition =
             view_partition(view_topic_by_id(view, &slot->topic), slot->number);
         struct share_ack_op *release =
-            partition ? (struct share_ack_op *)service_op_create(op->origin) : NULL;
+            partition ? (struct share_ack_op *)service_op_create(op->origin) : nullptr;
         if (release) {
             release->op.kind = OP_SHARE_ACK;
             release->op.log = partition->log;

@@ -244,7 +244,7 @@ static void stop_store(struct task *task)
     struct partition_shares *shares = feature_state(task->hosted, &share_feature);
     ASSERT(&shares->store->task == task);
 
-    shares->store = NULL;
+    shares->store = nullptr;
 }
 
 static const struct task_kind share_store_task = {
@@ -258,7 +258,7 @@ static const struct task_kind share_store_task = {
 
 bool share_store_poll(struct hosted_partition *hosted, struct partition_shares *shares)
 {
-    struct groups *groups = shares->store ? NULL : groups_of(hosted);
+    struct groups *groups = shares->store ? nullptr : groups_of(hosted);
 
     if (!groups || !coordinator_host_is_serving(&groups->host)) {
         return true;
@@ -267,7 +267,7 @@ bool share_store_poll(struct hosted_partition *hosted, struct partition_shares *
     if (shares->store) {
         shares->store->groups = groups;
     }
-    return shares->store != NULL;
+    return shares->store != nullptr;
 }
 
 /* -- Resetting and deleting -- */
@@ -303,7 +303,7 @@ static bool delete_topics(struct groups *groups, struct group_op *op)
         }
     }
     return count == count_max ? answer(groups, op, STATUS_TOO_LARGE)
-                              : groups_write_offsets(groups, op, rows, count, NULL);
+                              : groups_write_offsets(groups, op, rows, count, nullptr);
 }
 
 static bool has_internal_topic(const struct metadata_view *view, const struct wire_offsets *args)
@@ -443,7 +443,7 @@ static bool groups_share_describe(struct groups *groups, struct group_op *op)
     groups_find_offsets(groups, op);
     uint32_t count = op->result.offsets_response.offset_count;
     int64_t *lags = region_alloc(&op->op.results, count, sizeof *lags);
-    struct lag_query *query = lags ? task_start(&lag_query_task, groups->hosted) : NULL;
+    struct lag_query *query = lags ? task_start(&lag_query_task, groups->hosted) : nullptr;
     if (!query) {
         return answer(groups, op, STATUS_NO_MEMORY);
     }

@@ -29,7 +29,7 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
         bool is_single = read->op.kind == OP_TABLE_READ && read->args.table_read.key_count == 1;
         struct kv_value_read *items =
             region_alloc(region, is_single ? 1 : TABLE_LOADS_MAX, sizeof *items);
-        read->loads = items ? region_alloc(region, 1, sizeof *read->loads) : NULL;
+        read->loads = items ? region_alloc(region, 1, sizeof *read->loads) : nullptr;
         if (read->loads) {
             read->loads->items = items;
         }
@@ -177,7 +177,7 @@ static enum task_result finish_value_batch(struct task *task)
         err_wrap(&loader->error, "a key was overwritten and compacted during the read; retry");
     }
     if (loader->error.code != PYR_OK) {
-        loader->read = NULL;
+        loader->read = nullptr;
         op_fail(task->broker, &read->op, &loader->error, hosted_leader(task->hosted));
         return TASK_DONE;
     }
@@ -186,7 +186,7 @@ static enum task_result finish_value_batch(struct task *task)
     if (read->loads->count > 0) {
         return TASK_REPEAT;
     }
-    loader->read = NULL;
+    loader->read = nullptr;
     op_complete(task->broker, &read->op, STATUS_OK);
     return TASK_DONE;
 }

@@ -115,7 +115,7 @@ static enum pyr_err read_range(struct table_host *table,
                                        .after = args->has_after ? kv_key_of(args->after)
                                                                 : (struct pyr_kv_key){0},
                                        .is_backward = args->is_backward,
-                                       .index = args->index.count > 0 ? index : NULL};
+                                       .index = args->index.count > 0 ? index : nullptr};
 
     string_copy(args->index, index, sizeof index);
     table->slot->skips_left = PAGE_SKIPS_MAX;
@@ -339,7 +339,7 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
     }
     bool has_result =
         readiness == READ_IS_READY && read_execute(table_of(hosted), read, &error) == PYR_OK;
-    read_complete(hosted, read, has_result ? NULL : &error);
+    read_complete(hosted, read, has_result ? nullptr : &error);
     return true;
 }
 
@@ -383,7 +383,7 @@ bool table_reads_poll(struct table_host *table)
             queue_push(&table->reading, op);
         }
     }
-    return table->reading.first != NULL;
+    return table->reading.first != nullptr;
 }
 
 void table_reads_fail(struct table_host *table, const struct pyr_error *error)

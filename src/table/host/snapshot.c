@@ -94,7 +94,7 @@ static void stop_snapshot(struct task *task)
     struct table_host *table = snapshot->table;
     ASSERT(table->snapshot == snapshot);
 
-    table->snapshot = NULL;
+    table->snapshot = nullptr;
     if (table->state == TABLE_LOADING) { /* The table has not adopted the engine. */
         table->state = TABLE_OUTDATED;
     }
@@ -176,7 +176,7 @@ static enum task_result finish_block(struct task *task)
             "cannot save a snapshot of table '%s', so a restart will take longer: %s", hosted->name,
             snapshot->error.message);
     } else if (save->is_last) {
-        health_on_job(task->broker, &hosted->id, task->kind->activity, NULL);
+        health_on_job(task->broker, &hosted->id, task->kind->activity, nullptr);
         snapshot->table->snapshot_bytes = snapshot->bytes;
         snapshot->table->snapshot_version = snapshot->position.offset;
     } else {
@@ -257,7 +257,7 @@ static void run_mark(struct task *task)
 
     if (mark->is_wanted) {
         (void)!segment_file_replace(io, mark->dir, SEGMENT_TABLE_FILE_NAME,
-                                    bytes_of_text(UNADMITTED_MARK), NULL);
+                                    bytes_of_text(UNADMITTED_MARK), nullptr);
     } else if (io_remove(io, mark->snapshot.path) == 0) {
         (void)!io_sync_dir(io, mark->dir);
     }
@@ -399,7 +399,7 @@ static enum task_result adopt_engine(struct task *task)
     table->snapshot_bytes = load->snapshot.bytes;
     table->snapshot_version = position->offset;
     /* Move the engine's charge to the table. */
-    table_memory_update(&load->memory, NULL);
+    table_memory_update(&load->memory, nullptr);
     table_memory_accept_all(&table->memory);
     table_memory_refresh(&table->memory, table->engine.table);
     hosted_wake(task->hosted);
@@ -411,7 +411,7 @@ static void clear_load(struct task *task)
     struct snapshot_load *load = (struct snapshot_load *)task;
 
     kv_engine_deinit(&load->engine);
-    table_memory_update(&load->memory, NULL);
+    table_memory_update(&load->memory, nullptr);
 }
 
 static const struct task_kind snapshot_load_task = {

@@ -107,7 +107,7 @@ static void run_free(struct io *io, struct table_run *run)
     int64_t end = 0;
 
     if (run && run->batch.count > 0) {
-        (void)!kv_replay_end(&run->replay, &end, NULL);
+        (void)!kv_replay_end(&run->replay, &end, nullptr);
     }
     io_free(io, run);
 }
@@ -118,7 +118,7 @@ static void run_end(struct table_host *table)
         task_cancel(&table->run->decompression->task);
     }
     run_free(table->hosted->broker->io, table->run);
-    table->run = NULL;
+    table->run = nullptr;
 }
 
 static void engine_destroy(struct table_host *table)
@@ -126,7 +126,7 @@ static void engine_destroy(struct table_host *table)
     run_end(table);
     table_snapshot_cancel(table);
     kv_engine_deinit(&table->engine);
-    table_memory_update(&table->memory, NULL);
+    table_memory_update(&table->memory, nullptr);
     if (table->state == TABLE_RUNNING) {
         table->state = TABLE_OUTDATED;
     }
@@ -296,7 +296,7 @@ static enum pyr_err apply_record(struct table_host *table,
     }
     bool fits = table_memory_limit_change(&table->memory, table->engine.table, record->key,
                                           has_value) == PYR_OK &&
-                kv_engine_apply(&table->engine, record, version, NULL) == PYR_OK;
+                kv_engine_apply(&table->engine, record, version, nullptr) == PYR_OK;
     table_memory_lift_limit(&table->memory, table->engine.table);
     return fits ? PYR_OK : PYR_ERR_TOO_LARGE;
 }
@@ -316,8 +316,8 @@ static enum task_result return_run(struct task *task)
 {
     struct decompression *work = (struct decompression *)task;
 
-    work->run->decompression = NULL;
-    work->run = NULL;
+    work->run->decompression = nullptr;
+    work->run = nullptr;
     hosted_wake(task->hosted);
     return TASK_DONE;
 }
@@ -329,7 +329,7 @@ static void stop_decompression(struct task *task)
 
     if (work->run) {
         ASSERT(work->table->run == work->run);
-        work->table->run = NULL;
+        work->table->run = nullptr;
     }
 }
 
@@ -669,7 +669,7 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
 /* Like table_advance, but also fail unless @hosted leads. */
 static enum pyr_err advance_as_leader(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    if (!replica_leads(hosted->replica, NULL)) {
+    if (!replica_leads(hosted->replica, nullptr)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of table '%s'",
                        hosted->name);
     }
@@ -883,7 +883,7 @@ void table_close(struct table_host *table)
 bool table_poll(struct table_host *table)
 {
     struct hosted_partition *hosted = table->hosted;
-    bool is_running = table_advance(hosted, NULL) == PYR_OK;
+    bool is_running = table_advance(hosted, nullptr) == PYR_OK;
 
     table_snapshot_update_mark(table);
     if (is_running) {

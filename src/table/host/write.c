@@ -87,9 +87,9 @@ static enum pyr_err stage_change(struct table_host *table,
 {
     bool is_event = row->kind == WIRE_CHANGE_EVENT;
     bool has_value = is_event || row->kind == WIRE_CHANGE_PUT;
-    const struct pyr_kv_write change = {.key = is_event ? NULL : data_of(row->key),
+    const struct pyr_kv_write change = {.key = is_event ? nullptr : data_of(row->key),
                                         .key_bytes = is_event ? 0 : row->key.count,
-                                        .value = has_value ? data_of(row->value) : NULL,
+                                        .value = has_value ? data_of(row->value) : nullptr,
                                         .value_bytes = has_value ? row->value.count : 0,
                                         .ttl_ms = row->ttl_ms,
                                         .condition = (enum pyr_kv_condition)row->condition,
@@ -143,7 +143,7 @@ static enum pyr_err batch_build(const struct table_host *table,
     builder_init(&builder, memory);
     for (size_t index = 0; index < staged->record_count; index++) {
         enum pyr_err err =
-            public_record_add(&builder, &staged->records[index], staged->now_ms, NULL);
+            public_record_add(&builder, &staged->records[index], staged->now_ms, nullptr);
         ASSERT(err == PYR_OK);
     }
     *ret_batch = builder_seal(&builder, identity);
@@ -228,7 +228,7 @@ bool table_writes_poll(struct table_host *table)
     for (bool is_over = !last; !is_over;) {
         struct op *op = queue_pop(&table->blocked);
         bool is_due = has_new_marker || op->deadline_ns <= hosted->broker->now_ns ||
-                      !table->settings.is_enabled || !replica_leads(hosted->replica, NULL);
+                      !table->settings.is_enabled || !replica_leads(hosted->replica, nullptr);
         is_over = op == last;
         if (is_due) {
             produce_enqueue(hosted, op);
@@ -237,7 +237,7 @@ bool table_writes_poll(struct table_host *table)
             queue_push(&table->blocked, op);
         }
     }
-    return last != NULL;
+    return last != nullptr;
 }
 
 /* -- Starting and canceling -- */
@@ -286,7 +286,7 @@ static enum pyr_err append_batch(struct hosted_partition *hosted,
     produce->is_strict = true;
     produce->resume_position = write->args.resume_position;
     enum pyr_err err = produce_append(hosted, produce, reterr);
-    produce->batch.data = NULL; /* Its size is still needed for statistics. */
+    produce->batch.data = nullptr; /* Its size is still needed for statistics. */
     return err;
 }
 
@@ -403,7 +403,7 @@ static void complete_with_sum(struct hosted_partition *hosted,
     write->is_final = kv_replay_next(&replay, &record) && record.offset == offset &&
                       record.value.count == sizeof write->sum;
     write->sum = write->is_final ? (int64_t)get_be64(record.value.data) : 0;
-    enum pyr_err err = kv_replay_end(&replay, &offset, NULL);
+    enum pyr_err err = kv_replay_end(&replay, &offset, nullptr);
     if (write->is_final || err != PYR_OK) {
         op_complete(hosted->broker, &write->produce.op, write->is_final ? STATUS_OK : STATUS_BUSY);
         return;
@@ -422,7 +422,7 @@ struct sum_reader {
 static void fail_sum(struct sum_reader *reader, const char *message)
 {
     op_fail_as(reader->task.broker, &reader->write->produce.op, STATUS_BUSY, message);
-    reader->write = NULL;
+    reader->write = nullptr;
 }
 
 static void on_sum_read(struct task *task, const struct log_read *read)
@@ -434,7 +434,7 @@ static void on_sum_read(struct task *task, const struct log_read *read)
         return;
     }
     complete_with_sum(task->hosted, reader->write, read->reader.run.data);
-    reader->write = NULL;
+    reader->write = nullptr;
 }
 
 static enum task_result read_sum(struct task *task)
@@ -448,7 +448,7 @@ static enum task_result read_sum(struct task *task)
 
     if (cached.count > 0 || end <= replica_status(hosted->replica).start) {
         complete_with_sum(hosted, reader->write, cached);
-        reader->write = NULL;
+        reader->write = nullptr;
     } else if (segment_log_view(hosted->partition->segments, end - 1, &read.view, &error) !=
                PYR_OK) {
         fail_sum(reader, error.message);
@@ -529,8 +529,8 @@ static bool sweep_append(struct table_host *table)
     const struct batch_identity identity = BATCH_IDENTITY_NONE;
     struct replica_response response;
     struct bytes_mut batch = {0};
-    bool is_appended = batch_build(table, &identity, &batch, NULL) == PYR_OK &&
-                       hosted_append(table->hosted, batch, -1, &response, NULL) == PYR_OK;
+    bool is_appended = batch_build(table, &identity, &batch, nullptr) == PYR_OK &&
+                       hosted_append(table->hosted, batch, -1, &response, nullptr) == PYR_OK;
 
     if (is_appended) {
         table_confirm(table, &response);
@@ -563,11 +563,11 @@ void table_sweep(struct table_host *table)
         return; /* The table is polled again when it can continue. */
     }
     int64_t delay_ms = table->engine.table ? kv_table_sweep_delay_ms(table->engine.table) : -1;
-    if (delay_ms < 0 || !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
+    if (delay_ms < 0 || !replica_leads(hosted->replica, nullptr) || hosted_is_unconfirmed(hosted)) {
         return;
     }
     if (delay_ms == 0 && table->sweep_ns <= now_ns) {
-        bool is_appended = table_prepare_write(hosted, NULL) == PYR_OK && sweep_steps(table);
+        bool is_appended = table_prepare_write(hosted, nullptr) == PYR_OK && sweep_steps(table);
         table->sweep_ns = now_ns + (is_appended ? 0 : SWEEP_RETRY_MS * NS_PER_MS);
     }
     hosted_wake_at(hosted, MAX(table->sweep_ns, now_ns + ((uint64_t)delay_ms * NS_PER_MS)));

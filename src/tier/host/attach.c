@@ -129,7 +129,7 @@ static void clear_attachment(struct task *task)
 
     tier_reader_release(&attachment->reader);
     io_free(task->broker->io, attachment->scan);
-    attachment->scan = NULL;
+    attachment->scan = nullptr;
 }
 
 const struct task_kind tier_attach_task = {

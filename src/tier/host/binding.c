@@ -28,7 +28,7 @@ static enum task_result register_in_store(struct task *task)
 
 static void stop_registration(struct task *task)
 {
-    tier_shard_of(task->broker)->binding.registration = NULL;
+    tier_shard_of(task->broker)->binding.registration = nullptr;
 }
 
 static const struct task_kind registration_task = {

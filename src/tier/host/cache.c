@@ -57,11 +57,11 @@ static struct tier_pin *pin_item(struct tier_reader *reader,
     }
     if (!IO_RESERVE(reader->broker->io, &reader->pins, &reader->pin_capacity,
                     reader->pin_count + 1)) {
-        return NULL;
+        return nullptr;
     }
     item = item ? item : tier_item_create(reader->hosted, reader->account, kind, entry);
     if (!item) {
-        return NULL;
+        return nullptr;
     }
     tier_item_pin(item, reader->account);
     reader->pins[reader->pin_count] = (struct tier_pin){.item = item};
@@ -72,7 +72,7 @@ static struct tier_pin *pin_item(struct tier_reader *reader,
  * place without a pin, because a Kafka fetch ends as soon as any other partition has records. */
 static void release_pins(struct tier_reader *reader)
 {
-    struct tier_pool *freed = NULL;
+    struct tier_pool *freed = nullptr;
     size_t kept_count = 0;
 
     for (size_t index = 0; index < reader->pin_count; index++) {
@@ -102,10 +102,10 @@ void tier_reader_release(struct tier_reader *reader)
     if (!reader->pins) {
         return;
     }
-    set_awaited(reader, NULL);
+    set_awaited(reader, nullptr);
     release_pins(reader);
     io_free(reader->broker->io, reader->pins);
-    reader->pins = NULL;
+    reader->pins = nullptr;
     reader->pin_capacity = 0;
 }
 
@@ -173,7 +173,7 @@ static enum tier_result read_item(struct tier_reader *reader,
                       "this node has no object store; set storage.remote.url and restart it");
         return TIER_FAILED;
     }
-    set_awaited(reader, NULL);
+    set_awaited(reader, nullptr);
     struct tier_pin *pin = pin_item(reader, kind, entry);
     if (!pin) {
         (void)err_set(&reader->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
@@ -200,7 +200,7 @@ enum tier_result tier_load_manifest(struct tier_reader *reader,
                                     struct tier_index *ret_index)
 {
     const struct tier_entry entry = manifest_entry(stamp);
-    const struct tier_item *item = NULL;
+    const struct tier_item *item = nullptr;
 
     TIER_TRY(read_item(reader, ITEM_MANIFEST, &entry, &item));
     *ret_index = item->index;
@@ -211,7 +211,7 @@ enum tier_result tier_load_index(struct tier_reader *reader,
                                  const struct tier_entry *entry,
                                  struct tier_index *ret_index)
 {
-    const struct tier_item *item = NULL;
+    const struct tier_item *item = nullptr;
     ASSERT(entry->level != TIER_BLOCK);
 
     TIER_TRY(read_item(reader, ITEM_INDEX, entry, &item));
@@ -223,7 +223,7 @@ enum tier_result tier_load_block(struct tier_reader *reader,
                                  const struct tier_entry *entry,
                                  struct bytes *ret_data)
 {
-    const struct tier_item *item = NULL;
+    const struct tier_item *item = nullptr;
     ASSERT(entry->level == TIER_BLOCK);
 
     enum tier_result result = read_item(reader, ITEM_BLOCK, entry, &item);
@@ -279,10 +279,10 @@ struct tier_stamp tier_manifest_for(struct tier_reader *reader,
                                     int64_t offset)
 {
     const struct tier_entry entry = manifest_entry(mark->manifest);
-    const struct tier_stamp *best = NULL;
+    const struct tier_stamp *best = nullptr;
 
     /* A leader must use the newest one, because it reports a missing page as lost. */
-    if (replica_leads(reader->hosted->replica, NULL)) {
+    if (replica_leads(reader->hosted->replica, nullptr)) {
         return mark->manifest;
     }
     enum tier_result result = tier_load_manifest(reader, mark->manifest, &(struct tier_index){0});
@@ -384,14 +384,14 @@ void tier_cache_add_manifest(struct hosted_partition *hosted,
 {
     const struct tier_entry entry = manifest_entry(stamp);
     struct tier_item *item = tier_item_find(hosted, ITEM_MANIFEST, &entry)
-                                 ? NULL
+                                 ? nullptr
                                  : tier_item_create(hosted, ACCOUNT_NODE, ITEM_MANIFEST, &entry);
     if (!item) {
         return;
     }
     (void)tier_item_make_space(item, false);
     const struct bytes_mut copy = tier_copy_manifest(hosted->broker->io, data);
-    if (!copy.data || tier_item_accept(item, copy, 0, NULL) != PYR_OK) {
+    if (!copy.data || tier_item_accept(item, copy, 0, nullptr) != PYR_OK) {
         tier_item_free(item);
     }
 }
@@ -410,5 +410,5 @@ void tier_cache_close(struct broker_shard *broker)
         tier_pool_free_idle_holders(&shard->cache->indexes);
     }
     io_free(broker->io, shard->cache);
-    shard->cache = NULL;
+    shard->cache = nullptr;
 }

@@ -51,7 +51,7 @@ static enum pyr_err item_verify(struct tier_item *item, uint32_t crc, struct pyr
 /* Make @item loaded or failed, and wake the readers that wait for it. */
 static void item_finish(struct tier_item *item, enum item_state state)
 {
-    ASSERT((state == ITEM_LOADED) == (item->data.data != NULL));
+    ASSERT((state == ITEM_LOADED) == (item->data.data != nullptr));
 
     if (state == ITEM_LOADED) {
         item->error.code = PYR_OK;
@@ -91,9 +91,9 @@ enum pyr_err tier_item_accept(struct tier_item *item,
 
 struct bytes_mut tier_copy_manifest(struct io *io, struct bytes data)
 {
-    uint8_t *copy = data.count > 0 ? io_alloc_raw(io, data.count, sizeof(uint64_t)) : NULL;
+    uint8_t *copy = data.count > 0 ? io_alloc_raw(io, data.count, sizeof(uint64_t)) : nullptr;
 
-    return (struct bytes_mut){copy ? memcpy(copy, data.data, data.count) : NULL, data.count};
+    return (struct bytes_mut){copy ? memcpy(copy, data.data, data.count) : nullptr, data.count};
 }
 
 /* -- The task -- */
@@ -148,7 +148,7 @@ static struct bytes_mut take_download(struct item_load *load)
             return copy;
         }
     }
-    load->request.data.data = NULL;
+    load->request.data.data = nullptr;
     return data;
 }
 
@@ -161,7 +161,7 @@ static enum task_result finish_load(struct task *task)
     ASSERT(item->state == ITEM_LOADING);
 
     if (error->code != PYR_ERR_TIMEOUT) {
-        health_on_job(task->broker, NULL, "remote_read_stalled", NULL);
+        health_on_job(task->broker, nullptr, "remote_read_stalled", nullptr);
     }
     enum pyr_err err = error->code;
     if (err == PYR_OK) {
@@ -177,8 +177,8 @@ static enum task_result finish_load(struct task *task)
         item_finish(item, ITEM_FAILED);
     }
     if (is_loaded) { /* From here on, the item may be evicted. */
-        item->load = NULL;
-        load->item = NULL;
+        item->load = nullptr;
+        load->item = nullptr;
     }
     tier_pool_start_loads(pool);
     return is_loaded ? TASK_DONE : task_fail(task, "%s", error->message);
@@ -189,7 +189,7 @@ static void stop_load(struct task *task)
     struct tier_item *item = ((struct item_load *)task)->item;
 
     if (item) {
-        item->load = NULL;
+        item->load = nullptr;
     }
 }
 
@@ -198,7 +198,7 @@ static void clear_load(struct task *task)
     struct item_load *load = (struct item_load *)task;
 
     io_free(task->broker->io, load->request.data.data);
-    load->request.data.data = NULL;
+    load->request.data.data = nullptr;
 }
 
 static const struct task_kind item_load_task = {

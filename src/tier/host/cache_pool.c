@@ -57,7 +57,7 @@ void tier_pool_free_idle_holders(struct tier_pool *pool)
 /* Return the holder of @account in @pool, or NULL if out of memory. */
 static struct tier_holder *holder_of(struct tier_pool *pool, uint64_t account)
 {
-    struct tier_holder *holder = NULL;
+    struct tier_holder *holder = nullptr;
 
     tier_pool_free_idle_holders(pool);
     LIST_FOREACH (link, &pool->holders) {
@@ -207,7 +207,7 @@ struct tier_item *tier_item_find(const struct hosted_partition *hosted,
 {
     struct tier_cache *cache = tier_shard_of(hosted->broker)->cache;
     if (!cache) {
-        return NULL;
+        return nullptr;
     }
     LIST_FOREACH (link, item_bucket(cache, &hosted->id, entry)) {
         struct tier_item *item = container_of(link, struct tier_item, bucket_link);
@@ -218,7 +218,7 @@ struct tier_item *tier_item_find(const struct hosted_partition *hosted,
             return item;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct tier_item *tier_item_create(const struct hosted_partition *hosted,
@@ -227,15 +227,15 @@ struct tier_item *tier_item_create(const struct hosted_partition *hosted,
                                    const struct tier_entry *entry)
 {
     struct tier_cache *cache = cache_of(hosted->broker);
-    struct tier_item *item = NULL;
+    struct tier_item *item = nullptr;
 
     if (!cache) {
-        return NULL;
+        return nullptr;
     }
     struct tier_pool *pool = kind == ITEM_BLOCK ? &cache->blocks : &cache->indexes;
     struct tier_holder *holder = holder_of(pool, account);
     if (!holder || !IO_RESIZE(hosted->broker->io, &item, 0, 1)) {
-        return NULL;
+        return nullptr;
     }
     *item = (struct tier_item){.pool = pool,
                                .holder = holder,
@@ -376,8 +376,8 @@ static bool yields_to_account(const struct tier_item *item, const struct tier_it
 static struct tier_item *find_victim(const struct tier_item *wanted, bool is_for_read_ahead)
 {
     const struct tier_pool *pool = wanted->pool;
-    struct tier_item *victim = NULL;
-    struct tier_item *of_larger_account = NULL;
+    struct tier_item *victim = nullptr;
+    struct tier_item *of_larger_account = nullptr;
 
     LIST_FOREACH (link, &pool->done) {
         struct tier_item *item = container_of(link, struct tier_item, link);
@@ -395,7 +395,7 @@ static struct tier_item *find_victim(const struct tier_item *wanted, bool is_for
     if (of_larger_account) {
         return of_larger_account;
     }
-    return pool->turn - wanted->queued_turn >= TURNS_TO_YIELD ? victim : NULL;
+    return pool->turn - wanted->queued_turn >= TURNS_TO_YIELD ? victim : nullptr;
 }
 
 /* Return whether the account of @wanted may have it loaded. Read-ahead takes only free memory. */
@@ -469,7 +469,7 @@ static struct tier_item *next_item(struct tier_holder *holder, bool *needs_turns
             return item;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Start one load for the first holder that has space for it, and move that holder to the back. Only
@@ -481,7 +481,7 @@ static bool admit_item(struct tier_pool *pool, bool *needs_turns)
     LIST_FOREACH (link, &pool->holders) {
         struct tier_holder *holder = container_of(link, struct tier_holder, link);
         struct tier_item *item =
-            holder->bytes < passed_bytes ? next_item(holder, needs_turns) : NULL;
+            holder->bytes < passed_bytes ? next_item(holder, needs_turns) : nullptr;
         if (!item) {
             continue;
         }
@@ -545,7 +545,7 @@ static enum task_result arbitrate(struct task *task)
 
 static void stop_arbiter(struct task *task)
 {
-    tier_shard_of(task->broker)->cache->blocks.arbiter = NULL;
+    tier_shard_of(task->broker)->cache->blocks.arbiter = nullptr;
 }
 
 static const struct task_kind arbiter_task = {
@@ -611,7 +611,7 @@ static enum task_result shrink_cache(struct task *task)
 
 static void stop_shrinker(struct task *task)
 {
-    tier_shard_of(task->broker)->cache->shrinker = NULL;
+    tier_shard_of(task->broker)->cache->shrinker = nullptr;
 }
 
 static const struct task_kind shrinker_task = {

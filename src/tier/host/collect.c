@@ -121,7 +121,7 @@ static enum task_result delete_garbage(struct collection *pass)
     tier_key_data(recent, &task->hosted->id, tier_leader_of(task)->collected.end,
                   (struct tier_stamp){0});
     for (;;) {
-        const char *key = NULL;
+        const char *key = nullptr;
         bool is_garbage = false;
         TASK_TRY(key_scan_peek(scan, &key));
         if (!key) {
@@ -173,7 +173,7 @@ static void clear_pass(struct task *task)
 
     tier_reader_release(&pass->reader);
     io_free(task->broker->io, pass->scan);
-    pass->scan = NULL;
+    pass->scan = nullptr;
 }
 
 const struct task_kind tier_collect_task = {

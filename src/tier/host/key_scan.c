@@ -36,7 +36,7 @@ static const struct pyr_error *find_scan_error(const struct key_scan *scan)
             return &request->error;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return a request of @scan that is free for a DELETE, or NULL. */
@@ -47,14 +47,14 @@ static struct object_request *find_free_delete(struct key_scan *scan)
             return &scan->deletes[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 enum task_result key_scan_peek(struct key_scan *scan, const char **ret_key)
 {
     const struct pyr_error *error = find_scan_error(scan);
 
-    *ret_key = NULL;
+    *ret_key = nullptr;
     if (error) {
         return task_fail(scan->task, "%s", error->message);
     }
@@ -95,7 +95,7 @@ void key_scan_advance(struct key_scan *scan, bool deletes)
 enum task_result key_scan_find_newest_manifest(struct key_scan *scan, struct tier_stamp *newest)
 {
     for (;;) { /* The keys sort by their stamps. */
-        const char *text = NULL;
+        const char *text = nullptr;
         TASK_TRY(key_scan_peek(scan, &text));
         if (!text) {
             return TASK_NEXT;

@@ -287,10 +287,10 @@ static void stop_builder(struct task *task)
     if (!order->data.data && order->error.code == PYR_OK) {
         (void)err_set(&order->error, PYR_ERR_CLOSED, "the upload was canceled");
     }
-    order->builder = NULL;
+    order->builder = nullptr;
     task_wake(builder->round);
-    builder->order = NULL;
-    builder->round = NULL;
+    builder->order = nullptr;
+    builder->round = nullptr;
 }
 
 /* The segments are still there: this runs either in task_cancel, or at the end of a request that
@@ -325,7 +325,7 @@ bool object_order_start(struct object_order *order, struct task *round)
         builder->raw_limit = order->raw_limit;
         order->builder = &builder->task;
     }
-    return builder != NULL;
+    return builder != nullptr;
 }
 
 void object_order_clear(struct object_order *order, struct io *io)

@@ -263,7 +263,7 @@ static enum task_result publish_check(struct task *task)
 
 static void stop_check(struct task *task)
 {
-    tier_shard_of(task->broker)->owner.check = NULL;
+    tier_shard_of(task->broker)->owner.check = nullptr;
 }
 
 static const struct task_kind owner_check_task = {

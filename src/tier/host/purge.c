@@ -86,7 +86,7 @@ static enum task_result delete_topic_keys(struct purge *purge, const char *kept)
 
     TASK_TRY(tier_owner_confirm(&purge->task, check, &(uint32_t){0}));
     for (;;) {
-        const char *key = NULL;
+        const char *key = nullptr;
         TASK_TRY(key_scan_peek(purge->scan, &key));
         if (!key) {
             return TASK_NEXT;
@@ -123,7 +123,7 @@ static enum task_result delete_rest(struct task *task)
 {
     struct purge *purge = (struct purge *)task;
 
-    return explain_purge(purge, delete_topic_keys(purge, NULL));
+    return explain_purge(purge, delete_topic_keys(purge, nullptr));
 }
 
 /* tier_finish_purge ends the task once the metadata has recorded its result. */
@@ -135,7 +135,7 @@ static enum task_result await_purge_record(struct task *task)
 
 static void stop_purge(struct task *task)
 {
-    tier_shard_of(task->broker)->purge = NULL;
+    tier_shard_of(task->broker)->purge = nullptr;
 }
 
 static void clear_purge(struct task *task)
@@ -143,7 +143,7 @@ static void clear_purge(struct task *task)
     struct purge *purge = (struct purge *)task;
 
     io_free(task->broker->io, purge->scan);
-    purge->scan = NULL;
+    purge->scan = nullptr;
     purge->marked_check = 0;
 }
 
@@ -166,7 +166,7 @@ void tier_purge_poll(struct broker_shard *broker)
     struct cluster_topic topic;
 
     if (shard->purge || shard->unpurged_end == metadata_image_end(manager->meta) ||
-        manager->log->is_closing || !replica_leads(manager->log->replica, NULL) ||
+        manager->log->is_closing || !replica_leads(manager->log->replica, nullptr) ||
         !manager_is_caught_up(manager)) {
         return;
     }

@@ -164,7 +164,7 @@ static enum tier_result load_block_at(struct tier_reader *reader,
     if (result == TIER_FAILED && has_object && is_lost(&reader->error)) {
         err_wrap(&reader->error, "the object that ends before offset %" PRId64, object.end);
     } else if (result == TIER_OK) {
-        health_on_job(reader->broker, NULL, "remote_read_stalled", NULL);
+        health_on_job(reader->broker, nullptr, "remote_read_stalled", nullptr);
     }
     return result;
 }
@@ -242,7 +242,7 @@ static enum status report_read(struct tier_reader *reader,
     }
     err_wrap(error, "cannot read tiered records");
     /* Only the current leader can be sure that no newer manifest has replaced the object. */
-    if (error->code == PYR_ERR_NOT_FOUND && !replica_leads(replica, NULL)) {
+    if (error->code == PYR_ERR_NOT_FOUND && !replica_leads(replica, nullptr)) {
         return STATUS_NOT_LEADER;
     }
     if (error->code == PYR_ERR_NOT_FOUND && !replica_lease_holds(replica) &&
@@ -391,7 +391,7 @@ static void end_remote_fetch(struct fetch_op *fetch)
 
     tier_reader_release(reader);
     io_free(reader->broker->io, reader);
-    fetch->remote_state = NULL;
+    fetch->remote_state = nullptr;
 }
 
 static enum fetch_progress try_remote_fetch(struct hosted_partition *hosted,
@@ -434,13 +434,13 @@ static enum fetch_progress try_remote_fetch(struct hosted_partition *hosted,
 static struct remote_lookup *lookup_create(struct hosted_partition *hosted,
                                            struct find_offset_op *find)
 {
-    struct remote_lookup *lookup = NULL;
+    struct remote_lookup *lookup = nullptr;
 
-    if (!feature_create_state(hosted, &tier_feature, NULL) ||
+    if (!feature_create_state(hosted, &tier_feature, nullptr) ||
         !IO_RESIZE(hosted->broker->io, &lookup, 0, 1)) {
         op_fail_as(hosted->broker, &find->op, STATUS_REMOTE_UNAVAILABLE,
                    "out of memory looking up a tiered offset");
-        return NULL;
+        return nullptr;
     }
     *lookup = (struct remote_lookup){.find = find, .reader = tier_reader_of(hosted)};
     lookup->reader.account = find->op.account;
@@ -549,7 +549,7 @@ static struct remote_lookup *take_oldest_lookup(struct list *lookups)
 void tier_resume_lookups(struct hosted_partition *hosted)
 {
     struct list *lookups = &tier_partition_of(hosted)->lookups;
-    const struct list_node *last = list_is_empty(lookups) ? NULL : list_last(lookups);
+    const struct list_node *last = list_is_empty(lookups) ? nullptr : list_last(lookups);
 
     /* An operation that must wait again gets a new lookup, behind @last. The old one keeps its pins
      * until then. */

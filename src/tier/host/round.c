@@ -126,7 +126,7 @@ static void free_upload(struct broker_shard *broker, struct upload *upload)
 /* Take over @data, and start to store it under @key. */
 static enum task_result start_upload(struct task *task, const char *key, struct bytes_mut data)
 {
-    struct upload *upload = NULL;
+    struct upload *upload = nullptr;
 
     if (!IO_RESIZE(task->broker->io, &upload, 0, 1)) {
         io_free(task->broker->io, data.data);
@@ -211,7 +211,7 @@ static struct bytes_mut encode_index(struct task *task,
     const struct bytes_mut data = {io_alloc(task->broker->io, bytes, 1), bytes};
 
     if (data.data) {
-        tier_index_encode(&index, count > 0 ? &attempt->entries[attempt->count - count] : NULL,
+        tier_index_encode(&index, count > 0 ? &attempt->entries[attempt->count - count] : nullptr,
                           data);
     }
     return data;
@@ -261,7 +261,7 @@ static enum task_result begin_round(struct task *task)
     attempt->mark = *replica_tier_mark(hosted->replica);
     /* A node that the last successful check has missed may have registered since. */
     bool is_incomplete = tier_shard_of(task->broker)->owner.error.code == PYR_OK &&
-                         tier_owner_check_replicas(hosted, NULL) != PYR_OK;
+                         tier_owner_check_replicas(hosted, nullptr) != PYR_OK;
     attempt->owner_check =
         is_incomplete ? tier_owner_next_check(task->broker) : tier_owner_recent_check(task->broker);
     tier_reader_bind_task(&((struct round *)task)->reader, task);
@@ -401,7 +401,7 @@ static enum task_result cut_manifest(struct task *task)
 
     while (attempt->mark.start < attempt->mark.end) {
         const struct tier_entry *last =
-            attempt->count > 0 ? &attempt->entries[attempt->count - 1] : NULL;
+            attempt->count > 0 ? &attempt->entries[attempt->count - 1] : nullptr;
         struct tier_index page = {0};
         if (last && last->end == attempt->mark.end) {
             break;

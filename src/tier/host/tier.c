@@ -83,7 +83,7 @@ void tier_stop_work(struct task *task)
 
     for (enum tier_work work = 0; work < TIER_WORK_COUNT; work++) {
         if (leader->tasks[work] == task) {
-            leader->tasks[work] = NULL;
+            leader->tasks[work] = nullptr;
         }
     }
     hosted_wake(leader->hosted); /* More work may be due. */
@@ -133,7 +133,7 @@ static enum task_result watch_disks(struct task *task)
 
 static void stop_disk_watch(struct task *task)
 {
-    tier_shard_of(task->broker)->disk_watch = NULL;
+    tier_shard_of(task->broker)->disk_watch = nullptr;
 }
 
 static const struct task_kind disk_watch_task = {
@@ -272,7 +272,7 @@ static struct tier_leader *become_leader(struct hosted_partition *hosted, uint32
     struct tier_shard *shard = tier_shard_of(hosted->broker);
 
     if (!tier->leader && !IO_RESIZE(hosted->broker->io, &tier->leader, 0, 1)) {
-        return NULL;
+        return nullptr;
     }
     if (tier->leader->stamp.epoch != epoch) {
         cancel_all_work(tier->leader);
@@ -281,7 +281,7 @@ static struct tier_leader *become_leader(struct hosted_partition *hosted, uint32
     if (!shard->disk_watch) {
         shard->disk_watch = task_start_on_shard(&disk_watch_task, hosted->broker);
     }
-    return shard->disk_watch ? tier->leader : NULL;
+    return shard->disk_watch ? tier->leader : nullptr;
 }
 
 void tier_poll(struct hosted_partition *hosted)
@@ -333,7 +333,7 @@ static const char *lasting_failure(const struct tier_leader *leader)
             return task->failure;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_status)
@@ -342,7 +342,7 @@ bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
     if (!tier || !tier->leader || !mark || tier_mode_of(tier->settings.phase) != TIER_ON ||
-        !replica_leads(hosted->replica, NULL)) {
+        !replica_leads(hosted->replica, nullptr)) {
         return false;
     }
     const struct tier_leader *leader = tier->leader;

@@ -72,7 +72,7 @@ static bool is_log_tiered(struct broker_shard *broker, const struct log_id *log)
 /* Link the tiered partitions of @completion into a ring. */
 static void link_tiered_targets(struct completion *completion)
 {
-    struct marker_target *last = NULL;
+    struct marker_target *last = nullptr;
 
     for (uint32_t index = 0; index < completion->target_count; index++) {
         struct marker_target *target = &completion->targets[index];
@@ -390,7 +390,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
     struct marker_target *targets =
         io_alloc(broker->io, bytes + txn->id.count, alignof(struct marker_target));
     struct completion *completion =
-        targets ? task_start(&completion_task, txns->host.hosted) : NULL;
+        targets ? task_start(&completion_task, txns->host.hosted) : nullptr;
     ASSERT(txn_state_is_prepared(txn->state));
 
     if (!completion) {
@@ -457,7 +457,7 @@ static const struct completion *find_completion(const struct txn_host *txns, con
             return completion;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 uint32_t txn_unmarked_partitions(const struct txn_host *txns,
@@ -465,7 +465,7 @@ uint32_t txn_unmarked_partitions(const struct txn_host *txns,
                                  struct wire_txn_partition *ret_partitions)
 {
     const struct completion *completion =
-        txn_state_is_prepared(txn->state) ? find_completion(txns, txn) : NULL;
+        txn_state_is_prepared(txn->state) ? find_completion(txns, txn) : nullptr;
     uint32_t count = 0;
     ASSERT(!completion || completion->target_count == txn->partition_count);
 

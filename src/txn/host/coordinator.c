@@ -49,7 +49,7 @@ static enum task_result keep_producer(struct task *task)
 
 static void stop_producer_request(struct task *task)
 {
-    txn_host_of(task->hosted)->spare_request = NULL;
+    txn_host_of(task->hosted)->spare_request = nullptr;
 }
 
 static const struct task_kind producer_id_task = {
@@ -66,7 +66,7 @@ static enum pyr_err append_txn_batch(void *ctx, struct bytes_mut batch, int64_t 
 {
     struct replica_response response;
 
-    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, NULL));
+    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, nullptr));
     *ret_end = response.proposal.offset_end;
     return PYR_OK;
 }

@@ -92,7 +92,7 @@ static void complete(struct hosted_partition *hosted, struct op *op, enum status
 static bool may_append_marker(const struct hosted_partition *hosted)
 {
     const struct produce_op *next = produce_next(hosted);
-    return (!next || !next->is_applying) && hosted_check_attached(hosted, NULL) == PYR_OK;
+    return (!next || !next->is_applying) && hosted_check_attached(hosted, nullptr) == PYR_OK;
 }
 
 /* -- Stale transactions, which ended while the topic was deleted -- */
@@ -103,7 +103,7 @@ static struct txn_lease *find_lease(const struct txn_partition *txns, int64_t pr
 {
     uint64_t hash = checksum_hash64(
         txns->hash_seed, (struct bytes){(const uint8_t *)&producer_id, sizeof producer_id});
-    struct txn_lease *oldest = NULL;
+    struct txn_lease *oldest = nullptr;
 
     for (uint32_t way = 0; way < LEASE_WAYS && txns->lease_count > 0; way++) {
         struct txn_lease *lease = &txns->leases[(hash + way) % txns->lease_count];
@@ -195,7 +195,7 @@ static enum status abort_dropped(struct hosted_partition *hosted, const struct t
     struct replica_response response;
 
     if (!is_leader(hosted) || !may_append_marker(hosted) ||
-        replica_append_marker(hosted->replica, &marker, write->account, &response, NULL) !=
+        replica_append_marker(hosted->replica, &marker, write->account, &response, nullptr) !=
             PYR_OK) {
         return STATUS_BUSY;
     }
@@ -377,7 +377,7 @@ static struct verification *find_verification(struct txn_partition *txns, int64_
             return verification;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct verification *start_verification(struct hosted_partition *hosted, int64_t producer_id)
@@ -670,7 +670,7 @@ static enum task_result abort_hanging(struct task *task)
 
 static void stop_suspect(struct task *task)
 {
-    txns_of(task->hosted)->suspect = NULL;
+    txns_of(task->hosted)->suspect = nullptr;
 }
 
 static const struct task_kind suspect_task = {

@@ -32,8 +32,8 @@ REPLACE(client_topic_await_leaders);
 struct pyr_client *fake_cluster_reset(void)
 {
     if (!cluster.client) {
-        ASSERT(api_client_open("127.0.0.1:1", NULL, &(struct client_login){0}, NULL,
-                               &cluster.client, NULL) == PYR_OK);
+        ASSERT(api_client_open("127.0.0.1:1", nullptr, &(struct client_login){0}, nullptr,
+                               &cluster.client, nullptr) == PYR_OK);
     }
     cluster.client->session_count = 0;
     cluster.request_count = 0;
@@ -55,11 +55,11 @@ static enum pyr_err check_request(struct wire_message *message, struct pyr_error
     enum pyr_err err = wire_encode(message, (struct bytes_mut){frame, head}, &head, reterr);
     if (err == PYR_OK && message->payload.count > 0) {
         struct batch_header header;
-        ASSERT(batch_read_verified(message->payload, &header, NULL) == PYR_OK);
+        ASSERT(batch_read_verified(message->payload, &header, nullptr) == PYR_OK);
         memcpy(frame + head, message->payload.data, message->payload.count);
     }
     ASSERT(err != PYR_OK ||
-           wire_decode((struct bytes){frame, bytes}, &arena, &decoded, NULL) == PYR_OK);
+           wire_decode((struct bytes){frame, bytes}, &arena, &decoded, nullptr) == PYR_OK);
     free(arena.data);
     free(frame);
     return err;

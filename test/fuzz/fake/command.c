@@ -34,7 +34,7 @@ static struct object *find(const char *key)
             return &store.objects[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void discard(struct object *object)
@@ -168,7 +168,7 @@ int fake_command_run(const struct args_command *command, const char *arguments)
     }
     /* The file descriptors stay as they are, for the reports of sanitizers. */
     FILE *sink = fopencookie(real_err, "w", (cookie_io_functions_t){.write = discard_output});
-    ASSERT(sink && setvbuf(sink, NULL, _IOLBF, 0) == 0);
+    ASSERT(sink && setvbuf(sink, nullptr, _IOLBF, 0) == 0);
     stdout = stderr = sink;
     int status = cli_run(command, count, words);
     stdout = real_out;

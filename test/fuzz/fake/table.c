@@ -80,14 +80,14 @@ void fake_table_reset(void)
 
 const struct fake_row *fake_table_row(size_t index)
 {
-    return index < table.count ? &table.rows[index] : NULL;
+    return index < table.count ? &table.rows[index] : nullptr;
 }
 
 const struct fake_row *fake_table_find(struct bytes key)
 {
     const struct fake_row *row = fake_table_row(seek_row(key));
 
-    return row && bytes_equal(row->key, key) ? row : NULL;
+    return row && bytes_equal(row->key, key) ? row : nullptr;
 }
 
 static struct pyr_kv_entry entry_of(const struct fake_row *row)
@@ -135,7 +135,7 @@ enum pyr_err fake_pyr_kv_get_many(struct pyr_kv_reader *,
     for (size_t index = 0; index < count; index++) {
         const struct fake_row *row =
             fake_table_find((struct bytes){keys[index].data, keys[index].bytes});
-        ret_entries[index] = row ? entry_of(row) : (struct pyr_kv_entry){.value = NULL};
+        ret_entries[index] = row ? entry_of(row) : (struct pyr_kv_entry){.value = nullptr};
     }
     return PYR_OK;
 }

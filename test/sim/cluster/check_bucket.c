@@ -159,7 +159,7 @@ static enum pyr_err check_starts(struct bucket_checker *checker, const struct br
 {
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
         const struct tier_mark *mark =
-            tier_settings_of(one).phase > 0 ? &log_of(checker, &one->id)->mark : NULL;
+            tier_settings_of(one).phase > 0 ? &log_of(checker, &one->id)->mark : nullptr;
         int64_t start = one->partition->record_start.value;
         if (mark && tier_mode_of(mark->phase) == TIER_ON && start > tier_mark_next(mark)) {
             return err_set(&checker->error, PYR_ERR_CORRUPT,
@@ -203,7 +203,7 @@ static enum pyr_err check_all(struct bucket_checker *checker, const struct clust
 
 const char *bucket_check(struct bucket_checker *checker, struct cluster_sim *cluster)
 {
-    return check_all(checker, cluster) == PYR_OK ? NULL : checker->error.message;
+    return check_all(checker, cluster) == PYR_OK ? nullptr : checker->error.message;
 }
 
 const char *bucket_find_orphan(struct bucket_checker *checker, const struct log_id *log)
@@ -225,5 +225,5 @@ const char *bucket_find_orphan(struct bucket_checker *checker, const struct log_
             return object->key;
         }
     }
-    return NULL;
+    return nullptr;
 }

@@ -9,7 +9,7 @@
 static const struct hosted_partition *leader_of(struct cluster_sim *cluster,
                                                 const struct view_partition *partition)
 {
-    const struct hosted_partition *leader = NULL;
+    const struct hosted_partition *leader = nullptr;
     int32_t highest = 0;
     for (int32_t number = 0; number < cluster->options.nodes; number++) {
         const struct cluster_sim_node *node = &cluster->nodes[number];
@@ -17,7 +17,7 @@ static const struct hosted_partition *leader_of(struct cluster_sim *cluster,
             node->is_up
                 ? hosted_find(node->brokers[partition->shard_key % node->broker_count].broker,
                               &partition->log)
-                : NULL;
+                : nullptr;
         int32_t epoch = 0;
         if (hosted && replica_leads(hosted->replica, &epoch) && epoch > highest) {
             leader = hosted;
@@ -51,14 +51,15 @@ static const char *partition_differs(struct cluster_sim *cluster,
     if (leader && known.epoch != replica_consensus(leader->replica)->promised_epoch) {
         return "a view has the wrong leader epoch";
     }
-    return known.in_sync == (leader ? running : 0) ? NULL : "a view has the wrong in-sync replicas";
+    return known.in_sync == (leader ? running : 0) ? nullptr
+                                                   : "a view has the wrong in-sync replicas";
 }
 
 static const char *view_differs(struct cluster_sim *cluster, struct broker_shard *broker)
 {
     const struct metadata_image *meta = broker->manager->meta;
     const struct metadata_view *view = service_metadata(broker);
-    const char *reason = NULL;
+    const char *reason = nullptr;
     struct cluster_topic topic = {0};
     uint32_t topics = 0;
     uint32_t partitions = 0;
@@ -86,7 +87,7 @@ static const char *view_differs(struct cluster_sim *cluster, struct broker_shard
 
 const char *cluster_sim_views_differ(struct cluster_sim *cluster)
 {
-    const char *reason = NULL;
+    const char *reason = nullptr;
     for (int32_t number = 0; number < cluster->options.nodes && !reason; number++) {
         if (cluster->nodes[number].is_up) {
             reason = view_differs(cluster, cluster->nodes[number].brokers[0].broker);

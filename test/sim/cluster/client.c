@@ -106,7 +106,7 @@ static struct wire_message produce_of(const struct log_id *log,
     struct builder builder;
     builder_init(&builder, memory);
     const struct record record = {.timestamp = 1, .value = ask_text(value)};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, stamp);
     return (struct wire_message){.kind = WIRE_PRODUCE,
                                  .shard = ASK_SHARD,
@@ -179,7 +179,7 @@ static int64_t batch_read(struct bytes batch, size_t *ret_bytes, char *text)
     struct record_iter walk;
     struct record_view record;
     size_t used = strlen(text);
-    CHECK_INT(batch_header_read(batch, &header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(batch, &header, nullptr), PYR_OK);
     record_iter_init(&walk, &header, batch_records(batch, &header));
     while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
         memcpy(text + used, record.value.data, record.value.count);

@@ -34,7 +34,7 @@ static bool buffer_acquire(void *, size_t bytes, struct send_buffer *ret_space)
 {
     uint8_t *data = malloc(bytes);
     *ret_space = (struct send_buffer){.bytes = {data, bytes}, .handle = data};
-    return data != NULL;
+    return data != nullptr;
 }
 
 static void buffer_release(void *, const struct send_buffer *space)
@@ -69,7 +69,7 @@ static void peer_send(void *ctx,
     uint16_t kind = get_le16(space->bytes.data + 6); /* See wire/frame.h. */
     if (kind == WIRE_NODE_HEARTBEAT) {
         (void)!node_heartbeat_split((struct bytes){space->bytes.data, space->bytes.count},
-                                    count_heartbeat, cluster, NULL);
+                                    count_heartbeat, cluster, nullptr);
     } else if (kind == WIRE_HEARTBEAT || kind == WIRE_HEARTBEAT_RESPONSE) {
         cluster->costs.heartbeats++;
     }
@@ -135,7 +135,7 @@ static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
     if (mailbox_max > 0 && to->note_count == mailbox_max) {
         return false;
     }
-    note->next = NULL;
+    note->next = nullptr;
     if (to->notes) {
         to->notes_last->next = note;
     } else {
@@ -947,7 +947,7 @@ struct cluster_sim *cluster_sim_bootstrap(int32_t nodes, uint64_t seed)
                                       .seed = seed,
                                       .link_ns = NS_PER_S / 5000,
                                       .shards = {1, 2, 3},
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr});
     cluster_sim_start_nodes(cluster, nodes);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     return cluster;

@@ -67,7 +67,7 @@ static void host_send(void *ctx, struct response *response)
 {
     struct cluster_sim_connection *connection = ctx;
     ASSERT(!connection->has_ended);
-    response->next = NULL;
+    response->next = nullptr;
     *(connection->unsent ? &connection->unsent_last->next : &connection->unsent) = response;
     connection->unsent_last = response;
     responses_flush(connection);
@@ -120,7 +120,7 @@ static struct cluster_sim_frame *unread_pop(struct cluster_sim_connection *conne
 static void session_end(struct cluster_sim_connection *connection)
 {
     struct protocol_session *session = connection->session;
-    connection->session = NULL;
+    connection->session = nullptr;
     io_timer_stop(connection->broker->loop, &connection->tick);
     while (connection->unread) {
         links_frame_free(unread_pop(connection));
@@ -206,7 +206,7 @@ static void connection_read(struct cluster_sim_connection *connection)
     if (connection->is_rejected) {
         session_end(connection);
     }
-    connection->broker->has_input |= connection->unread != NULL;
+    connection->broker->has_input |= connection->unread != nullptr;
 }
 
 void connections_read(struct cluster_sim_broker *broker)
@@ -247,7 +247,7 @@ void connection_deliver(struct cluster_sim_frame *frame)
     struct cluster_sim_connection *connection = frame->connection;
     const struct cluster_sim_client *client = &connection->client;
     if (frame->to != CLUSTER_SIM_CLIENT && connection->session) {
-        frame->next = NULL;
+        frame->next = nullptr;
         *(connection->unread ? &connection->unread_last->next : &connection->unread) = frame;
         connection->unread_last = frame;
         cluster_sim_begin_turn(connection->broker);
@@ -274,7 +274,7 @@ struct cluster_sim_connection *cluster_sim_connect(struct cluster_sim *cluster,
 {
     struct cluster_sim_node *node = &cluster->nodes[number];
     if (!node->is_up) {
-        return NULL;
+        return nullptr;
     }
     struct cluster_sim_connection *connection = calloc(1, sizeof *connection);
     ASSERT(connection);

@@ -46,15 +46,15 @@ static void detach_test(struct cluster_sim *cluster)
 {
     struct cluster_sim_options *options = &cluster->options;
 
-    cluster->task_directory = NULL;
-    options->on_response = NULL;
-    options->on_log = NULL;
-    options->on_peer_frame = NULL;
-    options->on_tick = NULL;
+    cluster->task_directory = nullptr;
+    options->on_response = nullptr;
+    options->on_log = nullptr;
+    options->on_peer_frame = nullptr;
+    options->on_tick = nullptr;
     options->on_exit = ignore_exit;
     for (struct cluster_sim_connection *one = cluster->connections; one; one = one->next) {
         one->client.on_frame = ignore_frame;
-        one->client.on_close = NULL;
+        one->client.on_close = nullptr;
     }
 }
 
@@ -87,7 +87,7 @@ static void close_replica(struct found_task found)
         cluster_sim_wake(cluster, found.node->number);
         cluster_sim_run(cluster, BROKER_POLL_NS);
         cluster_sim_wake(cluster, found.node->number);
-        hosted = found.node->is_up ? hosted_find(broker, &log) : NULL;
+        hosted = found.node->is_up ? hosted_find(broker, &log) : nullptr;
     }
     cluster_sim_wake(cluster, found.node->number);
 }
@@ -158,7 +158,7 @@ static void try_endings(struct found_task found)
             continue;
         }
         int status = 0;
-        (void)fflush(NULL);
+        (void)fflush(nullptr);
         pid_t child = fork();
         if (child == 0) {
             end_scope(found, scope);

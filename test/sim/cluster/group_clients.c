@@ -384,9 +384,9 @@ void readers_store(struct readers *readers,
     struct offsets_batch batch;
     struct replica_response response;
     CHECK_INT(offsets_commit(groups_of(hosted)->offsets, &wanted,
-                             (struct bytes_mut){memory, sizeof memory}, &batch, NULL),
+                             (struct bytes_mut){memory, sizeof memory}, &batch, nullptr),
               PYR_OK);
-    CHECK_INT(hosted_append(hosted, batch.batch, -1, &response, NULL), PYR_OK);
+    CHECK_INT(hosted_append(hosted, batch.batch, -1, &response, nullptr), PYR_OK);
     cluster_sim_step_shard(readers->cluster, number, shard);
     for (int round = 0; offsets_end(groups_of(hosted)->offsets) < response.proposal.offset_end;
          round++) {

@@ -26,7 +26,7 @@ static void on_frame(void *ctx, struct bytes frame)
 static void on_close(void *ctx)
 {
     struct kafka_client *client = ctx;
-    client->connection = NULL;
+    client->connection = nullptr;
     client->pending_count = 0;
     client->on_close(client->ctx);
 }
@@ -40,13 +40,13 @@ bool kafka_client_connect(struct kafka_client *client,
 
     if (!client->region.io) { /* The client's memory must outlive every node. */
         const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-        enum pyr_err err = io_create(&options, &client->region.io, NULL);
+        enum pyr_err err = io_create(&options, &client->region.io, nullptr);
         ASSERT(err == PYR_OK);
         client->region.bytes_max = SIZE_MAX;
     }
     const struct cluster_sim_client end = {&protocol_kafka, shard, on_frame, on_close, client};
     client->connection = cluster_sim_connect(cluster, number, &end);
-    return client->connection != NULL;
+    return client->connection != nullptr;
 }
 
 void kafka_client_disconnect(struct kafka_client *client)
@@ -54,7 +54,7 @@ void kafka_client_disconnect(struct kafka_client *client)
     if (client->connection) {
         cluster_sim_disconnect(client->connection);
     }
-    client->connection = NULL;
+    client->connection = nullptr;
     client->pending_count = 0;
 }
 
@@ -68,7 +68,7 @@ void kafka_client_send(struct kafka_client *client,
     const struct kafka_header header = {key, version, client->request_count++,
                                         bytes_of_text("sim")};
     struct kafka_frame frame = {0};
-    enum pyr_err err = kafka_encode_request(&header, request, &client->region, &frame, NULL);
+    enum pyr_err err = kafka_encode_request(&header, request, &client->region, &frame, nullptr);
     ASSERT(err == PYR_OK && frame.piece_count == 1);
     cluster_sim_send(client->connection, frame.pieces[0]);
     if (key != KAFKA_API_Produce || request->produce.acks != 0) {

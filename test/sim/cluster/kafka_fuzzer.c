@@ -17,7 +17,7 @@ bool kafka_fuzz_is_one_of(const char *name, const char *names)
 {
     char word[KAFKA_FUZZ_NAME_BYTES];
     (void)snprintf(word, sizeof word, " %s ", name);
-    return strstr(names, word) != NULL;
+    return strstr(names, word) != nullptr;
 }
 
 static uint64_t below(struct kafka_fuzzer *fuzzer, uint64_t end)
@@ -50,7 +50,7 @@ static struct bytes any_batch(struct kafka_fuzz_client *client)
                                       .key = below(fuzzer, 8) ? any_word(fuzzer, "a b c")
                                                               : (struct bytes){0},
                                       .value = any_word(fuzzer, "x yy zzz")};
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     struct batch_identity identity = BATCH_IDENTITY_NONE;
@@ -208,7 +208,7 @@ static void adjust_share(struct kafka_fuzz_client *client,
 {
     static const char members[KAFKA_FUZZ_CLIENTS + 1] = "abcdef";
     const struct bytes member = {(const uint8_t *)members + (client - client->fuzzer->clients), 1};
-    struct kafka_share_request_topic *topics = NULL;
+    struct kafka_share_request_topic *topics = nullptr;
     uint32_t count = 0;
 
     if (key == KAFKA_API_ShareFetch) {

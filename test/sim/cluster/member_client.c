@@ -80,7 +80,7 @@ static const struct metadata_view *draw_view(struct member_client *client)
             return service_metadata(cluster_sim_broker(client->cluster, number, 0));
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct view_partition *member_client_route(struct member_client *client,
@@ -88,7 +88,7 @@ const struct view_partition *member_client_route(struct member_client *client,
 {
     const struct metadata_view *view = draw_view(client);
     if (!view) {
-        return NULL;
+        return nullptr;
     }
     for (uint32_t topic = 0; topic < SIM_MEMBER_TOPICS && !client->is_busy; topic++) {
         const struct view_topic *found = view_topic_by_name(view, topic_name(topic));
@@ -165,7 +165,7 @@ static void send_heartbeat(struct member_client *client)
     if (request->api == KAFKA_API_ShareGroupHeartbeat) {
         SEND(client, ShareGroupHeartbeat, share_group_heartbeat, 1, MEMBER_OF(client),
              .member_epoch = request->epoch,
-             .subscribed_topic_names = request->is_unchanged ? NULL : names,
+             .subscribed_topic_names = request->is_unchanged ? nullptr : names,
              .subscribed_topic_names_count = request->is_unchanged ? 0 : name_count);
     } else if (request->is_unchanged) {
         SEND(client, ConsumerGroupHeartbeat, consumer_group_heartbeat, 0, MEMBER_OF(client),
@@ -266,7 +266,7 @@ static void add_acks(const struct sim_member_request *request,
                      struct kafka_acknowledgement_batch *batches,
                      int8_t *types)
 {
-    struct kafka_acknowledgement_batch *last = NULL;
+    struct kafka_acknowledgement_batch *last = nullptr;
     row->acknowledgement_batches = batches;
     for (uint32_t index = 0; index < request->ack_count; index++) {
         const struct sim_delivery *one = &request->acks[index];
@@ -448,7 +448,7 @@ static void take_assignment(struct member_client *client,
                             const struct kafka_member_assignment *from)
 {
     client->response.epoch = epoch;
-    client->response.has_assignment = from != NULL;
+    client->response.has_assignment = from != nullptr;
     for (uint32_t index = 0; from && index < from->topic_partitions_count; index++) {
         const struct kafka_member_topic *row = &from->topic_partitions[index];
         uint32_t topic = topic_by_id(client, &row->topic_id);
@@ -481,7 +481,7 @@ static uint32_t read_parts(struct subscription_walk *walk)
 static struct sim_member_id choose_owner(const struct kafka_join_group_response *from,
                                          uint32_t partition)
 {
-    const struct kafka_join_group_response_member *chosen = NULL;
+    const struct kafka_join_group_response_member *chosen = nullptr;
     for (uint32_t turn = 0; turn < from->members_count; turn++) {
         const struct kafka_join_group_response_member *member =
             &from->members[(partition + turn) % from->members_count];
@@ -557,7 +557,7 @@ static void take_acquired(struct sim_member_response *response,
     int64_t offset = 0;
     response->fetch_errors[log] = row->error_code;
     response->ack_errors[log] = row->acknowledge_error_code;
-    txn_client_consume(&read, row->records.pieces[0], 0, NULL);
+    txn_client_consume(&read, row->records.pieces[0], 0, nullptr);
     for (uint32_t index = 0; index < row->acquired_records_count; index++) {
         const struct kafka_acquired_records *range = &row->acquired_records[index];
         ASSERT(offset <= range->first_offset && range->first_offset <= range->last_offset);
@@ -639,7 +639,7 @@ static int16_t take_dead_letters(struct sim_member_response *response,
                 .log = topic_by_name(header_of(&record, "__dlq.errors.topic")),
                 .record.offset = number_of(header_of(&record, "__dlq.errors.offset")),
                 .count = (int16_t)number_of(header_of(&record, "__dlq.errors.delivery.count"))};
-            add_delivery(response, dead, NULL);
+            add_delivery(response, dead, nullptr);
         }
         response->offset = batch_offset_end(&batch.header);
     }

@@ -145,7 +145,7 @@ void links_send_on(struct cluster_sim *cluster,
 /* NOLINTNEXTLINE(readability-non-const-parameter): ownership of data is transferred. */
 void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count)
 {
-    links_send_on(cluster, NULL, from, to, (struct bytes_mut){data, count});
+    links_send_on(cluster, nullptr, from, to, (struct bytes_mut){data, count});
 }
 
 void cluster_sim_inject(struct cluster_sim *cluster, int32_t from, int32_t to, struct bytes frame)
@@ -170,11 +170,11 @@ static void downgrade_handshake(struct bytes_mut handshake, uint8_t versions)
     struct wire_message message;
     size_t count = 0;
     memcpy(copy, handshake.data, handshake.count);
-    enum pyr_err err =
-        wire_decode((struct bytes){copy, handshake.count}, &(struct wire_arena){0}, &message, NULL);
+    enum pyr_err err = wire_decode((struct bytes){copy, handshake.count}, &(struct wire_arena){0},
+                                   &message, nullptr);
     ASSERT(err == PYR_OK);
     message.as.hello.version_max = WIRE_VERSION - versions;
-    err = wire_encode(&message, handshake, &count, NULL);
+    err = wire_encode(&message, handshake, &count, nullptr);
     ASSERT(err == PYR_OK && count == handshake.count);
 }
 
@@ -190,7 +190,7 @@ void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to)
     if (cluster->options.refuses_unknown_nodes && !cluster->is_cut[from][to] &&
         cluster->nodes[from].knows[to] && !cluster->nodes[to].knows[from]) {
         struct frame hello;
-        enum pyr_err err = frame_open((struct bytes){data, count}, &hello, NULL);
+        enum pyr_err err = frame_open((struct bytes){data, count}, &hello, nullptr);
         ASSERT(err == PYR_OK);
         broker_on_unknown_peer(&cluster->nodes[to].node, &hello.sender);
     }
@@ -231,7 +231,7 @@ void cluster_sim_send_native(struct cluster_sim_connection *connection,
     size_t bytes = wire_head_bytes(request);
     uint8_t *data = malloc(bytes + request->payload.count);
     ASSERT(data);
-    enum pyr_err err = wire_encode(request, (struct bytes_mut){data, bytes}, &bytes, NULL);
+    enum pyr_err err = wire_encode(request, (struct bytes_mut){data, bytes}, &bytes, nullptr);
     ASSERT(err == PYR_OK);
     if (request->payload.count > 0) {
         memcpy(data + bytes, request->payload.data, request->payload.count);
@@ -320,7 +320,7 @@ static void on_response(void *ctx, struct bytes frame)
     struct cluster_sim *cluster = ctx;
     struct wire_arena space = {.data = cluster->posted_buffer, .bytes = DECODE_BUFFER_BYTES};
     struct wire_message response;
-    enum pyr_err err = wire_decode(frame, &space, &response, NULL);
+    enum pyr_err err = wire_decode(frame, &space, &response, nullptr);
     ASSERT(err == PYR_OK);
     if (response.correlation == cluster->correlation) {
         links_frame_free(cluster->response);
@@ -364,10 +364,10 @@ void links_deliver(struct cluster_sim *cluster)
         return;
     }
     struct frame_header header;
-    enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, NULL);
+    enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, nullptr);
     ASSERT(err == PYR_OK);
     if (header.kind == WIRE_NODE_HEARTBEAT) {
-        err = node_heartbeat_split(data, deliver_heartbeat, node, NULL);
+        err = node_heartbeat_split(data, deliver_heartbeat, node, nullptr);
         ASSERT(err == PYR_OK || cluster->has_forged_frames);
         links_frame_free(frame);
         return;
@@ -393,7 +393,7 @@ bool cluster_sim_request(struct cluster_sim *cluster,
     request->version = WIRE_VERSION;
     request->correlation = ++cluster->request_count;
     links_frame_free(cluster->response);
-    cluster->response = NULL;
+    cluster->response = nullptr;
     cluster->correlation = request->correlation;
     request_send(cluster, number, request);
     uint64_t end_ns = cluster->now_ns + wait_ns;
@@ -405,7 +405,7 @@ bool cluster_sim_request(struct cluster_sim *cluster,
     struct wire_arena space = {.data = cluster->decode_buffer, .bytes = DECODE_BUFFER_BYTES};
     enum pyr_err err =
         wire_decode((struct bytes){cluster->response->data, cluster->response->count}, &space,
-                    ret_response, NULL);
+                    ret_response, nullptr);
     ASSERT(err == PYR_OK);
     return true;
 }

@@ -57,7 +57,7 @@ void cluster_sim_revert(struct cluster_sim *cluster, int32_t number)
     sim_disk_destroy(node->disk);
     *node = *saved;
     free(saved);
-    node->saved = NULL;
+    node->saved = nullptr;
     node->disk = sim_memory_restore(node->memory);
     cluster_sim_wake(cluster, number);
     links_greet_all(cluster, number);

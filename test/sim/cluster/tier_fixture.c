@@ -33,7 +33,7 @@ struct tiered *tiered_start(struct cluster_sim_options options)
     tier->fanout = (uint32_t)or_default(tier->fanout, 3);
     options.link_ns = or_default(options.link_ns, NS_PER_MS / 5);
     options.shards[1] = (uint32_t)or_default(options.shards[1], 2);
-    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr;
     fixture->cluster = cluster_sim_create(&options);
     cluster_sim_start_nodes(fixture->cluster, options.nodes);
     cluster_sim_run(fixture->cluster, 10 * NS_PER_S);
@@ -44,7 +44,7 @@ void tiered_stop(struct tiered *fixture)
 {
     tiered_run(fixture, TICK_MS);
     cluster_sim_destroy(fixture->cluster);
-    sim_store_destroy(fixture->owns_store ? fixture->store : NULL);
+    sim_store_destroy(fixture->owns_store ? fixture->store : nullptr);
     free(fixture);
 }
 
@@ -53,7 +53,7 @@ void tiered_run(struct tiered *fixture, uint64_t ms)
     for (uint64_t done_ms = 0; done_ms < ms; done_ms += TICK_MS) {
         cluster_sim_run(fixture->cluster, MIN(ms - done_ms, (uint64_t)TICK_MS) * NS_PER_MS);
         const char *violation =
-            fixture->is_damaged ? NULL : bucket_check(&fixture->checker, fixture->cluster);
+            fixture->is_damaged ? nullptr : bucket_check(&fixture->checker, fixture->cluster);
         CHECK_TEXT(violation ? violation : "", "");
     }
 }
@@ -108,7 +108,7 @@ struct hosted_partition *tiered_replica(const struct tiered *fixture, int32_t nu
     uint32_t index = fixture->key % cluster_sim_shard_count(fixture->cluster, number);
     return cluster_sim_is_up(fixture->cluster, number)
                ? hosted_find(cluster_sim_broker(fixture->cluster, number, index), &fixture->log)
-               : NULL;
+               : nullptr;
 }
 
 static int32_t find_leader(const struct tiered *fixture)
@@ -186,7 +186,7 @@ enum pyr_err tiered_produce(struct tiered *fixture, int count)
                                       .value = {value, fixture->value_bytes}};
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         const struct wire_message request = {.kind = WIRE_PRODUCE,
                                              .payload = {batch.data, batch.count},
@@ -227,7 +227,7 @@ void tiered_check_records(struct tiered *fixture, int32_t number, int64_t offset
         CHECK(response.payload.count > 0);
         for (struct batch_iter iter = {.rest = response.payload}; batch_iter_next(&iter);
              offset++) {
-            CHECK_INT(batch_verify(iter.data, &iter.header, NULL), PYR_OK);
+            CHECK_INT(batch_verify(iter.data, &iter.header, nullptr), PYR_OK);
             CHECK_INT(iter.header.base_offset, offset);
             CHECK_INT(iter.header.max_timestamp, offset + 1);
         }

@@ -71,7 +71,7 @@ const struct view_partition *txn_client_route(struct txn_client *client,
 {
     int32_t number = draw_node(client);
     if (!cluster_sim_is_up(client->cluster, number)) {
-        return NULL;
+        return nullptr;
     }
     const char *topic = txn_client_topic(request->log);
     int32_t partition = 0;
@@ -89,7 +89,7 @@ const struct view_partition *txn_client_route(struct txn_client *client,
 
 struct log_id txn_client_log_at(struct cluster_sim *cluster, int32_t number, enum sim_txn_log log)
 {
-    const struct view_partition *partition = NULL;
+    const struct view_partition *partition = nullptr;
     if (cluster_sim_is_up(cluster, number)) {
         const struct metadata_view *view = service_metadata(cluster_sim_broker(cluster, number, 0));
         partition =
@@ -133,7 +133,7 @@ static void send_batch(struct txn_client *client, uint32_t first, uint32_t count
         put_le32(value, one->number);
         struct record record = {.timestamp = one->number, .key = {&key, 1}};
         record.value = one->is_tombstone ? (struct bytes){0} : (struct bytes){value, value_bytes};
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     struct batch_identity identity = BATCH_IDENTITY_NONE;
@@ -279,7 +279,7 @@ static void consume_batch(struct sim_txn_response *response,
     struct record_iter iter;
     struct record_view record;
     bool is_marker = batch_is_control(&batch->header);
-    ASSERT(batch_verify(batch->data, &batch->header, NULL) == PYR_OK);
+    ASSERT(batch_verify(batch->data, &batch->header, nullptr) == PYR_OK);
     record_iter_init(&iter, &batch->header, batch_records(batch->data, &batch->header));
     while (record_iter_next(&iter, &record)) {
         ASSERT(record.key.count == (is_marker ? 4 : 1));

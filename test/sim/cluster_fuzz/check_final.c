@@ -51,13 +51,13 @@ static const char *shard_pending(const struct broker_shard *broker)
          manager->seen != metadata_image_changes_end(manager->meta))) {
         return "a metadata manager has pending work";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return why node @number has not converged, or NULL. */
 static const char *node_pending(struct fuzz *fuzz, int32_t number)
 {
-    const char *reason = NULL;
+    const char *reason = nullptr;
     if (!cluster_sim_is_up(fuzz->cluster, number) ||
         !cluster_sim_has_formed(fuzz->cluster, number)) {
         return "a node is down or has not joined the cluster";
@@ -104,12 +104,12 @@ static const char *replica_pending(const struct hosted_partition *hosted,
                                    bool is_held,
                                    int64_t *offset_end)
 {
-    if (is_held != (hosted != NULL)) {
+    if (is_held != (hosted != nullptr)) {
         return is_held ? "an assigned replica is missing"
                        : "a node hosts a replica that is not assigned to it";
     }
     if (!hosted) {
-        return NULL;
+        return nullptr;
     }
     const struct partition *log = hosted->partition;
     struct offset_pair stable;
@@ -124,7 +124,7 @@ static const char *replica_pending(const struct hosted_partition *hosted,
     *offset_end = *offset_end < 0 ? log->offset_end : *offset_end;
     return log->offset_end != *offset_end || log->offset_committed != *offset_end
                ? "a replica's log end or high watermark lags"
-               : NULL;
+               : nullptr;
 }
 
 /* Return whether @partition is still on a decommissioned node although enough other nodes remain. A
@@ -153,7 +153,7 @@ static const char *partition_pending(struct fuzz *fuzz,
     int64_t offset_end = -1;
     const char *reason = is_on_leaving_node(fuzz, partition)
                              ? "a decommissioned node still hosts a partition"
-                             : NULL;
+                             : nullptr;
     for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
         const struct hosted_partition *hosted = hosted_at(fuzz, number, topic, partition);
         int32_t epoch = 0;
@@ -177,7 +177,7 @@ static bool has_leftovers(struct broker_shard *broker)
     while (partition && hosted_find(broker, &partition->id)) {
         partition = partition->next;
     }
-    return partition != NULL;
+    return partition != nullptr;
 }
 
 static const char *leftovers_pending(struct fuzz *fuzz)
@@ -188,7 +188,7 @@ static const char *leftovers_pending(struct fuzz *fuzz)
             has = has || has_leftovers(cluster_sim_broker(fuzz->cluster, number, index));
         }
     }
-    return has ? "a node still stores a log of a purged topic" : NULL;
+    return has ? "a node still stores a log of a purged topic" : nullptr;
 }
 
 const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)

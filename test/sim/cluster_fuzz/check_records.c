@@ -59,7 +59,7 @@ struct bytes records_batch(const struct fuzz *fuzz,
     for (uint32_t number = first; number < end; number++) {
         struct fuzz_record_text text;
         const struct record record = records_make(fuzz, stream, number, &text);
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     struct batch_identity stamp = BATCH_IDENTITY_NONE;
@@ -135,7 +135,7 @@ static struct fuzz_stream *stream_of(struct fuzz *fuzz,
             return stream;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void scan_record(struct fuzz *fuzz,
@@ -187,7 +187,7 @@ void scan_batches(struct fuzz *fuzz, struct fuzz_scan *scan, struct bytes batche
     const struct fuzz_stream *stream = scan->stream;
     while (batches.count > 0) {
         struct batch_header header;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
+        enum pyr_err err = batch_header_read(batches, &header, nullptr);
         ASSERT(err == PYR_OK);
         scan_batch(fuzz, scan, &header, batches);
         bool is_dense = stream->is_compacted || batch_offset_end(&header) == scan->record_count;

@@ -99,7 +99,7 @@ static void watch_deliver(struct fuzz *fuzz, struct history_op *op, struct bytes
         struct batch_header header;
         struct record_iter walk;
         struct record_view record;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
+        enum pyr_err err = batch_header_read(batches, &header, nullptr);
         ASSERT(err == PYR_OK);
         record_iter_init(&walk, &header, batch_records(batches, &header));
         while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {

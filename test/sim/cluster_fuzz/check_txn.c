@@ -269,7 +269,7 @@ void txn_readers_on_response(struct fuzz *fuzz, const struct wire_message *messa
         check_scan(txns, &message->as.table_entries, reader->stable);
     } else if (reader->request.kind == WIRE_FETCH && message->as.fetch_response.error == PYR_OK) {
         int64_t offset = reader->request.as.fetch.offset;
-        txn_client_consume(&reader->read, message->payload, offset, NULL);
+        txn_client_consume(&reader->read, message->payload, offset, nullptr);
         reader->read.offset = message->as.fetch_response.offset_next;
         fuzz_trace(fuzz, "reader: '%s' has %u records from %lld to %lld",
                    txn_client_topic(reader->log), reader->read.record_count, (long long)offset,
@@ -306,7 +306,7 @@ const char *txn_readers_pending(const struct fuzz *fuzz)
 {
     const struct fuzz_txns *txns = fuzz->txns;
     if (!txns || (txns->consumer.finished == TASKS && !txns->reader.call.is_open)) {
-        return NULL;
+        return nullptr;
     }
     if (!txn_workload_is_idle(txns)) {
         return "a transactional producer cannot commit";
@@ -343,7 +343,7 @@ static void verify_replica(struct fuzz_txns *txns,
     if (!checker_read_log(txns->fuzz, number, &partition->log, partition->shard_key, &batches)) {
         return;
     }
-    txn_client_consume(read, (struct bytes){batches.data, batches.count}, 0, NULL);
+    txn_client_consume(read, (struct bytes){batches.data, batches.count}, 0, nullptr);
     free(batches.data);
     read->offset = INT64_MAX;
     int64_t start = log == SIM_TXN_RIGHT ? txns->right.start : 0;

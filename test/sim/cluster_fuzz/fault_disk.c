@@ -105,7 +105,7 @@ void disks_inject_errors(struct fuzz *fuzz, int32_t number)
     static const enum sim_kind kinds[] = {SIM_WRITE, SIM_WRITE,  SIM_SYNC,   SIM_READ,
                                           SIM_OPEN,  SIM_RENAME, SIM_REMOVE, SIM_SYNC_DIR};
 
-    static const char *const names[] = {NULL, "/wal/", "/topic", "/__"};
+    static const char *const names[] = {nullptr, "/wal/", "/topic", "/__"};
     struct sim_fault fault = {.effect = SIM_FAIL};
     fault.kind = kinds[prng_below(&fuzz->prng, sizeof kinds / sizeof *kinds)];
     fault.name = names[prng_below(&fuzz->prng, sizeof names / sizeof *names)];

@@ -13,14 +13,14 @@ struct hosted_partition *txn_faults_replica(const struct fuzz *fuzz,
                                             int32_t number,
                                             const struct log_id *log)
 {
-    struct hosted_partition *hosted = NULL;
+    struct hosted_partition *hosted = nullptr;
     bool is_running =
         number >= 0 && cluster_sim_is_up(fuzz->cluster, number) && fuzz->pause_ns[number] == 0;
     for (uint32_t index = 0;
          is_running && !hosted && index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
         hosted = hosted_find(cluster_sim_broker(fuzz->cluster, number, index), log);
     }
-    return hosted && !hosted->is_closing ? hosted : NULL;
+    return hosted && !hosted->is_closing ? hosted : nullptr;
 }
 
 /* -- Epoch overflow -- */
@@ -37,7 +37,7 @@ uint32_t txn_faults_generation(const struct fuzz_txn_id *id, int64_t producer)
 static enum pyr_err append_batch(void *ctx, struct bytes_mut batch, int64_t *ret_end)
 {
     struct replica_response response;
-    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, NULL));
+    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, nullptr));
     *ret_end = response.proposal.offset_end;
     return PYR_OK;
 }
@@ -54,7 +54,7 @@ static void use_up_epochs(struct fuzz_txns *txns, uint32_t index)
     }
     int32_t number = view_leader(partition).node.value - 1;
     struct hosted_partition *hosted = txn_faults_replica(txns->fuzz, number, &partition->log);
-    struct txn_host *host = hosted ? txn_host_of(hosted) : NULL;
+    struct txn_host *host = hosted ? txn_host_of(hosted) : nullptr;
     if (!host || !coordinator_host_is_serving(&host->host) ||
         host->host.epoch != replica_status(hosted->replica).epoch ||
         !txn_table_is_current(&host->table) ||
@@ -143,7 +143,7 @@ static void detect_new_topic(struct fuzz_txns *txns, int32_t number)
 
 bool txn_faults_accept_start(struct fuzz *fuzz, const struct log_id *log, int64_t start)
 {
-    struct fuzz_txn_topic *right = fuzz->txns ? &fuzz->txns->right : NULL;
+    struct fuzz_txn_topic *right = fuzz->txns ? &fuzz->txns->right : nullptr;
     if (!right || fuzz->options->txn_retention_bytes == 0 || right->log_count == 0 ||
         !log_id_equal(log, &right->logs[right->log_count - 1])) {
         return false;

@@ -367,7 +367,7 @@ int32_t fuzz_controller(const struct fuzz *fuzz)
         const struct metadata_manager *manager =
             cluster_sim_is_up(fuzz->cluster, number)
                 ? cluster_sim_broker(fuzz->cluster, number, 0)->manager
-                : NULL;
+                : nullptr;
         if (manager && manager->log && replica_leads(manager->log->replica, &epoch) &&
             epoch > epoch_most) {
             epoch_most = epoch;
@@ -584,7 +584,7 @@ static void node_end_faults(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
     if (fuzz->error_ns[number] > 0 && fuzz->error_ns[number] <= now_ns) {
         fuzz->error_ns[number] = 0;
         if (cluster_sim_is_up(fuzz->cluster, number)) {
-            cluster_sim_disk_fault(fuzz->cluster, number, NULL);
+            cluster_sim_disk_fault(fuzz->cluster, number, nullptr);
         }
     }
     if (fuzz->slow_ns[number] > 0 && fuzz->slow_ns[number] <= now_ns) {
@@ -653,7 +653,7 @@ static void restart_if_failed(struct fuzz *fuzz, int32_t number)
          index++) {
         const struct broker_shard *broker = cluster_sim_broker(fuzz->cluster, number, index);
         for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
-            has_failed |= segment_log_check(one->partition->segments, NULL) != PYR_OK;
+            has_failed |= segment_log_check(one->partition->segments, nullptr) != PYR_OK;
         }
     }
     if (has_failed && fuzz->result->faults[FUZZ_FAULT_io_error] > 0) {
@@ -711,7 +711,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     memcpy(cluster.shards, options->shards, sizeof options->shards);
     memcpy(cluster.memory_bytes, options->memory_bytes, sizeof options->memory_bytes);
     cluster.tier = tier_workload_init(fuzz);
-    cluster.on_tick = fuzz->tier ? tier_workload_check : NULL;
+    cluster.on_tick = fuzz->tier ? tier_workload_check : nullptr;
     fuzz->cluster = cluster_sim_create(&cluster);
     fuzz->controller = NO_NODE;
     fuzz->disks =

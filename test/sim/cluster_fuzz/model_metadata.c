@@ -51,7 +51,7 @@ static struct row *row_find(const struct model *model, struct bytes key)
             return &model->rows[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Grow the array @things, which has @count elements of @bytes and capacity *@capacity, to fit one
@@ -189,7 +189,7 @@ static void check_model(const struct model *model)
 static void apply_record(struct model *model, const struct record_view *record)
 {
     struct row row = {.key = record->key, .value = record->value};
-    enum pyr_err err = metadata_record_decode(record->key, record->value, &row.fact, NULL);
+    enum pyr_err err = metadata_record_decode(record->key, record->value, &row.fact, nullptr);
     if (err != PYR_OK) {
         fuzz_violate(model->fuzz, "the metadata record at offset %lld is invalid",
                      (long long)record->offset);
@@ -210,7 +210,7 @@ static void apply_log(struct model *model, struct bytes batches)
         struct batch_header header;
         struct record_iter walk;
         struct record_view record;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
+        enum pyr_err err = batch_header_read(batches, &header, nullptr);
         ASSERT(err == PYR_OK);
         record_iter_init(&walk, &header, batch_records(batches, &header));
         while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
@@ -252,11 +252,11 @@ static void check_image(const struct model *model, int32_t number)
 /* Compare the outcome that the client saw for @request with the log. */
 static void check_response(const struct model *model, const struct fuzz_request *request)
 {
-    const struct cluster_request *done = NULL;
+    const struct cluster_request *done = nullptr;
     unsigned number = (unsigned)(request - model->fuzz->requests);
     for (size_t index = 0; index < model->request_count && !done; index++) {
         bool is_it = memcmp(&model->requests[index].id, &request->id, sizeof request->id) == 0;
-        done = is_it ? &model->requests[index] : NULL;
+        done = is_it ? &model->requests[index] : nullptr;
     }
     if (request->end == REQUEST_DONE && !done && model->cleaned_end > 0) {
         return; /* Its record may have been compacted away. */

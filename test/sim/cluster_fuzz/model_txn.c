@@ -31,7 +31,7 @@ bool txn_model_place(struct txn_model *model,
                      const struct sim_txn_record *record)
 {
     struct model_record *sent =
-        record->number < model->record_count ? &model->records[record->number] : NULL;
+        record->number < model->record_count ? &model->records[record->number] : nullptr;
     if (!sent || sent->log != log || sent->record.key != record->key ||
         sent->record.is_tombstone != record->is_tombstone) {
         fuzz_violate(model->fuzz, "'%s': the record at offset %lld was never sent",

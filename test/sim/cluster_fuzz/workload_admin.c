@@ -54,7 +54,7 @@ void admins_init(struct fuzz *fuzz)
 /* Return the most recently deleted topic of @name, or NULL. */
 static const struct fuzz_deleted_topic *newest_deleted(const struct fuzz_name *name)
 {
-    return name->deleted_count > 0 ? &name->deleted[name->deleted_count - 1] : NULL;
+    return name->deleted_count > 0 ? &name->deleted[name->deleted_count - 1] : nullptr;
 }
 
 static void add_deleted(struct fuzz_name *name, const struct topic_id *id, uint64_t since_ns)
@@ -101,7 +101,7 @@ static struct fuzz_name *name_draw(struct fuzz *fuzz, struct fuzz_admin *admin)
             return name;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether @request is recent enough that the cluster would still deduplicate a retry sent

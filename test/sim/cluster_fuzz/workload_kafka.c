@@ -329,7 +329,7 @@ static bool reconnect(struct fuzz *fuzz, struct kafka_writer *writer)
     if (!kafka_client_connect(&writer->client, fuzz->cluster, writer->node, shard)) {
         on_close(writer);
     }
-    return writer->client.connection != NULL;
+    return writer->client.connection != nullptr;
 }
 
 static void send_batches(struct fuzz *fuzz, struct kafka_writer *writer)

@@ -535,7 +535,7 @@ const char *member_workload_pending(const struct fuzz *fuzz)
 {
     const struct fuzz_groups *groups = fuzz->groups;
     if (!groups) {
-        return NULL;
+        return nullptr;
     }
     if (groups->stage != GROUPS_DONE) {
         return groups->stage == GROUPS_AWAIT_NO_LAG
@@ -546,6 +546,6 @@ const char *member_workload_pending(const struct fuzz *fuzz)
         return "a KIP-848 group is not stable";
     }
     return are_stable(groups->members + FUZZ_CONSUMER_MEMBERS, FUZZ_MEMBERS - FUZZ_CONSUMER_MEMBERS)
-               ? NULL
+               ? nullptr
                : "a share group is not stable";
 }

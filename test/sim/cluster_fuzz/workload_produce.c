@@ -43,11 +43,11 @@ static struct fuzz_stream *stream_resume(struct fuzz *fuzz)
     uint64_t number = prng_below(&fuzz->prng, STREAMS_MAX);
     if (number >= fuzz->stream_count || fuzz->streams[number].is_over ||
         fuzz->streams[number].is_kafka) {
-        return NULL;
+        return nullptr;
     }
     for (uint32_t index = 0; index < fuzz->options->writers; index++) {
         if (fuzz->writers[index].stream == &fuzz->streams[number]) {
-            return NULL;
+            return nullptr;
         }
     }
     return &fuzz->streams[number];
@@ -64,8 +64,8 @@ static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
             return;
         }
         writer->task = WRITER_LOOKUP;
-        writer->stream = NULL;
-        stream = NULL;
+        writer->stream = nullptr;
+        stream = nullptr;
     } else if (stream->sent > stream->acknowledged || dice < 82) {
         writer->task = WRITER_WRITES;
     } else if (dice < 95) {
@@ -358,6 +358,6 @@ void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_mes
     }
     if (now_ns - writer->call.since_ns > GIVE_UP_NS && writer->task != WRITER_BEGINS) {
         writer->call.is_open = false; /* Keep its batch in case the topic is restored. */
-        writer->stream = NULL;
+        writer->stream = nullptr;
     }
 }

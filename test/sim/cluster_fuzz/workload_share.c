@@ -19,7 +19,7 @@ static struct fuzz_share_offset *model_of(struct fuzz_groups *groups,
 {
     ASSERT((int)log < SIM_DLQ && offset >= 0 && offset < MODEL_TXN_RECORDS_MAX);
     bool is_reused = log == SIM_TXN_RIGHT && groups->fuzz->options->txn_deletes_topic;
-    return is_reused ? NULL : &groups->offsets[log][offset];
+    return is_reused ? nullptr : &groups->offsets[log][offset];
 }
 
 static void violate(struct fuzz *fuzz, enum sim_txn_log log, int64_t offset, const char *text)
@@ -344,7 +344,7 @@ void checker_verify_queues(struct fuzz *fuzz)
         int64_t offset = one->record.offset;
         const struct fuzz_share_offset *model = (int)one->log < SIM_DLQ && offset >= 0
                                                     ? model_of(fuzz->groups, one->log, offset)
-                                                    : NULL;
+                                                    : nullptr;
         enum model_outcome outcome = fuzz->txns->model.txns[one->txn].outcome;
         if (!model) {
             continue;

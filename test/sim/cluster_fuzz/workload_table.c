@@ -247,7 +247,7 @@ static struct bytes produce_batch(const struct wire_table_write *write,
         const struct record record = {.timestamp = 1,
                                       .key = write->changes[index].key,
                                       .value = write->changes[index].value};
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     identity.producer_id = write->producer;

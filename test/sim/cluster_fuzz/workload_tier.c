@@ -127,7 +127,7 @@ static int64_t check_batches(struct fuzz *fuzz, struct bytes batches, int64_t of
         struct record_iter records;
         struct record_view record;
         if (iter.header.base_offset > offset ||
-            batch_verify(iter.data, &iter.header, NULL) != PYR_OK) {
+            batch_verify(iter.data, &iter.header, nullptr) != PYR_OK) {
             fuzz_violate(fuzz, TOPIC ": offset %" PRId64 " is skipped or damaged", offset);
         }
         record_iter_init(&records, &iter.header, batch_records(iter.data, &iter.header));
@@ -267,7 +267,7 @@ static void produce(struct fuzz *fuzz, const struct view_partition *partition)
     for (int64_t timestamp = first; timestamp < end; timestamp++) {
         const struct record record = {.timestamp = timestamp,
                                       .value = {value, prng_below(prng, VALUE_BYTES)}};
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
@@ -415,7 +415,7 @@ void tier_workload_step(struct fuzz *fuzz)
 
 bool tier_workload_accept_start(struct fuzz *fuzz, const struct log_id *log, int64_t start)
 {
-    const struct view_partition *partition = fuzz->tier ? partition_at(fuzz, 0) : NULL;
+    const struct view_partition *partition = fuzz->tier ? partition_at(fuzz, 0) : nullptr;
     if (!partition || !log_id_equal(log, &partition->log)) {
         return false;
     }
@@ -425,7 +425,7 @@ bool tier_workload_accept_start(struct fuzz *fuzz, const struct log_id *log, int
 
 void checker_verify_tiered_topic(struct fuzz *fuzz)
 {
-    const struct view_partition *found = fuzz->tier ? partition_at(fuzz, 0) : NULL;
+    const struct view_partition *found = fuzz->tier ? partition_at(fuzz, 0) : nullptr;
     if (!found) {
         return;
     }
@@ -455,7 +455,7 @@ static const char *find_garbage(struct fuzz *fuzz)
 {
     const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta;
     struct bucket_checker *checker = &fuzz->tier->checker;
-    const char *key = NULL;
+    const char *key = nullptr;
 
     for (uint32_t index = 0; index < checker->log_count && !key; index++) {
         const struct bucket_log *log = &checker->logs[index];
@@ -465,7 +465,7 @@ static const char *find_garbage(struct fuzz *fuzz)
         tier_key_prefix(prefix, &log->id, 0);
         if (!metadata_image_topic(meta, &id, &topic) || topic.state == CLUSTER_TOPIC_PURGED) {
             const struct sim_object *object = sim_store_nth(checker->store, prefix, 0);
-            key = object ? object->key : NULL;
+            key = object ? object->key : nullptr;
         } else if (log->is_purged) {
             fuzz_violate(fuzz, "the objects of '%s' were purged, but the topic exists", topic.name);
         } else if (topic.state == CLUSTER_TOPIC_ACTIVE) {

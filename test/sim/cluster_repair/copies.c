@@ -105,7 +105,7 @@ static bool scan_next(struct run *run, struct file_scan *scan)
             break;
         }
         at = (size_t)(magic - file.data) - BATCH_MAGIC_POSITION;
-        if (batch_read_verified(bytes_after(file, at), &scan->header, NULL) == PYR_OK) {
+        if (batch_read_verified(bytes_after(file, at), &scan->header, nullptr) == PYR_OK) {
             scan->position = (int64_t)at;
             scan->position_end = scan->position + scan->header.bytes;
             identify_batch(run, scan, (struct bytes){file.data + at, scan->header.bytes});
@@ -320,7 +320,7 @@ static const struct copies *find_newest_record(struct run *run,
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX])
 {
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
-    const struct copies *newest = NULL;
+    const struct copies *newest = nullptr;
     char path[PATH_BYTES_MAX];
 
     for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
@@ -334,7 +334,7 @@ bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_
             memcpy(ret_path, path, sizeof path);
         }
     }
-    return newest != NULL;
+    return newest != nullptr;
 }
 
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path)

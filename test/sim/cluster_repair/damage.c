@@ -209,7 +209,7 @@ void damage_forget_files(struct run *run)
 {
     for (int32_t number = 0; number < run->nodes; number++) {
         sim_disk_destroy(run->states[number].earlier);
-        run->states[number].earlier = NULL;
+        run->states[number].earlier = nullptr;
     }
 }
 

@@ -37,7 +37,7 @@ static struct run_record *check_served(struct run *run,
 {
     if (served->number >= run->record_count) {
         run_violate(run, "%s serves a record that was never written", txn_client_topic(log));
-        return NULL;
+        return nullptr;
     }
     struct run_record *record = &run->records[served->number];
     if (record->log != log || record->key != served->key ||
@@ -132,7 +132,7 @@ static bool is_applied(const struct run_record *record)
 void oracle_on_table(struct run *run)
 {
     const struct sim_txn_response *response = &run->client.response;
-    const struct run_record *rows[SIM_TXN_KEYS] = {NULL};
+    const struct run_record *rows[SIM_TXN_KEYS] = {nullptr};
 
     for (uint32_t index = 0; index < response->record_count; index++) {
         const struct run_record *row = check_served(run, SIM_TXN_TABLE, &response->records[index]);
@@ -183,7 +183,7 @@ static void note_report(struct run *run, enum sim_txn_log log, const char *text)
 {
     static const char digits[] = "0123456789";
     const char *word = strstr(text, " offset");
-    char *rest = NULL;
+    char *rest = nullptr;
 
     if (!word || !strpbrk(word, digits)) {
         return;
@@ -191,7 +191,7 @@ static void note_report(struct run *run, enum sim_txn_log log, const char *text)
     int64_t first = strtoll(strpbrk(word, digits), &rest, 10);
     int64_t last = first;
     if (word[strlen(" offset")] == 's') {
-        last = strtoll(strpbrk(rest, digits), NULL, 10);
+        last = strtoll(strpbrk(rest, digits), nullptr, 10);
     }
     note_range(run, log, first, last + 1, false);
 }

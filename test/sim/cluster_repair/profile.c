@@ -54,12 +54,12 @@ uint64_t run_draw_scale(struct run *run, uint64_t end)
 struct replica *run_replica(struct run *run, int32_t number, enum sim_txn_log log)
 {
     if (!cluster_sim_is_up(run->cluster, number)) {
-        return NULL;
+        return nullptr;
     }
     const struct log_id id = txn_client_log_at(run->cluster, number, log);
     const struct hosted_partition *hosted =
         hosted_find(cluster_sim_broker(run->cluster, number, 0), &id);
-    return hosted ? hosted->replica : NULL;
+    return hosted ? hosted->replica : nullptr;
 }
 
 static void on_log(void *ctx, int32_t number, const char *event, const char *text)

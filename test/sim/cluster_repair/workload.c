@@ -181,7 +181,7 @@ static bool renew_epoch(struct run *run, struct run_writer *writer, int16_t api)
     request->producer = error == KAFKA_NONE ? run->client.response.producer : -1;
     request->epoch = run->client.response.epoch;
     request->sequence = 0;
-    writer->txn = NULL;
+    writer->txn = nullptr;
     return error == KAFKA_NONE;
 }
 

@@ -105,7 +105,7 @@ static void spill_garbage(struct crash *crash,
     if (crash->garbage_one_in == 0 || mask == 0) {
         return;
     }
-    struct sim_block *block = block_create(NULL);
+    struct sim_block *block = block_create(nullptr);
     uint32_t chosen = 0;
     for (uint32_t sector = 0; sector < SECTORS_PER_BLOCK; sector++) {
         if (sim_random_below(&crash->random, crash->garbage_one_in) == 0) {
@@ -349,7 +349,7 @@ void record_free(struct sim_disk *disk)
         sim_disk_destroy(disk->snapshots[index].disk);
     }
     free(disk->snapshots);
-    disk->snapshots = NULL;
+    disk->snapshots = nullptr;
     disk->snapshot_count = 0;
     disk->snapshot_capacity = 0;
     disk->is_recording = false;

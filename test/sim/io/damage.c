@@ -24,7 +24,7 @@ struct sim_fault sim_damage_bad_write(struct prng *prng,
                                       const char *log_name)
 {
     /* Most writes go to the WAL, so other files must be targeted explicitly. */
-    const char *const names[] = {NULL, "/wal/", log_name, ".log", "checkpoint"};
+    const char *const names[] = {nullptr, "/wal/", log_name, ".log", "checkpoint"};
     struct sim_fault fault = {.kind = SIM_WRITE, .effect = effect};
     fault.name = names[prng_below(prng, sizeof names / sizeof names[0])];
     fault.nth = 1 + prng_below(prng, 1 + prng_below(prng, WRITES_MAX));
@@ -98,7 +98,7 @@ void sim_damage_delete_tree(struct sim_disk *disk, const char *path)
 
     while (disk_find(disk, path, &number) == 0) {
         size_t bytes = (size_t)snprintf(deepest, sizeof deepest, "%s", path);
-        const char *name = NULL;
+        const char *name = nullptr;
         while (disk_is_dir(disk, number) && (name = disk_name(disk, number, 0, &number))) {
             bytes += (size_t)snprintf(deepest + bytes, sizeof deepest - bytes, "/%s", name);
         }

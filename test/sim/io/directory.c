@@ -227,7 +227,7 @@ const char *disk_name(const struct sim_disk *disk,
     const struct names *names = disk->nodes[number]->names_cached;
 
     if (index >= names->count) {
-        return NULL;
+        return nullptr;
     }
     *ret_number = names->rows[index].number;
     return names->rows[index].name->text;
@@ -392,7 +392,7 @@ static const char *name_of_number(const struct names *names, size_t number)
             return names->rows[row].name->text;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return whether any directory has a durable entry for file @number. */
@@ -420,7 +420,7 @@ static void sweep(struct sim_disk *disk)
         }
         if (!is_used && !has_durable_name(disk, number)) {
             node_unref(disk->nodes[number]);
-            disk->nodes[number] = NULL;
+            disk->nodes[number] = nullptr;
         }
     }
 }
@@ -502,7 +502,7 @@ static size_t path_before(const struct sim_disk *disk, uint32_t number, struct b
     for (size_t dir = 0; dir < disk->node_count && number != 0; dir++) {
         const struct node *node = disk->nodes[dir];
         bool is_dir = node && node->is_dir;
-        const char *text = is_dir ? name_of_number(node->names_cached, number) : NULL;
+        const char *text = is_dir ? name_of_number(node->names_cached, number) : nullptr;
         if (!text) {
             continue;
         }

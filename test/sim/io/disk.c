@@ -114,12 +114,12 @@ static void pending_drop(struct pending **list, uint64_t number_last, const stru
                               (newest->depth == 1 && write && newest->write == write));
     if (are_all) { /* The common case. */
         pending_unref(newest);
-        *list = NULL;
+        *list = nullptr;
         return;
     }
     size_t count = 0;
     struct pending **array = pending_array(*list, &count);
-    struct pending *kept = NULL;
+    struct pending *kept = nullptr;
 
     for (size_t index = 0; index < count; index++) {
         struct pending *entry = array[index];
@@ -381,7 +381,7 @@ static struct sim_write *write_create(const struct sim_content *content,
         if (piece == BLOCK_BYTES) {
             write->blocks[index] = block_create(data + done);
         } else {
-            write->blocks[index] = block_create(before ? before->data : NULL);
+            write->blocks[index] = block_create(before ? before->data : nullptr);
             memcpy(write->blocks[index]->data + within, data + done, piece);
         }
         done += piece;
@@ -556,7 +556,7 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
     struct node *node = node_own(disk, number);
     bool are_all = !is_lost && !node->has_lost && node->pending && node->pending->number <= point;
     size_t count = 0;
-    struct pending **array = are_all ? NULL : pending_array(node->pending, &count);
+    struct pending **array = are_all ? nullptr : pending_array(node->pending, &count);
 
     for (size_t index = 0; index < count; index++) {
         bool is_covered = array[index]->number <= point;
@@ -565,7 +565,7 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
         }
     }
     free(array);
-    pending_drop(&node->pending, point, NULL);
+    pending_drop(&node->pending, point, nullptr);
     node->has_lost = node->has_lost || is_lost;
     if (!node->pending && !node->has_lost) {
         content_unref(node->durable);

@@ -98,7 +98,7 @@ static struct sim_chunk *chunk_own(struct sim_chunk **place)
     struct sim_chunk *own = must(calloc(1, sizeof *own));
     own->refs = 1;
     for (size_t index = 0; chunk && index < CHUNK_BLOCKS; index++) {
-        own->blocks[index] = chunk->blocks[index] ? block_ref(chunk->blocks[index]) : NULL;
+        own->blocks[index] = chunk->blocks[index] ? block_ref(chunk->blocks[index]) : nullptr;
     }
     chunk_unref(chunk);
     *place = own;
@@ -185,7 +185,7 @@ struct sim_block *content_block(const struct sim_content *content, uint64_t inde
 {
     size_t chunk = index / CHUNK_BLOCKS;
     if (chunk >= content->chunk_count || !content->chunks[chunk]) {
-        return NULL;
+        return nullptr;
     }
     return content->chunks[chunk]->blocks[index % CHUNK_BLOCKS];
 }
@@ -197,7 +197,7 @@ static void block_set(struct sim_content *content, uint64_t index, struct sim_bl
 
     struct sim_chunk *chunk = chunk_own(&content->chunks[index / CHUNK_BLOCKS]);
     struct sim_block *before = chunk->blocks[index % CHUNK_BLOCKS];
-    content->blocks_used += (uint64_t)(block != NULL) - (uint64_t)(before != NULL);
+    content->blocks_used += (uint64_t)(block != nullptr) - (uint64_t)(before != nullptr);
     chunk->blocks[index % CHUNK_BLOCKS] = block;
     block_unref(before);
 }
@@ -209,7 +209,7 @@ static struct sim_block *block_own(struct sim_content *content, uint64_t index)
     bool is_own = block && block != &zero_block && block->refs == 1 &&
                   content->chunks[index / CHUNK_BLOCKS]->refs == 1;
     if (!is_own) {
-        block = block_create(block ? block->data : NULL);
+        block = block_create(block ? block->data : nullptr);
         block_set(content, index, block);
     }
     return block;
@@ -221,7 +221,7 @@ uint64_t content_blocks_missing(const struct sim_content *content, int64_t begin
 
     for (int64_t at = (int64_t)align_down((uint64_t)begin, BLOCK_BYTES); at < end;
          at += BLOCK_BYTES) {
-        missing += content_block(content, (uint64_t)at / BLOCK_BYTES) == NULL;
+        missing += content_block(content, (uint64_t)at / BLOCK_BYTES) == nullptr;
     }
     return missing;
 }
@@ -258,7 +258,7 @@ void content_trim(struct sim_content **place)
 
     for (uint64_t index = keep; index < end; index++) {
         if (content_block(*place, index)) {
-            block_set(content_own(place, bytes), index, NULL);
+            block_set(content_own(place, bytes), index, nullptr);
         }
     }
     if (within != 0 && content_block(*place, keep - 1)) {

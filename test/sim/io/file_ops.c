@@ -99,7 +99,7 @@ void sim_file_close(struct io *io, struct io_file *base)
 int sim_file_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)
 {
     struct sim *sim = sim_of(io);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int error = decide_path(sim, SIM_LOCK, path);
     if (error == 0) {
         error = open_file(sim, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
@@ -496,7 +496,7 @@ int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entrie
         bytes += sizeof(struct io_entry) + strlen(name) + 1;
     }
     struct io_entries entries = {.count = count};
-    char *names = NULL; /* They follow the rows. */
+    char *names = nullptr; /* They follow the rows. */
     if (count > 0) {
         entries.rows = io_alloc(io, bytes, alignof(struct io_entry));
         if (!entries.rows) {

@@ -77,13 +77,13 @@ static void drop_image(struct sim_memory *memory)
     LIST_FOREACH (link, &memory->blocks) {
         struct block *block = container_of(link, struct block, link);
         free(block->saved);
-        block->saved = NULL;
+        block->saved = nullptr;
         if (block->is_freed) {
             block_release(memory, block);
         }
     }
     sim_disk_destroy(memory->disk);
-    memory->disk = NULL;
+    memory->disk = nullptr;
 }
 
 struct sim_memory *sim_memory_create(void)
@@ -150,9 +150,9 @@ struct sim_disk *sim_memory_restore(struct sim_memory *memory)
     }
     sim->disk = disk;
     sim->options.disk = disk;
-    sim->events = NULL; /* The queue was empty. */
+    sim->events = nullptr; /* The queue was empty. */
     sim->event_capacity = 0;
-    memory->disk = NULL;
+    memory->disk = nullptr;
     drop_image(memory);
     return disk;
 }

@@ -187,7 +187,7 @@ static void run_next_event(struct sim *sim)
     struct event event = events_pop(sim);
     sim->now_ns = event.time_ns > sim->now_ns ? event.time_ns : sim->now_ns;
     if (event.job) {
-        struct io_turn *turn = io_turn_swap(NULL); /* A real job has its own thread. */
+        struct io_turn *turn = io_turn_swap(nullptr); /* A real job has its own thread. */
         event.job->run(event.job);
         (void)io_turn_swap(turn);
         loop_job_finished(event.loop, event.job);
@@ -220,8 +220,8 @@ static void run_next_event(struct sim *sim)
     if (loop->waiting_first) {
         struct io_op *op = loop->waiting_first;
         loop->waiting_first = op->next;
-        loop->waiting_last = op->next ? loop->waiting_last : NULL;
-        op->next = NULL;
+        loop->waiting_last = op->next ? loop->waiting_last : nullptr;
+        op->next = nullptr;
         start_op(loop, op);
     }
 }
@@ -253,7 +253,7 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns)
 
 void sim_turn_end(void)
 {
-    const struct io_turn *turn = io_turn_swap(NULL);
+    const struct io_turn *turn = io_turn_swap(nullptr);
     if (turn && turn->blocking_count > 0) {
         (void)fprintf(stderr,
                       "# a serving shard called %s, which blocks: move it to a job (io/turn.h)\n",

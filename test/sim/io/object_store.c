@@ -53,14 +53,14 @@ struct sim_object *sim_store_find(const struct sim_store *store, const char *key
 {
     size_t at = lower_bound(store, key);
     return at < store->count && strcmp(store->objects[at].key, key) == 0 ? &store->objects[at]
-                                                                         : NULL;
+                                                                         : nullptr;
 }
 
 size_t sim_store_count(const struct sim_store *store, const char *part)
 {
     size_t count = 0;
     for (size_t at = 0; at < store->count; at++) {
-        count += strstr(store->objects[at].key, part) != NULL;
+        count += strstr(store->objects[at].key, part) != nullptr;
     }
     return count;
 }
@@ -72,7 +72,7 @@ struct sim_object *sim_store_nth(const struct sim_store *store, const char *part
             return &store->objects[at];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void sim_store_remove(struct sim_store *store, const char *key)

@@ -60,7 +60,7 @@ static void fill(struct fixture *fixture, char byte, int64_t position, size_t co
 static int64_t slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t space)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     size_t count = 0;
     if (io_open(sim_io(sim), path, IO_OPEN_READ, &file) != 0) {
         sim_destroy(sim);
@@ -221,7 +221,7 @@ TEST(sim_crash, keeps_the_length_of_a_durable_write)
 TEST(sim_crash, may_lose_a_new_name_until_its_directory_is_synced)
 {
     struct fixture fixture = fixture_create();
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint8_t data[10];
     CHECK_INT(io_open(fixture.io, "/b", RW, &file), 0);
     CHECK_INT(io_write_whole(fixture.io, file, bytes_of_text("b"), 0, true), 0);
@@ -245,7 +245,7 @@ TEST(sim_crash, may_lose_a_new_name_until_its_directory_is_synced)
 TEST(sim_crash, loses_names_and_data_independently)
 {
     struct fixture fixture = fixture_create();
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     static uint8_t data[BLOCK_BYTES];
     CHECK_INT(io_open(fixture.io, "/b", RW, &file), 0);
     CHECK_INT(io_sync(fixture.io, file), 0);
@@ -274,7 +274,7 @@ TEST(sim_crash, keeps_renames_atomic_but_unordered)
     struct fixture fixture = fixture_create();
     static const char *const made[] = {"/new", "/c", "/d"};
     for (int index = 0; index < 3; index++) {
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         CHECK_INT(io_open(fixture.io, made[index], RW, &file), 0);
         CHECK_INT(io_write_whole(fixture.io, file, bytes_of_text("new"), 0, true), 0);
         io_close(fixture.io, file);
@@ -327,7 +327,7 @@ static void count_completion(struct io_op *op)
 TEST(sim_crash, tears_a_durable_write_in_flight)
 {
     struct fixture fixture = fixture_create();
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 4}, &loop), 0);
     static uint8_t new[BLOCK_BYTES];
     memset(new, 'n', sizeof new);
@@ -377,7 +377,7 @@ TEST(sim_crash, tears_a_durable_write_in_flight)
 static void change_buffer_in_flight(void *)
 {
     struct fixture fixture = fixture_create();
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 4}, &loop), 0);
     static uint8_t data[BLOCK_BYTES] = {0};
     int count = 0;
@@ -395,14 +395,14 @@ static void change_buffer_in_flight(void *)
 /* The kernel owns the buffer until the write completes. */
 TEST(sim_io, aborts_when_a_buffer_is_changed_in_flight)
 {
-    EXPECT_ABORT(change_buffer_in_flight, NULL);
+    EXPECT_ABORT(change_buffer_in_flight, nullptr);
 }
 
 /* IO-3: completions may arrive out of submission order. */
 TEST(sim_io, completes_out_of_order)
 {
     struct fixture fixture = fixture_create();
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 16}, &loop), 0);
 
     enum { OPS = 16 };
@@ -439,7 +439,7 @@ TEST(sim_io, completes_out_of_order)
 TEST(sim_fault, fails_the_nth_write_of_the_named_file)
 {
     struct fixture fixture = fixture_create();
-    struct io_file *other = NULL;
+    struct io_file *other = nullptr;
     CHECK_INT(io_open(fixture.io, "/other", RW, &other), 0);
     struct bytes one = bytes_of_text("1");
     sim_fault_add(fixture.sim,
@@ -502,7 +502,7 @@ TEST(io_read_around_damage, passes_a_bad_block_with_any_error_or_stops_there)
     static uint8_t data[4 * BLOCK_BYTES];
     const struct bytes_mut span = {data, sizeof data};
     struct fixture fixture = fixture_create();
-    struct io_file *direct = NULL;
+    struct io_file *direct = nullptr;
     struct io_salvage salvage;
     memset(data, 'x', sizeof data);
     CHECK_INT(io_write_whole(fixture.io, fixture.file, (struct bytes){data, FILE_BYTES}, 0, true),
@@ -631,7 +631,7 @@ TEST(sim_disk, lists_its_files_and_can_be_damaged)
     struct fixture fixture = fixture_create();
     uint8_t path[64];
     static uint8_t data[2 * BLOCK_BYTES];
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_create_dir(fixture.io, "/f"), 0);
     CHECK_INT(io_create_dir(fixture.io, "/f/g"), 0);
     CHECK_INT(io_open(fixture.io, "/f/g/h", RW, &file), 0);
@@ -659,8 +659,8 @@ static uint64_t run_trace(uint64_t seed)
     struct sim_chances chances = {.short_transfer = 300000, .slow = 100000, .lost_write = 50000};
     struct sim *sim =
         sim_create(&(struct sim_options){.disk = disk, .seed = seed, .chances = chances});
-    struct io_file *file = NULL;
-    struct io_loop *loop = NULL;
+    struct io_file *file = nullptr;
+    struct io_loop *loop = nullptr;
     CHECK_INT(io_open(sim_io(sim), "/a", RW, &file), 0);
     CHECK_INT(io_loop_create(sim_io(sim), &(struct io_loop_options){.ops_max = 3}, &loop), 0);
     struct io_op ops[20];
@@ -697,7 +697,7 @@ TEST(sim_io, repeats_a_run_from_its_seed)
 static void wait_for_nothing(void *)
 {
     struct fixture fixture = fixture_create();
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     CHECK_INT(io_loop_create(fixture.io, &(struct io_loop_options){.ops_max = 3}, &loop), 0);
     io_loop_wait(loop, IO_TIME_NEVER);
 }
@@ -705,5 +705,5 @@ static void wait_for_nothing(void *)
 /* A hang is detected immediately, without a timeout. */
 TEST(sim_io, aborts_on_a_wait_that_nothing_can_end)
 {
-    EXPECT_ABORT(wait_for_nothing, NULL);
+    EXPECT_ABORT(wait_for_nothing, nullptr);
 }

@@ -50,8 +50,8 @@ static int64_t durable_end_of(const struct world_replica *replica)
 static struct epoch_table epochs_of(const struct world_replica *replica,
                                     struct epoch_row **ret_rows)
 {
-    *ret_rows = NULL;
-    if (replica_health(replica->replica, NULL) == PYR_OK) {
+    *ret_rows = nullptr;
+    if (replica_health(replica->replica, nullptr) == PYR_OK) {
         return replica_consensus(replica->replica)->epochs;
     }
     struct epoch_table epochs = {.count_max = replica_epochs_count(replica->partition)};
@@ -236,7 +236,7 @@ void checker_on_send(struct world *world,
     struct bytes rest = has_snapshot || is_compacted ? (struct bytes){0} : msg->inner.batches;
     while (rest.count > 0) {
         struct batch_header header;
-        if (batch_header_read(rest, &header, NULL) != PYR_OK) {
+        if (batch_header_read(rest, &header, nullptr) != PYR_OK) {
             world_violate(world, "node %d log %u: sent a malformed batch", replica->node + 1,
                           replica->log);
             return;
@@ -312,7 +312,7 @@ void checker_on_crash(struct world_replica *replica)
 {
     const struct consensus *core = replica_consensus(replica->replica);
     bool takes_part =
-        !core->rollback.is_checking && replica_health(replica->replica, NULL) == PYR_OK;
+        !core->rollback.is_checking && replica_health(replica->replica, nullptr) == PYR_OK;
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
         return; /* Keep the state from before the rollback. */
     }

@@ -188,7 +188,7 @@ void keys_check_batch(struct world *world,
         keys_check_missing(world, replica, scan, offset, view.offset);
         offset = view.offset + 1;
         size_t at = history_search(history, view.offset);
-        const struct change *change = at < history->count ? &history->changes[at] : NULL;
+        const struct change *change = at < history->count ? &history->changes[at] : nullptr;
         bool is_there = !record_is_null(view.value);
         if (!change || change->newest.offset != view.offset || change->key != view.key.data[0] ||
             change->newest.number != (uint64_t)view.timestamp ||
@@ -253,7 +253,7 @@ static void order_compare(struct world *world, struct replica_table *table, bool
     for (uint32_t count = 0; count < world->options->keys; count++) {
         uint32_t key = is_back ? world->options->keys - 1 - count : count;
         bool is_next = entry && kv_entry_key(entry).data[0] == key;
-        if (!matches_model(table, key, is_next ? entry : NULL)) {
+        if (!matches_model(table, key, is_next ? entry : nullptr)) {
             world_violate(world, "node %d log %u: a scan of its table at %" PRId64 " misses key %u",
                           table->replica->node + 1, table->replica->log, table->offset_end, key);
             return;
@@ -324,7 +324,7 @@ static void save_end(struct replica_table *table)
 {
     kv_snapshot_writer_close(&table->saver);
     kv_table_remove_reader(table->table, table->saver_seat);
-    table->saver_seat = NULL;
+    table->saver_seat = nullptr;
 }
 
 static void save_step(struct world *world, struct replica_table *table)
@@ -363,7 +363,7 @@ static void table_drop(struct replica_table *table)
         save_end(table);
     }
     kv_table_destroy(table->table);
-    table->table = NULL;
+    table->table = nullptr;
 }
 
 /* Simulate a node restart: only the table's snapshot file survives. */
@@ -388,7 +388,7 @@ static void table_create(struct world *world, struct replica_table *table, uint6
                                              .seed = seed,
                                              .bytes_max = TABLE_BYTES_MAX,
                                              .is_ordered = table->replica->node % 2 == 0};
-    enum pyr_err err = kv_table_create(&options, &table->table, NULL);
+    enum pyr_err err = kv_table_create(&options, &table->table, nullptr);
     ASSERT(err == PYR_OK);
     table->seat = kv_table_add_reader(table->table);
     table->offset_first = table->offset_end = table->replica->partition->offset_start;
@@ -434,7 +434,7 @@ static void table_make(struct world *world, struct replica_table *table)
         return;
     }
     if (table->is_saved &&
-        kv_snapshot_reader_open(&loader, sim_io(table->sim), TABLE_PATH, NULL) == PYR_OK) {
+        kv_snapshot_reader_open(&loader, sim_io(table->sim), TABLE_PATH, nullptr) == PYR_OK) {
         table_load(world, table, &loader);
         kv_snapshot_reader_close(&loader);
         return;

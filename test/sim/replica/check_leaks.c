@@ -38,7 +38,7 @@ static const char *member_missing(const struct replica *replica)
     if (!state->is_known || state->producers.undo_count > 0 || state->conditions.undo_count > 0) {
         return "state that is unknown or uncommitted";
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_leaked(const struct world *world, const struct world_node *node)
@@ -84,7 +84,7 @@ const char *find_unreleased(const struct world *world, const struct world_node *
         return "crashed"; /* A write fault armed earlier has fired; it will restart. */
     }
     wal_usage(shard->wal, &usage);
-    const char *missing = NULL;
+    const char *missing = nullptr;
     for (uint32_t log = 0; log < world->options->logs && !missing; log++) {
         missing = member_missing(node->replicas[log].replica);
     }
@@ -109,5 +109,5 @@ const char *find_unreleased(const struct world *world, const struct world_node *
     if (is_working(shard)) {
         return "background work in progress";
     }
-    return has_leaked(world, node) ? "leaked memory" : NULL;
+    return has_leaked(world, node) ? "leaked memory" : nullptr;
 }

@@ -126,7 +126,7 @@ static void history_add(struct world_log *log, const struct world_batch *batch)
 /* Return the committed batch that holds @offset, or NULL. */
 static struct world_batch *history_find(struct world_log *log, int64_t offset)
 {
-    return offset < log->committed_end ? &log->committed[log->places[offset]] : NULL;
+    return offset < log->committed_end ? &log->committed[log->places[offset]] : nullptr;
 }
 
 /* Return the committed batch that holds @offset, which must exist. */
@@ -573,7 +573,7 @@ void checker_scan_log(struct world *world, struct world_replica *replica, bool i
                         .offset_next = first ? first->offset : start,
                         .is_committed = true,
                         .is_verified = is_final,
-                        .state = is_whole ? &state : NULL};
+                        .state = is_whole ? &state : nullptr};
     world_count(world, WORLD_COUNT_log_scans);
     partition_state_init(&state, sim_io(world->nodes[replica->node].sim));
     partition_state_start(&state, partition->offset_start, partition->offset_committed);

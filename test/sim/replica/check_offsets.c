@@ -65,7 +65,7 @@ static void check_first_batch(struct world *world,
 {
     const struct world_log *log = &world->logs[replica->log];
     struct batch_header header;
-    if (batch_header_read(run->data, &header, NULL) != PYR_OK) {
+    if (batch_header_read(run->data, &header, nullptr) != PYR_OK) {
         return;
     }
     int64_t first = header.base_offset - run->internal_count;
@@ -102,7 +102,8 @@ void offsets_check_read(struct world *world, struct world_replica *replica)
                                          (uint64_t)(bounds.committed.value - bounds.start.value));
     int64_t raw = partition_raw_floor(partition, (struct record_offset){wanted});
     struct partition_view view;
-    if (partition_view_acquire(partition, raw, &(struct cache_cursor){0}, &view, NULL) != PYR_OK) {
+    if (partition_view_acquire(partition, raw, &(struct cache_cursor){0}, &view, nullptr) !=
+        PYR_OK) {
         return;
     }
     struct segment_run run = {.data = view.data, .internal_count = raw - wanted};
@@ -111,7 +112,7 @@ void offsets_check_read(struct world *world, struct world_replica *replica)
                                       .offset_end = view.offset_end,
                                       .buffer = {world->buffer, READ_BYTES}};
     if (view.kind == PARTITION_VIEW_CACHE ||
-        segment_view_read(&view.segment, &want, &run, NULL) == PYR_OK) {
+        segment_view_read(&view.segment, &want, &run, nullptr) == PYR_OK) {
         check_first_batch(world, replica, &run, wanted);
     }
     segment_handle_release(run.handle);

@@ -129,7 +129,7 @@ static bool force_reconfigure_without(const struct world *world,
     const struct consensus_force_request order = {&node, 1, is_alive ? UINT32_C(1) << number : 0,
                                                   false};
     int64_t missing = 0;
-    return replica_force_reconfigure(replica->replica, &order, &missing, NULL) == PYR_OK;
+    return replica_force_reconfigure(replica->replica, &order, &missing, nullptr) == PYR_OK;
 }
 
 void relaxed_ack_check(struct world *world, struct world_replica *replica)

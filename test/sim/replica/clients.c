@@ -44,7 +44,7 @@ static size_t batch_build(const struct world *world,
             record.key = (struct bytes){&key, 1};
             record.value = number % 4 == 3 ? (struct bytes){0} : record.value;
         }
-        enum pyr_err err = builder_add(&builder, &record, NULL);
+        enum pyr_err err = builder_add(&builder, &record, nullptr);
         ASSERT(err == PYR_OK);
     }
     struct batch_identity stamp = BATCH_IDENTITY_NONE;
@@ -113,7 +113,7 @@ static enum pyr_err propose(struct world *world,
     if (offer->send.records == 0) {
         err = replica_raise_token(replica->replica, offer->send.request.token, &response, &error);
         if (err == PYR_OK) {
-            record_proposal(world, replica, offer, &response, NULL);
+            record_proposal(world, replica, offer, &response, nullptr);
         }
         return err;
     }
@@ -146,7 +146,7 @@ static void delete_before(struct world *world, struct world_replica *replica)
     int64_t committed = replica->partition->offset_committed;
     int64_t offset = (int64_t)prng_below(&world->client_prng, (uint64_t)committed + 1);
     struct replica_proposal proposal;
-    if (replica_delete_before(replica->replica, offset, &proposal, NULL) == PYR_OK &&
+    if (replica_delete_before(replica->replica, offset, &proposal, nullptr) == PYR_OK &&
         proposal.offset_end > 0) {
         world_count(world, WORLD_COUNT_deletes);
     }

@@ -69,7 +69,7 @@ static struct bytes frame_put(const struct wire_message *message, struct world_m
     }
     size_t bytes = 0;
     struct bytes_mut head = {copy->data, HEAD_BYTES_MAX};
-    enum pyr_err err = wire_encode(message, head, &bytes, NULL);
+    enum pyr_err err = wire_encode(message, head, &bytes, nullptr);
     ASSERT(err == PYR_OK);
     if (message->payload.count > 0) {
         memcpy(copy->data + bytes, message->payload.data, message->payload.count);
@@ -117,7 +117,7 @@ void network_roundtrip(struct world *world, const struct world_msg *msg, struct 
     uint64_t rows[sizeof(struct wire_leadership) / sizeof(uint64_t)];
     struct wire_arena space = {(uint8_t *)rows, sizeof rows, 0};
     struct wire_message decoded;
-    enum pyr_err err = wire_decode(frame_put(&message, copy), &space, &decoded, NULL);
+    enum pyr_err err = wire_decode(frame_put(&message, copy), &space, &decoded, nullptr);
     ASSERT(err == PYR_OK);
     if (msg->kind == MSG_MESSAGE) {
         bool is_msg = peer_msg_from_wire(&decoded, &copy->inner);

@@ -111,8 +111,8 @@ void world_disk_close(struct world_node *node)
         if (replica->replica) {
             replica_close(replica->replica);
         }
-        replica->replica = NULL;
-        replica->partition = NULL;
+        replica->replica = nullptr;
+        replica->partition = nullptr;
     }
     shard_close(node->shard);
     if (node->dir.lock) {
@@ -120,10 +120,10 @@ void world_disk_close(struct world_node *node)
     }
     io_loop_destroy(node->loop);
     sim_destroy(node->sim);
-    node->shard = NULL;
+    node->shard = nullptr;
     node->dir = (struct dir){0};
-    node->loop = NULL;
-    node->sim = NULL;
+    node->loop = nullptr;
+    node->sim = nullptr;
 }
 
 struct sim_disk *world_disk_create(const struct world_options *options)

@@ -64,14 +64,14 @@ static bool corrupt_range(struct world *world,
     struct partition *partition = replica->partition;
     struct segment_view view;
     struct segment_repair place;
-    if (segment_log_view_retained(partition->segments, offset, &view, NULL) != PYR_OK) {
+    if (segment_log_view_retained(partition->segments, offset, &view, nullptr) != PYR_OK) {
         return false;
     }
     char path[PATH_BYTES_MAX];
     int64_t base = view.info.identity.offset_base;
     bool is_last = base == segment_log_synced(partition->segments).segment;
     enum segment_repair_end end = is_last ? SEGMENT_REPAIR_END_GROWS : SEGMENT_REPAIR_END_FINAL;
-    bool is_found = segment_repair_find(&view, offset, end, &place, NULL) == PYR_OK;
+    bool is_found = segment_repair_find(&view, offset, end, &place, nullptr) == PYR_OK;
     segment_log_path(path, view.dir, base);
     segment_log_view_release(partition->segments, &view);
     if (!is_found ||
@@ -131,7 +131,7 @@ bool disjoint_corruption_is_repaired(struct world *world, struct world_replica *
     struct segment_run run = {0};
     bool is_there =
         range->first < range->end && range->first < segment_log_end(partition->segments).offset &&
-        segment_log_view_retained(partition->segments, range->first, &view, NULL) == PYR_OK;
+        segment_log_view_retained(partition->segments, range->first, &view, nullptr) == PYR_OK;
     if (!is_there) {
         return true; /* Its segment was deleted, or will be fetched again. */
     }
@@ -139,7 +139,7 @@ bool disjoint_corruption_is_repaired(struct world *world, struct world_replica *
                                       .offset_end = range->end,
                                       .bytes_max = READ_BYTES,
                                       .buffer = {world->buffer, READ_BYTES}};
-    enum pyr_err err = segment_view_read(&view, &want, &run, NULL);
+    enum pyr_err err = segment_view_read(&view, &want, &run, nullptr);
     if (run.handle) {
         segment_handle_release(run.handle);
     }

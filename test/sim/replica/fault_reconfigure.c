@@ -230,7 +230,7 @@ static void request_change(struct world *world, struct world_node *node, uint32_
         log->is_settled = true;
         HISTORY(world, node->number, index, "reaches the target configuration");
     } else if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_LEADER &&
-               err != PYR_ERR_DISK_FULL && replica_health(replica->replica, NULL) == PYR_OK) {
+               err != PYR_ERR_DISK_FULL && replica_health(replica->replica, nullptr) == PYR_OK) {
         world_violate(world, "node %d log %u: reconfiguration failed: %s", node->number + 1, index,
                       error.message);
     }

@@ -53,7 +53,7 @@ static void node_trust(struct world_node *node)
 {
     if (node->is_damaged) { /* The saved disk is corrupted too; do not roll back to it. */
         sim_disk_destroy(node->disk_before);
-        node->disk_before = NULL;
+        node->disk_before = nullptr;
         node->was_damaged = true;
     }
     node->is_rolled_back = false;
@@ -297,7 +297,7 @@ static bool is_intact(struct world *world, struct world_replica *replica)
     struct partition *partition = replica->partition;
     int64_t end = partition->offset_committed;
     return end >= world->rollback.acknowledged[replica->log] &&
-           read_walk(world, replica, partition->offset_start, end, pass, NULL);
+           read_walk(world, replica, partition->offset_start, end, pass, nullptr);
 }
 
 /* Return whether @replica has finished its rollback check. It must not participate if it lost state
@@ -309,7 +309,7 @@ static bool has_checked_rollback(struct world *world, struct world_replica *repl
     if (core->rollback.is_checking || replica->replica->is_config_unknown) {
         return false;
     }
-    bool takes_part = replica_health(replica->replica, NULL) == PYR_OK;
+    bool takes_part = replica_health(replica->replica, nullptr) == PYR_OK;
     bool may_not_know = rollback->is_power_cut || rollback->depth >= ROLLBACK_DAMAGED ||
                         is_witness_unreachable(world, replica);
     bool is_voter = members_is_voter(world, replica->log, replica->node);
@@ -338,7 +338,7 @@ static bool stays_damaged(struct world *world, struct world_node *node)
         struct world_replica *replica = &node->replicas[index];
         is_intact = is_intact && (members_is_voter(world, index, node->number) ||
                                   read_walk(world, replica, replica->partition->offset_start,
-                                            replica->partition->offset_committed, pass, NULL));
+                                            replica->partition->offset_committed, pass, nullptr));
     }
     return !is_intact;
 }
@@ -350,7 +350,7 @@ static void restarted_poll(struct world *world, struct world_node *node)
         if (!has_checked_rollback(world, &node->replicas[index])) {
             return;
         }
-        has_failed = has_failed || replica_health(node->replicas[index].replica, NULL) != PYR_OK;
+        has_failed = has_failed || replica_health(node->replicas[index].replica, nullptr) != PYR_OK;
     }
     if (has_failed) {
         world_count(world, WORLD_COUNT_rollbacks_lossy);

@@ -129,7 +129,7 @@ static void disk_move(struct world *world, int32_t number, int32_t machine)
 static void set_fault_active(struct world *world, const struct world_active *active, bool is_begin)
 {
     struct world_node *node = &world->nodes[active->node];
-    uint32_t *count = NULL;
+    uint32_t *count = nullptr;
     switch ((int)active->fault) {
     case WORLD_FAULT_isolate:
     case WORLD_FAULT_isolate_leader:

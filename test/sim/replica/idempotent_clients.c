@@ -98,7 +98,7 @@ static struct world_send *send_due(struct world *world, struct world_producer *p
     if (producer->send_count > 0 && prng_below(prng, THOUSAND) < world->options->repeats) {
         return send_at(producer, (uint32_t)prng_below(prng, producer->send_count));
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return a new batch of @producer, or NULL if its window is full. */
@@ -107,7 +107,7 @@ static struct world_send *send_new(struct world *world,
                                    struct world_producer *producer)
 {
     if (producer->send_count >= world->options->window) {
-        return NULL;
+        return nullptr;
     }
     struct world_send *send = send_at(producer, producer->send_count++);
     *send = send_draw(world, log);
@@ -180,7 +180,7 @@ bool producers_next(struct world *world,
 static struct world_send *send_find(struct world_log *log, const struct world_offer *offer)
 {
     if (offer->producer == NO_NODE || offer->is_late_duplicate) {
-        return NULL;
+        return nullptr;
     }
     struct world_producer *producer = &log->producers[offer->producer];
     for (uint32_t index = 0; index < producer->send_count; index++) {
@@ -189,7 +189,7 @@ static struct world_send *send_find(struct world_log *log, const struct world_of
             return send;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void producers_sent(struct world *world, struct world_log *log, struct world_offer *offer)

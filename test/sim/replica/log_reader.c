@@ -51,7 +51,7 @@ static bool segment_visit(struct walk_state *walk)
     int64_t offset = walk->offset;
     enum pyr_err err =
         walk->cleaned_to
-            ? partition_view_continue(partition, offset, NULL, walk->cleaned_to, &view, &error)
+            ? partition_view_continue(partition, offset, nullptr, walk->cleaned_to, &view, &error)
             : partition_view_acquire(partition, offset, &place, &view, &error);
     if (err == PYR_ERR_OUT_OF_RANGE && walk->cleaned_to) {
         *walk->cleaned_to = -1;
@@ -133,7 +133,7 @@ bool read_walk(struct world *world,
                read_visit_fn visit,
                void *ctx)
 {
-    return walk_run(&(struct walk_state){world, replica, offset, offset_end, visit, ctx, NULL});
+    return walk_run(&(struct walk_state){world, replica, offset, offset_end, visit, ctx, nullptr});
 }
 
 bool read_continue(struct world *world,

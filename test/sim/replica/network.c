@@ -69,7 +69,7 @@ static struct world_msg *msg_copy(struct world *world, const struct world_msg *m
 {
     struct world_network *network = &world->network;
     if (network->msg_count == MSGS_MAX) {
-        return NULL;
+        return nullptr;
     }
     struct world_msg *copy = &network->msgs[network->free_first];
     struct world_msg kept = *copy;

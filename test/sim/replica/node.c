@@ -128,8 +128,8 @@ static bool members_open(struct world *world, struct world_node *node, struct py
                                                 .has_peers = world->options->nodes > 1,
                                                 .send = msg_send,
                                                 .ctx = replica,
-                                                .last_heartbeat_ns = asks ? heard_ns : NULL,
-                                                .confirmed_ns = asks ? confirmed_ns : NULL};
+                                                .last_heartbeat_ns = asks ? heard_ns : nullptr,
+                                                .confirmed_ns = asks ? confirmed_ns : nullptr};
         if (replica_open(replica->partition, &options, &replica->replica, error) != PYR_OK) {
             return false;
         }

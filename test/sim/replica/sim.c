@@ -191,7 +191,7 @@ static void quorum_loss_start(struct world *world)
 /* With clients stopped, every node must release its resources in time. */
 static void idle_poll(struct world *world)
 {
-    const char *missing = NULL;
+    const char *missing = nullptr;
     int32_t number = 0;
     for (; number < world->options->nodes && !missing; number++) {
         missing = find_unreleased(world, &world->nodes[number]);

@@ -25,10 +25,11 @@ static const char *const simulator_names[] = {[SIM_BOTH] = "both",
 
 /* The options that are not generated from the simulator's tables. */
 static const struct args_option own_table[] = {
-    {"seed", "N", NULL, "run one seed; print its options and, after a violation, its history",
+    {"seed", "N", nullptr, "run one seed; print its options and, after a violation, its history",
      ARGS_NUMBER, FIELD(seed), .range = {0, INT64_MAX}},
-    {"seeds", "A-B", NULL, "run all seeds from A to B and print totals", ARGS_TEXT, FIELD(seeds)},
-    {"duration", "TIME", NULL,
+    {"seeds", "A-B", nullptr, "run all seeds from A to B and print totals", ARGS_TEXT,
+     FIELD(seeds)},
+    {"duration", "TIME", nullptr,
      "run seeds for this long; without --seeds, choose seeds that no earlier run has used",
      ARGS_DURATION, FIELD(duration_ns), .range = {1000000, 1000 * HOUR_NS}},
     {"simulator", "NAME", "both",
@@ -37,22 +38,23 @@ static const struct args_option own_table[] = {
      "seed runs the cluster simulator",
      ARGS_CHOICE, FIELD(simulator), .names = simulator_names,
      .name_count = sizeof simulator_names / sizeof *simulator_names},
-    {"config", "FILE", NULL, "read N, W, R and unclean_election from this node configuration file",
-     ARGS_TEXT, FIELD(config)},
+    {"config", "FILE", nullptr,
+     "read N, W, R and unclean_election from this node configuration file", ARGS_TEXT,
+     FIELD(config)},
     {"jobs", "N", "0", "number of worker processes; 0: one per core", ARGS_NUMBER, FIELD(jobs),
      .range = {0, JOBS_MAX}},
-    {"resume", "FILE", NULL,
+    {"resume", "FILE", nullptr,
      "save progress to FILE and resume from it; requires the same build and options", ARGS_TEXT,
      FIELD(resume)},
-    {"results", "FILE", NULL, "write a Markdown report to FILE", ARGS_TEXT, FIELD(results)},
+    {"results", "FILE", nullptr, "write a Markdown report to FILE", ARGS_TEXT, FIELD(results)},
     {"seed-timeout", "TIME", "5m", "fail a seed that runs longer than this in real time",
      ARGS_DURATION, FIELD(seed_timeout_ns), .range = {1000000, HOUR_NS}},
-    {"history", NULL, NULL, "with --seed: print the history even if there is no violation",
+    {"history", nullptr, nullptr, "with --seed: print the history even if there is no violation",
      ARGS_FLAG, FIELD(has_history)},
-    {"messages", NULL, NULL,
+    {"messages", nullptr, nullptr,
      "include every message between nodes in the replica simulator's history", ARGS_FLAG,
      FIELD(has_messages)},
-    {"quiet", NULL, NULL, "do not show progress", ARGS_FLAG, FIELD(is_quiet)},
+    {"quiet", nullptr, nullptr, "do not show progress", ARGS_FLAG, FIELD(is_quiet)},
 };
 
 enum {
@@ -120,7 +122,7 @@ struct table {
 /* Return whether @text starts with the unit suffix "_ns", which option names omit. */
 static bool is_unit(const char *text)
 {
-    ASSERT(text != NULL);
+    ASSERT(text != nullptr);
     return strncmp(text, "_ns", 3) == 0 && (text[3] == '\0' || text[3] == '_');
 }
 
@@ -149,7 +151,7 @@ static const char *const sim_usage[] = {
     "pyralog-sim --seed=N [options]",
     "pyralog-sim --seeds=A-B [--resume=FILE] [--results=FILE] [options]",
     "pyralog-sim --duration=TIME [--results=FILE] [options]",
-    NULL,
+    nullptr,
 };
 
 static const char *const sim_about[] = {
@@ -159,7 +161,7 @@ static const char *const sim_about[] = {
     "with topics, the controller and consumer groups.",
     "With the same build, a seed always produces the same run.",
     "Sizes are written 100B, 64KiB, 1MiB; times 500us, 5ms, 10s, 1m.",
-    NULL,
+    nullptr,
 };
 
 static const char *const sim_examples[] = {
@@ -169,14 +171,14 @@ static const char *const sim_examples[] = {
     "pyralog-sim --simulator=cluster --seed=4711 --history",
     "pyralog-sim --seeds=1-100000 --resume=sweep.txt --results=sweep.md",
     "pyralog-sim --seeds=1-500 --nodes=5 --write-quorum=2 --weight-crash-leader=50",
-    NULL,
+    nullptr,
 };
 
 static const char *const sim_statuses[] = {
     "0  all seeds ran without a violation",
     "1  a violation was found, or the run was interrupted or failed",
     "2  usage error",
-    NULL,
+    nullptr,
 };
 
 static const struct args_command sim_program = {
@@ -208,7 +210,7 @@ struct args_command *sim_command_create(void)
             .kind = row->kind,
             .field = offsetof(struct sim_options, numbers) + (size_t)number * sizeof(int64_t),
             .range = row->range,
-            .heading = is_first ? headings[row->group] : NULL,
+            .heading = is_first ? headings[row->group] : nullptr,
         };
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++, at++) {
@@ -221,7 +223,7 @@ struct args_command *sim_command_create(void)
             .field = offsetof(struct sim_options, weights) + (size_t)fault * sizeof(int64_t),
             .range = {0, WEIGHT_MAX},
             .heading =
-                fault == 0 ? "Fault weights (relative frequency; 0 disables the fault):" : NULL,
+                fault == 0 ? "Fault weights (relative frequency; 0 disables the fault):" : nullptr,
         };
     }
     ASSERT(at == OPTION_COUNT);
@@ -261,7 +263,7 @@ struct sim_options sim_options_unset(void)
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         options.weights[fault] = SIM_UNSET;
     }
-    ASSERT(options.seeds == NULL);
+    ASSERT(options.seeds == nullptr);
     return options;
 }
 
@@ -303,7 +305,7 @@ static enum pyr_err pair_check(const struct sim_options *options,
                                const char *message,
                                struct pyr_error *reterr)
 {
-    ASSERT(message != NULL);
+    ASSERT(message != nullptr);
     bool is_wrong = options->numbers[low] != SIM_UNSET && options->numbers[high] != SIM_UNSET &&
                     options->numbers[low] > options->numbers[high];
     return is_wrong ? err_set(reterr, PYR_ERR_INVALID, "%s", message) : PYR_OK;
@@ -380,7 +382,7 @@ enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error 
         return err_set(reterr, PYR_ERR_INVALID, "--history and --messages require --seed");
     }
     options->seed_first =
-        has_seed ? (uint64_t)options->seed : (uint64_t)time(NULL) * SEEDS_PER_SECOND;
+        has_seed ? (uint64_t)options->seed : (uint64_t)time(nullptr) * SEEDS_PER_SECOND;
     options->seed_last = options->seed_first + (has_seed ? 0 : SEEDS_MAX - 1);
     enum pyr_err err = options->seeds ? seeds_read(options, reterr) : PYR_OK;
     err = err == PYR_OK ? simulator_choose(options, reterr) : err;

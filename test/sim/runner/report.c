@@ -214,7 +214,7 @@ enum pyr_err sim_report_write(const struct sim_report *report,
                               const char *path,
                               struct pyr_error *reterr)
 {
-    ASSERT(path != NULL);
+    ASSERT(path != nullptr);
     FILE *file = fopen(path, "we");
     if (!file) {
         return err_set_errno(reterr, errno, "--results: create '%s'", path);

@@ -163,7 +163,7 @@ static bool next_number(struct reader *reader, uint64_t *ret_number)
 {
     int64_t number = 0;
     const struct parse_range range = {0, INT64_MAX};
-    if (parse_number(next_word(reader), range, &number, NULL) != PYR_OK) {
+    if (parse_number(next_word(reader), range, &number, nullptr) != PYR_OK) {
         return false;
     }
     ASSERT(number >= 0);
@@ -173,36 +173,36 @@ static bool next_number(struct reader *reader, uint64_t *ret_number)
 
 static uint64_t *sum_find(struct sim_tally *tally, const char *name)
 {
-    ASSERT(name != NULL);
+    ASSERT(name != nullptr);
 #define X(field)                     \
     if (strcmp(name, #field) == 0) { \
         return &tally->field;        \
     }
     SUMS(X)
 #undef X
-    return NULL;
+    return nullptr;
 }
 
 static uint64_t *count_find(struct sim_tally *tally, const char *name)
 {
-    ASSERT(name != NULL);
+    ASSERT(name != nullptr);
     for (int count = 0; count < WORLD_COUNT_END; count++) {
         if (strcmp(name, world_count_name((enum world_count)count)) == 0) {
             return &tally->counts[count];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static uint64_t *fault_find(struct sim_tally *tally, const char *name)
 {
-    ASSERT(name != NULL);
+    ASSERT(name != nullptr);
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         if (strcmp(name, world_fault_name((enum world_fault)fault)) == 0) {
             return &tally->faults[fault];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the counter or fault of the cluster simulator that is called @name, or NULL. */
@@ -218,7 +218,7 @@ static uint64_t *cluster_find(struct sim_tally *tally, const char *name)
             return &tally->cluster_faults[fault];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Parse the rest of a "done FIRST LAST" line. */
@@ -247,7 +247,7 @@ static bool parse_violated(struct reader *reader)
     if (!next_number(reader, &seed)) {
         return false;
     }
-    ASSERT(reader->rest != NULL);
+    ASSERT(reader->rest != nullptr);
     sim_tally_violation(reader->tally, seed, reader->rest);
     return true;
 }
@@ -255,7 +255,7 @@ static bool parse_violated(struct reader *reader)
 /* Parse the rest of a numeric line whose first word is @kind. */
 static bool parse_number_line(struct reader *reader, const char *kind)
 {
-    uint64_t *field = NULL;
+    uint64_t *field = nullptr;
     uint64_t bucket = 0;
     if (strcmp(kind, "sum") == 0) {
         field = sum_find(reader->tally, next_word(reader));
@@ -269,7 +269,7 @@ static bool parse_number_line(struct reader *reader, const char *kind)
                bucket < SIM_EVENT_BUCKETS) {
         field = &reader->tally->events[bucket];
     }
-    ASSERT(reader->rest != NULL);
+    ASSERT(reader->rest != nullptr);
     return field && next_number(reader, field) && reader->rest[0] == '\0';
 }
 
@@ -279,7 +279,7 @@ static enum pyr_err expect_same(struct reader *reader,
                                 const char *what,
                                 struct pyr_error *reterr)
 {
-    ASSERT(wanted != NULL);
+    ASSERT(wanted != nullptr);
     if (strcmp(reader->rest, wanted) == 0) {
         return PYR_OK;
     }

@@ -29,7 +29,7 @@ static enum pyr_err file_read(const char *path,
                               struct bytes *ret_bytes,
                               struct pyr_error *reterr)
 {
-    ASSERT(path != NULL);
+    ASSERT(path != nullptr);
     FILE *file = fopen(path, "re");
     if (!file) {
         return err_set_errno(reterr, errno, "open '%s'", path);
@@ -58,10 +58,10 @@ enum pyr_err sim_set_configure(struct sim_options *options,
                                const char *path,
                                struct pyr_error *reterr)
 {
-    ASSERT(path != NULL);
+    ASSERT(path != nullptr);
     struct workspace *space = calloc(1, sizeof *space);
     ASSERT(space);
-    struct bytes bytes = {NULL, 0};
+    struct bytes bytes = {nullptr, 0};
     struct config_target target = config_init(&space->loaded);
     enum pyr_err err = file_read(path, space, &bytes, reterr);
     if (err == PYR_OK) {
@@ -231,7 +231,7 @@ static void put_value(struct strbuf *text, const struct args_option *option, uin
         uint64_t times;
     } units[] = {{"s", WORLD_S}, {"ms", WORLD_MS}, {"us", 1000}, {"ns", 1}};
 
-    ASSERT(option->name != NULL);
+    ASSERT(option->name != nullptr);
     strbuf_format(text, "--%s=", option->name);
     if (option->kind == ARGS_DURATION && value > 0) {
         size_t unit = 0;

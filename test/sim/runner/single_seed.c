@@ -48,7 +48,7 @@ static void print_command(const struct args_command *command,
                      options->simulator == SIM_REPAIR ? "repair" : "cluster", seed);
         return;
     }
-    enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
+    enum pyr_err err = sim_set_expand(options, seed, &world, nullptr);
     ASSERT(err == PYR_OK); /* This already succeeded once. */
     sim_set_print(command, &world, stdout);
 }
@@ -60,12 +60,13 @@ void sim_print_history(const struct args_command *command,
     print_command(command, options, seed);
     (void)printf("\n");
     (void)fflush(stdout);
-    (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* Print complete lines even if the child dies. */
+    (void)setvbuf(stdout, nullptr, _IOLBF,
+                  BUFSIZ); /* Print complete lines even if the child dies. */
     pid_t pid = fork();
     if (pid == 0) {
         history_child_main(options, seed);
     }
-    while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR) {
+    while (pid > 0 && waitpid(pid, nullptr, 0) < 0 && errno == EINTR) {
     }
     (void)printf("\n");
 }

@@ -73,7 +73,7 @@ static void progress_print(const struct sweep *sweep, uint64_t now_ns)
 /* Erase the progress line before printing other output. */
 static void progress_clear(const struct sweep *sweep)
 {
-    ASSERT(sweep->options != NULL);
+    ASSERT(sweep->options != nullptr);
     if (sweep->is_terminal && !sweep->options->is_quiet) {
         (void)fprintf(stderr, "\r\033[K");
     }
@@ -211,7 +211,7 @@ static void sweep_init(struct sweep *sweep,
 
 static void sweep_deinit(struct sweep *sweep)
 {
-    ASSERT(sweep->command != NULL);
+    ASSERT(sweep->command != nullptr);
     sim_tally_deinit(&sweep->tally);
     if (sweep->signal_fd >= 0) {
         (void)close(sweep->signal_fd);

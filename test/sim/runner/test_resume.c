@@ -78,7 +78,7 @@ static enum pyr_err read_text(const char *text, struct pyr_error *ret_error)
 {
     struct sim_tally tally;
     FILE *file = fopen(keep.path, "w");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK(fputs(text, file) >= 0);
     CHECK_INT(fclose(file), 0);
     sim_tally_init(&tally);
@@ -167,7 +167,7 @@ TEST(sim_resume, reads_back_what_was_written)
     struct sim_tally again;
     sim_tally_init(&tally);
     sim_tally_init(&again);
-    CHECK_INT(sim_resume_read(&keep, &again, NULL), PYR_OK); /* There is no file yet. */
+    CHECK_INT(sim_resume_read(&keep, &again, nullptr), PYR_OK); /* There is no file yet. */
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct sim_outcome outcome = outcome_of(seed);
         if (seed % 40 != 9) {
@@ -176,8 +176,8 @@ TEST(sim_resume, reads_back_what_was_written)
     }
     tally.wall_ns = 5;
 
-    CHECK_INT(sim_resume_write(&keep, &tally, NULL), PYR_OK);
-    CHECK_INT(sim_resume_read(&keep, &again, NULL), PYR_OK);
+    CHECK_INT(sim_resume_write(&keep, &tally, nullptr), PYR_OK);
+    CHECK_INT(sim_resume_read(&keep, &again, nullptr), PYR_OK);
 
     check_same(&tally, &again);
     CHECK(access("kept.new", F_OK) != 0);
@@ -195,12 +195,12 @@ SLOW_TEST(sim_resume, rejects_every_truncated_file)
         struct sim_outcome outcome = outcome_of(seed);
         sim_tally_add(&tally, &outcome);
     }
-    CHECK_INT(sim_resume_write(&keep, &tally, NULL), PYR_OK);
+    CHECK_INT(sim_resume_write(&keep, &tally, nullptr), PYR_OK);
     sim_tally_deinit(&tally);
     char *text = calloc(1, 1 << 16);
-    CHECK(text != NULL);
+    CHECK(text != nullptr);
     FILE *file = fopen(keep.path, "r");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     size_t bytes = fread(text, 1, (1 << 16) - 1, file);
     CHECK(bytes > 100);
     CHECK_INT(fclose(file), 0);
@@ -259,8 +259,8 @@ TEST(sim_resume, refuses_another_build_and_other_options)
     struct pyr_error error;
     CHECK_INT(read_text("pyralog-sim resume 1\nbuild 0.1.0 abd\noptions --nodes=3\nend\n", &error),
               PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "different build ('0.1.0 abd', this is '0.1.0 abc')") != NULL);
+    CHECK(strstr(error.message, "different build ('0.1.0 abd', this is '0.1.0 abc')") != nullptr);
     CHECK_INT(read_text("pyralog-sim resume 1\nbuild 0.1.0 abc\noptions\nend\n", &error),
               PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "different set of options") != NULL);
+    CHECK(strstr(error.message, "different set of options") != nullptr);
 }

@@ -31,10 +31,10 @@ static enum pyr_err parse_and_validate(const char *const *words,
     return err == PYR_OK ? sim_options_validate(options, reterr) : err;
 }
 
-#define WORDS(...)        \
-    (const char *const[]) \
-    {                     \
-        __VA_ARGS__, NULL \
+#define WORDS(...)           \
+    (const char *const[])    \
+    {                        \
+        __VA_ARGS__, nullptr \
     }
 
 static struct world_options expand(const char *const *words, uint64_t seed)
@@ -94,7 +94,7 @@ static struct world_options reread(char *text)
             rest[-1] = '\0';
         }
     }
-    words[count] = NULL;
+    words[count] = nullptr;
     CHECK_TEXT(words[0], "pyralog-sim");
     struct sim_options options;
     struct world_options world = {0};
@@ -152,7 +152,7 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
     struct prng prng = prng_of(case_seed(7), 0);
     uint64_t expanded = 0;
     char *text = malloc(TEXT_BYTES);
-    CHECK(text != NULL);
+    CHECK(text != nullptr);
     for (int draw = 0; draw < DRAWS; draw++) {
         struct sim_options options = sim_options_unset();
         struct world_options world;
@@ -165,7 +165,7 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
         }
         memset(text, 0, TEXT_BYTES);
         FILE *out = fmemopen(text, TEXT_BYTES - 1, "w");
-        CHECK(out != NULL);
+        CHECK(out != nullptr);
         sim_set_print(command, &world, out);
         CHECK_INT(fclose(out), 0);
 
@@ -176,7 +176,7 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
                                            .write_quorum = world.write_quorum,
                                            .read_quorum = world.read_quorum,
                                            .unclean_election = world.unclean_election != 0};
-        CHECK_INT(quorum_rules_check(&rules, NULL), PYR_OK);
+        CHECK_INT(quorum_rules_check(&rules, nullptr), PYR_OK);
         CHECK(world.link_ns_min <= world.link_ns_max);
         CHECK(world.disk_ns_min <= world.disk_ns_max);
         expanded++;

@@ -96,7 +96,7 @@ void sim_tally_mark(struct sim_tally *tally, struct sim_range range)
 
 void sim_tally_violation(struct sim_tally *tally, uint64_t seed, const char *text)
 {
-    ASSERT(text != NULL);
+    ASSERT(text != nullptr);
     if (tally->violation_count == SIM_VIOLATIONS_KEPT) {
         return;
     }

@@ -54,7 +54,7 @@ void sim_workers_run_once(const struct sim_options *options,
         (struct sim_outcome){.seed = seed, .is_cluster = sim_options_is_cluster(options, seed)};
     if (!ret_outcome->is_cluster) {
         struct world_options world;
-        enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
+        enum pyr_err err = sim_set_expand(options, seed, &world, nullptr);
         ASSERT(err == PYR_OK); /* This already succeeded for the first seed. */
         world.history = history;
         world.has_messages = history && options->has_messages;
@@ -84,10 +84,10 @@ void sim_workers_run(const struct sim_options *options,
 {
     struct sim_outcome outcome;
     uint64_t begin_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
-    sim_workers_run_once(options, seed, NULL, &outcome);
+    sim_workers_run_once(options, seed, nullptr, &outcome);
     if (seed % SIM_REPEAT_EVERY == 0 && outcome.result.verdict == WORLD_GOOD) {
         struct sim_outcome again;
-        sim_workers_run_once(options, seed, NULL, &again);
+        sim_workers_run_once(options, seed, nullptr, &again);
         outcome.was_repeated = true;
         if (again.result.hash != outcome.result.hash) {
             outcome.result.verdict = WORLD_VIOLATED;
@@ -250,7 +250,7 @@ struct sim_worker *sim_workers_idle(struct sim_workers *workers)
             return &workers->workers[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool sim_workers_is_busy(const struct sim_workers *workers)

@@ -56,7 +56,7 @@ static int64_t create_tombstone(void)
     const struct name key = year_name("user", year.visit);
 
     (void)year_produce(PROFILES, key.text, "secret");
-    return year_produce(PROFILES, key.text, NULL);
+    return year_produce(PROFILES, key.text, nullptr);
 }
 
 static bool has_profile(int64_t offset)
@@ -98,7 +98,7 @@ static void watch_lease(const struct record_view *record)
     uint32_t visit = 0;
 
     memcpy(&visit, record->key.data, sizeof visit);
-    watcher.has_lease[visit] = record->value.data != NULL;
+    watcher.has_lease[visit] = record->value.data != nullptr;
 }
 
 static bool watcher_has_lease(int64_t visit)
@@ -132,12 +132,12 @@ static const struct wire_producer_row *find_producer(const char *topic, int64_t 
             return &list.rows[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_producer(int64_t producer)
 {
-    return find_producer(EVENTS, producer) != NULL;
+    return find_producer(EVENTS, producer) != nullptr;
 }
 
 static struct sim_txn_request init_transactions(const char *id)
@@ -256,7 +256,7 @@ static int64_t create_settings(void)
                                   .configs = &config,
                                   .config_count = 1}};
 
-    (void)year_ask(NULL, 0, request);
+    (void)year_ask(nullptr, 0, request);
     return year.visit;
 }
 
@@ -266,7 +266,7 @@ static bool has_settings(int64_t visit)
     const struct wire_message request = {.kind = WIRE_GROUP_CONFIG_LIST,
                                          .as.group_config_list.group = bytes_of_text(group.text)};
 
-    return year_ask(NULL, 0, request).as.group_config_response.row_count > 0;
+    return year_ask(nullptr, 0, request).as.group_config_response.row_count > 0;
 }
 
 /* -- Deleted topics -- */
@@ -279,7 +279,7 @@ static int64_t create_deleted_topic(void)
 
     year_create_topic(name.text, "");
     (void)year_produce(name.text, "test", "test");
-    (void)year_ask(NULL, 0, request);
+    (void)year_ask(nullptr, 0, request);
     return year.visit;
 }
 

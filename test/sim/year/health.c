@@ -23,8 +23,8 @@ static void keep_response(struct client_call *call, const struct wire_message *r
 
     arena.data = memory;
     call->response_rows = memory;
-    CHECK_INT(wire_encode(response, (struct bytes_mut){frame, bytes}, &bytes, NULL), PYR_OK);
-    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &arena, &call->response, NULL), PYR_OK);
+    CHECK_INT(wire_encode(response, (struct bytes_mut){frame, bytes}, &bytes, nullptr), PYR_OK);
+    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &arena, &call->response, nullptr), PYR_OK);
 }
 
 REPLACE(enum pyr_err,
@@ -35,7 +35,7 @@ REPLACE(enum pyr_err,
         struct pyr_error *)
 {
     const struct wire_message response =
-        year_ask(NULL, 0, (struct wire_message){.kind = WIRE_METADATA});
+        year_ask(nullptr, 0, (struct wire_message){.kind = WIRE_METADATA});
 
     CHECK(!name);
     keep_response(call, &response);
@@ -116,8 +116,8 @@ void health_expect(const char *kind)
     struct diagnosis diagnosis = {0};
     bool is_found = false;
 
-    CHECK_INT(diagnosis_open(client, options, &diagnosis, NULL), PYR_OK);
-    CHECK_INT(diagnose(client, &diagnosis, NULL, NULL), PYR_OK);
+    CHECK_INT(diagnosis_open(client, options, &diagnosis, nullptr), PYR_OK);
+    CHECK_INT(diagnose(client, &diagnosis, nullptr, nullptr), PYR_OK);
     for (uint32_t index = 0; index < diagnosis.findings->count; index++) {
         const struct finding *finding = &diagnosis.findings->rows[index];
         if (kind) {

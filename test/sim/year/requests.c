@@ -201,7 +201,7 @@ void year_create_topic(const char *name, const char *settings)
                             .configs = configs,
                             .config_count = sim_parse_settings(settings, configs)}};
 
-    (void)year_ask(NULL, 0, request);
+    (void)year_ask(nullptr, 0, request);
 }
 
 struct wire_message year_produce_request(const char *key,
@@ -218,7 +218,7 @@ struct wire_message year_produce_request(const char *key,
         record.value = bytes_of_text(value);
     }
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     return (struct wire_message){.kind = WIRE_PRODUCE,
                                  .payload = {memory, builder_seal(&builder, identity).count},
                                  .as.produce = {.acks = ACKS_ALL, .token = -1, .expected_end = -1}};

@@ -218,7 +218,7 @@ static void run_day(int day, bool is_nonstop)
     skip_to(midnight_ms + (18 * HOUR_MS));
     year.settled_visit = noon_visit;
     visit();
-    health_expect(NULL);
+    health_expect(nullptr);
     growth_measure();
     expiry_create();
     if (!is_nonstop) {
@@ -275,7 +275,7 @@ static void install(int32_t nodes)
                                       .tier.store = &year.store->base,
                                       .requests_max = REQUEST_RESULTS_MAX,
                                       .reads_bursts = true,
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr});
     year.txn_client =
         (struct txn_client){.cluster = year.cluster, .nodes = nodes, .prng = prng_of(seed, 2)};
     year.member_client =

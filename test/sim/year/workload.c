@@ -43,7 +43,7 @@ static enum pyr_err append_batch(void *ctx, struct bytes_mut batch, int64_t *ret
 {
     struct replica_response response;
 
-    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, NULL));
+    TRY(hosted_append(ctx, batch, CONDITION_NONE, &response, nullptr));
     *ret_end = response.proposal.offset_end;
     return PYR_OK;
 }
@@ -236,7 +236,7 @@ static void alter_user(const char *name, bool is_deletion)
     const struct wire_message request = {
         .kind = WIRE_ACCESS_ALTER,
         .as.access_alter = {.changes = entries, .change_count = COUNT_OF(entries)}};
-    (void)year_ask(NULL, 0, request);
+    (void)year_ask(nullptr, 0, request);
 }
 
 /* Replace the guest of the day before. The first day's guest stays for the whole year. */
@@ -245,7 +245,8 @@ static void replace_guest(void)
     const struct wire_message list = {.kind = WIRE_ACCESS_LIST};
     uint32_t user_count = MIN(workload.run_count, 2);
 
-    CHECK_INT(year_ask(NULL, 0, list).as.access_response.row_count, user_count * ENTRIES_PER_USER);
+    CHECK_INT(year_ask(nullptr, 0, list).as.access_response.row_count,
+              user_count * ENTRIES_PER_USER);
     alter_user(year_name("guest", workload.run_count).text, false);
     if (workload.run_count > 1) {
         alter_user(year_name("guest", workload.run_count - 1).text, true);
@@ -283,7 +284,7 @@ static int32_t look_up_schema(struct wire_schema_lookup lookup)
 {
     const struct wire_message request = {.kind = WIRE_SCHEMA_LOOKUP, .as.schema_lookup = lookup};
 
-    return year_ask(NULL, 0, request).as.schema_lookup_response.id;
+    return year_ask(nullptr, 0, request).as.schema_lookup_response.id;
 }
 
 /* Replace the schema of the day before. The first one stays for the whole year. */

@@ -61,8 +61,8 @@ static uint32_t count_copied(enum acl_permission permission)
                                                 .AclBinding_resource_pattern_type = get_pattern,
                                                 .AclBinding_operation = get_operation}};
     struct acl_list list = {0};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&(struct io_options){0}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&(struct io_options){0}, &io, nullptr), PYR_OK);
     kv_map_init(&migration.warnings, io, 1, 1 << 20);
 
     migrate_acls_convert(&migration, bindings, BINDING_COUNT, &list);

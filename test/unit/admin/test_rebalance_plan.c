@@ -61,7 +61,7 @@ static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
     int32_t most = 0;
     int32_t least = INT32_MAX;
     for (uint32_t index = 0; index < fixture.view.partition_count; index++) {
-        const struct plan_row *row = NULL;
+        const struct plan_row *row = nullptr;
         for (uint32_t move = 0; move < plan->count; move++) {
             bool is_it = plan->rows[move].partition == &fixture.views[index];
             row = is_it ? &plan->rows[move] : row;

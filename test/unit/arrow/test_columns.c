@@ -22,7 +22,7 @@ static bool has_bit(const void *bits, int64_t index)
 /* A list or a map shows its length, a struct a plus, and a decimal its low 64 bits. */
 static void show_cell(struct strbuf *text, const char *format, const void **buffers, int64_t row)
 {
-    const int32_t *narrow = strcmp(format, "+s") == 0 ? NULL : buffers[1];
+    const int32_t *narrow = strcmp(format, "+s") == 0 ? nullptr : buffers[1];
 
     if (buffers[0] && !has_bit(buffers[0], row)) {
         strbuf_put(text, "-");
@@ -75,7 +75,7 @@ static void check_batch(struct ArrowSchema *schema, struct ArrowArray *batch, co
         }
     }
     struct ArrowArray moved = *batch->children[0]; /* A child may outlive its parent. */
-    batch->children[0]->release = NULL;
+    batch->children[0]->release = nullptr;
     batch->release(batch);
     moved.release(&moved);
     schema->release(schema);
@@ -109,7 +109,7 @@ static void build_row(struct fixture *fixture,
     compile_version(fixture, version);
     outbuf_clear(&fixture->result);
     CHECK_INT(codec_encode(&fixture->layout, (struct bytes){0}, bytes_of_text(version->json),
-                           &steps, &fixture->result, NULL),
+                           &steps, &fixture->result, nullptr),
               PYR_OK);
     arrow_builder_add_row(builder);
     enum pyr_err err =
@@ -118,7 +118,7 @@ static void build_row(struct fixture *fixture,
     CHECK_INT(err, version->problem ? PYR_ERR_INVALID : PYR_OK);
     if (version->problem) {
         CHECK(strstr(fixture->error.message, version->problem));
-        CHECK_INT(arrow_builder_clear_row(builder, NULL), PYR_OK);
+        CHECK_INT(arrow_builder_clear_row(builder, nullptr), PYR_OK);
     }
 }
 
@@ -133,15 +133,15 @@ static void check_versions(const struct version *versions, size_t count, const c
 
     for (size_t index = 0; index < count; index++) {
         compile_version(&fixture, &versions[index]);
-        CHECK_INT(columns_add_type(&columns, value, fixture.layout.root, NULL), PYR_OK);
+        CHECK_INT(columns_add_type(&columns, value, fixture.layout.root, nullptr), PYR_OK);
     }
-    CHECK_INT(columns_freeze(&columns, value, NULL), PYR_OK);
-    CHECK_INT(arrow_builder_init(&builder, fixture.region.io, &columns, NULL), PYR_OK);
+    CHECK_INT(columns_freeze(&columns, value, nullptr), PYR_OK);
+    CHECK_INT(arrow_builder_init(&builder, fixture.region.io, &columns, nullptr), PYR_OK);
     for (size_t index = 0; index < count; index++) {
         build_row(&fixture, &versions[index], &builder);
     }
-    CHECK_INT(export_schema(&columns, &schema, NULL), PYR_OK);
-    CHECK_INT(export_batch(&builder, &batch, NULL), PYR_OK);
+    CHECK_INT(export_schema(&columns, &schema, nullptr), PYR_OK);
+    CHECK_INT(export_batch(&builder, &batch, nullptr), PYR_OK);
     arrow_builder_free(&builder);
     region_clear(&columns.region);
     fixture_close(&fixture);
@@ -158,11 +158,11 @@ TEST(arrow_columns, hold_all_versions_of_a_schema)
 {
     static const struct version versions[] = {
         {FIELD("n", "'int'") "," FIELD("d", DECIMAL(5, 1)) "," FIELD("x", "'long'"),
-         "{\"n\":1,\"d\":-9999.9,\"x\":7}", NULL},
+         "{\"n\":1,\"d\":-9999.9,\"x\":7}", nullptr},
         {FIELD("x", "'string'") "," FIELD("d", DECIMAL(4, 3)) "," FIELD("n", "'long'"),
-         "{\"n\":5000000000,\"d\":0.001,\"x\":\"7\"}", NULL},
+         "{\"n\":5000000000,\"d\":0.001,\"x\":\"7\"}", nullptr},
         {FIELD("u", "['null','boolean','string']") "," FIELD("r", "['null','R']"),
-         "{\"u\":true,\"r\":{\"u\":\"a\",\"r\":null}}", NULL}};
+         "{\"u\":true,\"r\":{\"u\":\"a\",\"r\":null}}", nullptr}};
 
     check_versions(versions, COUNT_OF(versions),
                    "n/l=1,5000000000,- d/d:7,3=-9999900,1,- x/u=7,\"7\",- u/+s=-,-,+ "
@@ -173,13 +173,13 @@ TEST(arrow_columns, hold_all_versions_of_a_schema)
 TEST(arrow_columns, refuse_a_value_that_would_change)
 {
     static const struct version versions[] = {
-        {FIELD("l", LINES) "," FIELD("n", "'long'"), "{\"l\":[{\"a\":\"b\"}],\"n\":3}", NULL},
+        {FIELD("l", LINES) "," FIELD("n", "'long'"), "{\"l\":[{\"a\":\"b\"}],\"n\":3}", nullptr},
         {FIELD("l", LINES) "," FIELD("n", "'long'"),
          "{\"l\":[{\"c\":\"d\"},{}],\"n\":9007199254740993}", "'n', whose type is double"},
         {FIELD("t", TIME("timestamp-millis")), "{\"t\":\"9999-01-01T00:00:00Z\"}", "nanoseconds"},
-        {FIELD("t", TIME("timestamp-millis")), "{\"t\":\"1969-12-31T23:59:59.999Z\"}", NULL},
+        {FIELD("t", TIME("timestamp-millis")), "{\"t\":\"1969-12-31T23:59:59.999Z\"}", nullptr},
         {FIELD("t", TIME("timestamp-nanos")) "," FIELD("n", "'double'") "," FIELD("l", LINES),
-         "{\"t\":5,\"n\":0.5,\"l\":[{\"e\":\"f\"}]}", NULL}};
+         "{\"t\":5,\"n\":0.5,\"l\":[{\"e\":\"f\"}]}", nullptr}};
 
     check_versions(versions, COUNT_OF(versions),
                    "l/+l=1,-,-,-,1 n/g=3,-,-,-,0.5 t/tsn:UTC=-,-,-,-1000000,5 item/+m=1,1 "
@@ -208,10 +208,10 @@ TEST(arrow_cell, rescales_a_decimal_only_if_that_is_exact)
 /* Read a table with the @values, which end with NULL. Check the first batch, or else the error. */
 static void check_table(const char *const *values, bool keeps_errors, const char *expected)
 {
-    struct pyr_store *store = NULL;
-    struct pyr_kv *kv = NULL;
-    struct pyr_arrow *arrow = NULL;
-    struct pyr_arrow_reader *reader = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_arrow *arrow = nullptr;
+    struct pyr_arrow_reader *reader = nullptr;
     struct pyr_kv_options kv_options;
     struct pyr_arrow_options options;
     struct pyr_error error;
@@ -223,25 +223,25 @@ static void check_table(const char *const *values, bool keeps_errors, const char
     kv_options.is_ordered = true;
     pyr_arrow_options_init(&options);
     options.keeps_errors = keeps_errors;
-    CHECK_INT(pyr_store_open(case_dir(), NULL, &store, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_open(store, "t", &kv_options, &kv, NULL), PYR_OK);
+    CHECK_INT(pyr_store_open(case_dir(), nullptr, &store, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_open(store, "t", &kv_options, &kv, nullptr), PYR_OK);
     for (char key = 'a'; *values; key++, values++) {
-        CHECK_INT(pyr_kv_put(kv, &key, 1, *values, strlen(*values), NULL), PYR_OK);
+        CHECK_INT(pyr_kv_put(kv, &key, 1, *values, strlen(*values), nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_arrow_open_table(kv, "t", NULL, &options, &arrow, NULL), PYR_OK);
-    CHECK_INT(pyr_arrow_reader_open(arrow, &reader, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_arrow_open_table(kv, "t", nullptr, &options, &arrow, nullptr), PYR_OK);
+    CHECK_INT(pyr_arrow_reader_open(arrow, &reader, nullptr), PYR_ERR_INVALID);
     for (bool is_done = false; !is_done;) {
-        CHECK_INT(pyr_arrow_prepare(arrow, &is_done, NULL), PYR_OK);
+        CHECK_INT(pyr_arrow_prepare(arrow, &is_done, nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_arrow_reader_open(arrow, &reader, NULL), PYR_OK);
+    CHECK_INT(pyr_arrow_reader_open(arrow, &reader, nullptr), PYR_OK);
     enum pyr_err err = pyr_arrow_reader_next(reader, &batch, &error);
     if (err == PYR_OK) {
-        CHECK_INT(pyr_arrow_schema(arrow, &schema, NULL), PYR_OK);
+        CHECK_INT(pyr_arrow_schema(arrow, &schema, nullptr), PYR_OK);
         check_batch(&schema, &batch, expected);
     } else {
         CHECK_TEXT(error.message, expected);
     }
-    CHECK_INT(pyr_arrow_reader_next(reader, &batch, NULL), err); /* No record is skipped. */
+    CHECK_INT(pyr_arrow_reader_next(reader, &batch, nullptr), err); /* No record is skipped. */
     CHECK(err != PYR_OK || !batch.release);
     pyr_arrow_reader_close(reader);
     pyr_arrow_close(arrow);
@@ -253,7 +253,7 @@ TEST(arrow_table, has_a_column_for_each_field_of_its_json)
 {
     check_table((const char *[]){"{\"n\":1,\"big\":9007199254740993,\"_KEY\":{},\"o\":{\"a\":1}}",
                                  " {\"big\":0.5,\"n\":0.5,\"o\":[{\"\\n\":2}],\"l\":[null,true]}",
-                                 NULL},
+                                 nullptr},
                 false,
                 "_version/l=0,1 __key/z=a,b _type/u=JSON,JSON n/g=1,0.5 big/u=9007199254740993,0.5 "
                 "_KEY/u={},- o/u={\"a\":1},[{\"\\n\":2}] l/+l=-,2 item/b=-,1");
@@ -261,13 +261,13 @@ TEST(arrow_table, has_a_column_for_each_field_of_its_json)
 
 TEST(arrow_table, fails_at_a_bad_value)
 {
-    check_table((const char *[]){"{\"n\":1}", "{\"n\":", "{\"n\":2}", NULL}, false,
+    check_table((const char *[]){"{\"n\":1}", "{\"n\":", "{\"n\":2}", nullptr}, false,
                 "table 't', key 'b': cannot read the value: malformed JSON at byte 6");
 }
 
 TEST(arrow_table, keeps_a_bad_value_on_request)
 {
-    check_table((const char *[]){"{\"n\":1,\"n\":2}", "{\"n\":3}", NULL}, true,
+    check_table((const char *[]){"{\"n\":1,\"n\":2}", "{\"n\":3}", nullptr}, true,
                 "_version/l=0,1 _key/z=a,b _type/u=-,JSON "
                 "_error/u=cannot read the value: the field 'n' occurs twice,- "
                 "_raw_value/z={\"n\":1,\"n\":2},- n/l=-,3");

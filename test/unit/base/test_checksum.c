@@ -111,7 +111,7 @@ TEST(checksum_crc32c, gives_the_published_vectors)
         CHECK_INT(variants[variant](0, (struct bytes){data[2], 32}), 0x46DD794EU);
         CHECK_INT(variants[variant](0, (struct bytes){data[3], 32}), 0x113FDB5CU);
         CHECK_INT(variants[variant](0, (struct bytes){read_command, 48}), 0xD9963A56U);
-        CHECK_INT(variants[variant](0x12345678, (struct bytes){NULL, 0}), 0x12345678U);
+        CHECK_INT(variants[variant](0x12345678, (struct bytes){nullptr, 0}), 0x12345678U);
     }
 }
 
@@ -175,7 +175,7 @@ TEST(checksum_crc32c, is_incremental_at_any_split)
 /* The hash is stored on disk, so it must never change. */
 TEST(checksum_hash64, gives_the_values_of_xxh3)
 {
-    CHECK(checksum_hash64(0, (struct bytes){NULL, 0}) == UINT64_C(0x2D06800538D394C2));
+    CHECK(checksum_hash64(0, (struct bytes){nullptr, 0}) == UINT64_C(0x2D06800538D394C2));
     CHECK(checksum_hash64(0, bytes_of_text("123456789")) !=
           checksum_hash64(1, bytes_of_text("123456789")));
 }
@@ -189,14 +189,14 @@ TEST(checksum_digest64, depends_on_input_order_and_boundaries)
         checksum_digest64(checksum_digest64(0, bytes_of_text("b")), bytes_of_text("a"));
     uint64_t ab = checksum_digest64(0, bytes_of_text("ab"));
     uint64_t a_empty =
-        checksum_digest64(checksum_digest64(0, bytes_of_text("a")), (struct bytes){NULL, 0});
+        checksum_digest64(checksum_digest64(0, bytes_of_text("a")), (struct bytes){nullptr, 0});
 
     CHECK(a_then_b != b_then_a);
     CHECK(a_then_b !=
           checksum_digest64(checksum_digest64(0, bytes_of_text("c")), bytes_of_text("b")));
     CHECK(a_then_b != ab);
     CHECK(a_empty != checksum_digest64(0, bytes_of_text("a")));
-    CHECK(checksum_digest64(0, (struct bytes){NULL, 0}) != 0);
+    CHECK(checksum_digest64(0, (struct bytes){nullptr, 0}) != 0);
     CHECK(checksum_digest64(0, bytes_of_text("a")) == checksum_digest64(0, bytes_of_text("a")));
 }
 

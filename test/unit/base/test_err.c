@@ -66,7 +66,7 @@ TEST(err_recode, keeps_the_text)
 
     CHECK_INT(error.code, PYR_ERR_IO);
     CHECK_TEXT(error.message, "sync: No space left on device");
-    CHECK_INT(err_recode(NULL, PYR_ERR_IO), PYR_ERR_IO);
+    CHECK_INT(err_recode(nullptr, PYR_ERR_IO), PYR_ERR_IO);
 }
 
 /* Quota and file size limits count as a full disk, so appends resume when space is freed. */

@@ -9,12 +9,12 @@
 
 static void write_nested(struct json *json)
 {
-    json_begin_object(json, NULL);
+    json_begin_object(json, nullptr);
     json_begin_array(json, "a");
     json_end(json);
     json_begin_array(json, "b");
-    json_put_int(json, NULL, -1);
-    json_begin_object(json, NULL);
+    json_put_int(json, nullptr, -1);
+    json_begin_object(json, nullptr);
     json_put_bool(json, "c", true);
     json_put_uint(json, "d", 2);
     json_finish(json);
@@ -41,11 +41,11 @@ TEST(json, writes_null_for_unknown_values)
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     struct json json = json_to_strbuf(&text);
 
-    json_begin_array(&json, NULL);
-    json_put_known(&json, NULL, false, 0);
-    json_put_text(&json, NULL, NULL);
-    json_put_double(&json, NULL, (double)NAN, 1);
-    json_put_double(&json, NULL, 0.5, 2);
+    json_begin_array(&json, nullptr);
+    json_put_known(&json, nullptr, false, 0);
+    json_put_text(&json, nullptr, nullptr);
+    json_put_double(&json, nullptr, (double)NAN, 1);
+    json_put_double(&json, nullptr, 0.5, 2);
     json_end(&json);
 
     CHECK_TEXT(buffer, "[null,null,null,0.50]");
@@ -57,7 +57,7 @@ TEST(json, escapes_keys_and_strings_and_encodes_binary_data)
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     struct json json = json_to_strbuf(&text);
 
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_put_format(&json, "\"", "x\n%s\xff", "\xc3\xa9");
     json_put_bytes(&json, "k", bytes_of_text("\xffxyz"));
     json_put_portable(&json, "v", (struct bytes){(const uint8_t *)"a", 2});
@@ -73,7 +73,7 @@ TEST(json, keeps_invalid_utf8_on_request)
     char buffer[16];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    json_put_text(&(struct json){.text = &text, .keeps_bytes = true}, NULL, "\xff\n");
+    json_put_text(&(struct json){.text = &text, .keeps_bytes = true}, nullptr, "\xff\n");
 
     CHECK_TEXT(buffer, "\"\xff\\n\"");
 }

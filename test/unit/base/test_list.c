@@ -38,8 +38,8 @@ TEST(list, is_empty_at_first)
 /* LST-1: an element in two lists corrupts both. */
 TEST(list, aborts_on_double_insert_or_unlinked_remove)
 {
-    EXPECT_ABORT(push_twice, NULL);
-    EXPECT_ABORT(remove_unlinked, NULL);
+    EXPECT_ABORT(push_twice, nullptr);
+    EXPECT_ABORT(remove_unlinked, nullptr);
 }
 
 TEST(list, allows_removal_during_iteration)

@@ -40,7 +40,7 @@ static void *produce(void *ctx)
             (void)sched_yield();
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static uint64_t *word(uint64_t *words, size_t index)
@@ -102,12 +102,13 @@ TEST(ring, delivers_all_items_in_order_across_threads)
     struct producer producers[PRODUCERS];
     for (int number = 0; number < PRODUCERS; number++) {
         producers[number] = (struct producer){.fixture = fixture, .number = number};
-        CHECK_INT(pthread_create(&producers[number].thread, NULL, produce, &producers[number]), 0);
+        CHECK_INT(pthread_create(&producers[number].thread, nullptr, produce, &producers[number]),
+                  0);
     }
 
     bool is_ordered = consume(fixture);
     for (int number = 0; number < PRODUCERS; number++) {
-        CHECK_INT(pthread_join(producers[number].thread, NULL), 0);
+        CHECK_INT(pthread_join(producers[number].thread, nullptr), 0);
     }
 
     CHECK(is_ordered);

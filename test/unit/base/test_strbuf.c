@@ -19,7 +19,7 @@ TEST(text, never_overflows_its_buffer)
             CHECK_INT(strlen(buffer), text.count);
             strbuf_format(&text, "%d", 100 + round);
             CHECK_INT(strlen(buffer), text.count);
-            json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text("\n\x01"));
+            json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text("\n\x01"));
             CHECK_INT(strlen(buffer), text.count);
         }
         CHECK(text.is_truncated);
@@ -81,7 +81,7 @@ TEST(json_put_string, escapes_what_json_cannot_hold)
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         char buffer[128];
         struct strbuf text = strbuf_of(buffer, sizeof buffer);
-        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(rows[index].value));
+        json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text(rows[index].value));
         CHECK_TEXT(buffer, rows[index].expected);
         CHECK(!text.is_truncated);
     }
@@ -92,7 +92,7 @@ TEST(json_put_string, escapes_nul_bytes)
     char buffer[32];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    json_put_string(&(struct json){.text = &text}, NULL,
+    json_put_string(&(struct json){.text = &text}, nullptr,
                     (struct bytes){(const uint8_t *)"a\0b", 3});
 
     CHECK_TEXT(buffer, "\"a\\u0000b\"");
@@ -104,7 +104,7 @@ TEST(json_put_string, leaves_out_a_string_that_does_not_fit)
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
     strbuf_put(&text, "x:");
-    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text("123456789"));
+    json_put_string(&(struct json){.text = &text}, nullptr, bytes_of_text("123456789"));
 
     CHECK_TEXT(buffer, "x:");
     CHECK(text.is_truncated);

@@ -8,7 +8,7 @@
 #include "lib/case.h"
 
 static const char *const colours[] = {"red", "green"};
-static const char *const no_lines[] = {NULL};
+static const char *const no_lines[] = {nullptr};
 
 struct values {
     bool is_loud;
@@ -88,10 +88,10 @@ static void check_refused(const char *const *words, const char *message)
     CHECK_TEXT(error.message, message);
 }
 
-#define WORDS(...)        \
-    (const char *const[]) \
-    {                     \
-        __VA_ARGS__, NULL \
+#define WORDS(...)           \
+    (const char *const[])    \
+    {                        \
+        __VA_ARGS__, nullptr \
     }
 
 /* -- args_parse -- */
@@ -139,7 +139,7 @@ TEST(args_parse, prefers_option_then_environment_then_default)
 
     CHECK_INT(setenv("PYRALOG_TEST_NAME", "", 1), 0); /* An empty variable counts as unset. */
     CHECK_INT(parse(WORDS("dir"), &values, &error), PYR_OK);
-    CHECK(values.name == NULL);
+    CHECK(values.name == nullptr);
     CHECK_INT(unsetenv("PYRALOG_TEST_NAME"), 0);
 }
 
@@ -177,6 +177,6 @@ TEST(args_nearest, suggests_only_close_matches)
     CHECK_TEXT(args_nearest("verfiy", names, 4), "verify");
     CHECK_TEXT(args_nearest("repare", names, 4), "repair");
     CHECK_TEXT(args_nearest("stats", names, 4), "stat");
-    CHECK(args_nearest("compact", names, 4) == NULL);
-    CHECK(args_nearest("", names, 4) == NULL);
+    CHECK(args_nearest("compact", names, 4) == nullptr);
+    CHECK(args_nearest("", names, 4) == nullptr);
 }

@@ -38,7 +38,7 @@ static enum stop_impact impact_with(int32_t reporter, const char *more, const ch
         struct view_node *node = calloc(1, sizeof *node);
         char json[256];
         char next[WIRE_NAME_BYTES_MAX] = "";
-        CHECK(node != NULL);
+        CHECK(node != nullptr);
         node->row = &named;
         int bytes = snprintf(json, sizeof json,
                              "{\"shards\":1,\"partitions\":[{\"log\":\"orders-0\",\"role\":"
@@ -129,10 +129,10 @@ static void check_full_disk(uint64_t backlog_bytes, const char *first_kind, cons
     struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
     replica.partition = &partition;
 
-    CHECK_INT(diagnose(NULL, &diagnosis, NULL, NULL), PYR_OK);
+    CHECK_INT(diagnose(nullptr, &diagnosis, nullptr, nullptr), PYR_OK);
     CHECK(strcmp(diagnosis.findings->rows[0].rule->kind, first_kind) == 0);
-    CHECK(strstr(diagnosis.findings->rows[1].next, second_next) != NULL);
-    CHECK(strstr(diagnosis.findings->rows[1].what, "0 B") == NULL);
+    CHECK(strstr(diagnosis.findings->rows[1].next, second_next) != nullptr);
+    CHECK(strstr(diagnosis.findings->rows[1].what, "0 B") == nullptr);
     free(diagnosis.findings);
 }
 
@@ -171,7 +171,7 @@ static struct findings *diagnose_single_replica(const char *name, uint32_t node_
     struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
     replica.partition = &partition;
 
-    CHECK_INT(diagnose(NULL, &diagnosis, NULL, NULL), PYR_OK);
+    CHECK_INT(diagnose(nullptr, &diagnosis, nullptr, nullptr), PYR_OK);
     return diagnosis.findings;
 }
 
@@ -233,7 +233,7 @@ static const struct finding *diagnose_disks(const struct disk *disks, uint32_t n
                                   .now = &now,
                                   .count = 1,
                                   .findings = findings_create(0)};
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
     replica.partition = &partition;
     diagnose_nodes(&diagnosis);
     CHECK(diagnosis.findings->count > 0);
@@ -246,11 +246,11 @@ TEST(diagnose, expects_no_other_node_to_replace_a_single_one)
 {
     const struct disk disks[NODES] = {{.is_hung = true}};
 
-    CHECK(strstr(diagnose_disks(disks, NODES)->next, "the others will continue") != NULL);
+    CHECK(strstr(diagnose_disks(disks, NODES)->next, "the others will continue") != nullptr);
     const struct finding *alone = diagnose_disks(disks, 1);
     CHECK_TEXT(alone->rule->kind, "disk_hangs");
-    CHECK(strstr(alone->why, "Leadership") == NULL);
-    CHECK(strstr(alone->next, "the others") == NULL);
+    CHECK(strstr(alone->why, "Leadership") == nullptr);
+    CHECK(strstr(alone->next, "the others") == nullptr);
 }
 
 static bool advises_transfer(const struct disk *disks, uint32_t node_count)
@@ -258,7 +258,7 @@ static bool advises_transfer(const struct disk *disks, uint32_t node_count)
     const struct finding *finding = diagnose_disks(disks, node_count);
 
     CHECK_TEXT(finding->rule->kind, "disk_slow");
-    return strstr(finding->next, "cluster transfer --from=1") != NULL;
+    return strstr(finding->next, "cluster transfer --from=1") != nullptr;
 }
 
 TEST(diagnose, advises_a_transfer_only_if_another_disk_is_much_faster)
@@ -338,7 +338,7 @@ static struct findings *diagnose_scene(const struct scene *scene)
                                   .now = &view,
                                   .count = 1,
                                   .findings = findings_create(0)};
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
 
     memset(nodes, 0, sizeof nodes);
     for (uint32_t index = 0; index < scene->node_count; index++) {
@@ -439,7 +439,7 @@ TEST(diagnose, blames_a_replica_that_its_node_cannot_create)
         CHECK_TEXT(last_finding(&scenes[index])->why,
                    "Node 1 is up, but its replica is not running.");
     }
-    CHECK(strstr(last_finding(&too_few)->next, "Bring") != NULL);
+    CHECK(strstr(last_finding(&too_few)->next, "Bring") != nullptr);
 }
 
 /* Check that no finding about the only replica, on @host, sends the operator to other nodes or asks
@@ -506,7 +506,7 @@ TEST(node_status, merges_the_shards_of_a_node)
     struct view view = {.response = &(struct wire_metadata_response){0}};
     struct view_node *node = calloc(1, sizeof *node);
     char next[WIRE_NAME_BYTES_MAX] = "";
-    CHECK(node != NULL);
+    CHECK(node != nullptr);
     node->row = &(struct wire_node){.node = {1}};
 
     CHECK_INT(view_merge_status(&view, node, bytes_of_text(pages[0]), next), 2);
@@ -533,7 +533,7 @@ TEST(node_status, carries_the_metrics_of_every_shard)
     char next[WIRE_NAME_BYTES_MAX] = "";
     sent.wal.flushes = 3;
     sent.turn_max_ns = NS_PER_S / 4;
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     json_put_int(&json, "shards", 2);
     metrics_put_wire(&json, metric_shard_table, SECTION_MAIN, &sent);
     json_finish(&json);
@@ -549,15 +549,15 @@ TEST(node_status, carries_the_metrics_of_every_shard)
 TEST(diagnosis_rules, have_texts_with_valid_fields)
 {
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
-        const char *values[] = {"1", "1", "1", "1", "1", "1", "1", "1", "1", NULL};
+        const char *values[] = {"1", "1", "1", "1", "1", "1", "1", "1", "1", nullptr};
         struct findings *findings = findings_create(1);
-        CHECK(findings != NULL);
+        CHECK(findings != nullptr);
         size_t count = 0;
         while (count < RULE_MEASURES_MAX && rule->measures[count].unit != UNIT_NONE) {
             count++;
         }
         if (count > 0) {
-            values[count] = NULL; /* A measured rule has only the values of its measures. */
+            values[count] = nullptr; /* A measured rule has only the values of its measures. */
         }
 
         const struct finding *finding = finding_add(findings, rule, (struct node_id){1}, values);
@@ -572,7 +572,7 @@ TEST(findings, list_problems_before_warnings)
 {
     const enum rule_id added[] = {RULE_GROUP_PAST_END, RULE_RECORDS_DAMAGED, RULE_REPLICA_MISSING};
     struct findings *findings = findings_create(0);
-    CHECK(findings != NULL);
+    CHECK(findings != nullptr);
 
     for (size_t index = 0; index < COUNT_OF(added); index++) {
         (void)finding_add(findings, &diagnosis_rules[added[index]], (struct node_id){1},
@@ -607,7 +607,7 @@ TEST(diagnose, reports_lost_records_once_after_a_change_of_leader)
     nodes[0].problems[0] = (struct view_problem){&partition, {.cause = CAUSE_LOSS}};
     nodes[1].problems[0] = nodes[0].problems[0];
     diagnosis.findings = findings_create(0);
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
 
     diagnose_nodes(&diagnosis);
 
@@ -645,10 +645,10 @@ static void check_lag(bool is_damaged, const char *next)
     replicas[0].partition = replicas[1].partition = &partition;
 
     diagnosis.findings = findings_create(0);
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
     diagnose_nodes(&diagnosis);
     CHECK_INT(diagnosis.findings->count, 1);
-    CHECK(strstr(diagnosis.findings->rows[0].next, next) != NULL);
+    CHECK(strstr(diagnosis.findings->rows[0].next, next) != nullptr);
     free(diagnosis.findings);
 }
 
@@ -691,9 +691,10 @@ static void check_new_disk(uint32_t write_quorum,
     replicas[0].partition = replicas[1].partition = &partition;
 
     diagnosis.findings = findings_create(0);
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
     diagnose_partitions(&diagnosis);
-    CHECK(diagnosis.findings->count > 0 && strstr(diagnosis.findings->rows[0].next, next) != NULL);
+    CHECK(diagnosis.findings->count > 0 &&
+          strstr(diagnosis.findings->rows[0].next, next) != nullptr);
     free(diagnosis.findings);
 }
 
@@ -724,10 +725,10 @@ TEST(diagnose, does_not_advise_starting_a_node_that_is_being_added)
     replicas[0].partition = replicas[1].partition = &partition;
 
     diagnosis.findings = findings_create(0);
-    CHECK(diagnosis.findings != NULL);
+    CHECK(diagnosis.findings != nullptr);
     diagnose_partitions(&diagnosis);
     CHECK(diagnosis.findings->count > 0 &&
-          strstr(diagnosis.findings->rows[0].next, "Start node 1 with") != NULL);
+          strstr(diagnosis.findings->rows[0].next, "Start node 1 with") != nullptr);
     free(diagnosis.findings);
 }
 

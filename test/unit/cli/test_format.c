@@ -55,7 +55,7 @@ TEST(format_wrapped, breaks_lines_at_blanks)
 {
     char text[256] = "";
     FILE *file = fmemopen(text, sizeof text, "w");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
 
     format_wrapped(file,
                    "a line that is as long as a terminal is wide, and no longer, ends before 42 s",

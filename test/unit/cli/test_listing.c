@@ -9,11 +9,11 @@ static void list(FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
         {"lag", "LAG", 5, CELL_COUNT},
-        {"files", NULL, 0, CELL_OPTIONAL},
+        {"files", nullptr, 0, CELL_OPTIONAL},
         {"name", " NAME", 0, CELL_TEXT},
         {0},
     };
-    const struct listing listing = listing_begin(out, json, NULL, columns);
+    const struct listing listing = listing_begin(out, json, nullptr, columns);
     LISTING_ROW(&listing, {.number = 1234}, {.number = 0}, {.text = "a"});
     LISTING_ROW(&listing, {.number = -1}, {.number = -1}, {.text = "\n"});
     listing_end(&listing);
@@ -25,7 +25,7 @@ TEST(listing, marks_unknown_numbers_and_escapes_text_in_both_forms)
     FILE *out = fmemopen(buffer, sizeof buffer, "w");
     struct json json = json_to_file(out);
 
-    list(out, NULL);
+    list(out, nullptr);
     list(out, &json);
 
     CHECK_INT(fclose(out), 0);

@@ -15,10 +15,10 @@ static void send_response(struct fake *fake, struct connection_id to, struct wir
     struct transport_buffer *frame =
         transport_buffer_acquire(fake->transport, RESPONSE_BYTES + response->payload.count);
     size_t bytes = 0;
-    ASSERT(frame != NULL);
+    ASSERT(frame != nullptr);
     response->version = response->version > 0 ? response->version : WIRE_VERSION_MIN;
     enum pyr_err err =
-        wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes, NULL);
+        wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes, nullptr);
     ASSERT(err == PYR_OK);
     if (response->payload.count > 0) {
         memcpy(frame->data + bytes, response->payload.data, response->payload.count);
@@ -86,8 +86,8 @@ static enum pyr_err log_append(struct fake_cluster *cluster,
                                int64_t *ret_offset)
 {
     struct batch_header header;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
-        batch_verify(batch, &header, NULL) != PYR_OK) {
+    if (batch_header_read(batch, &header, nullptr) != PYR_OK ||
+        batch_verify(batch, &header, nullptr) != PYR_OK) {
         return PYR_ERR_CORRUPT;
     }
     if (header.producer_id >= 0 && header.producer_epoch > cluster->producer_epoch) {
@@ -236,7 +236,7 @@ static void fetch_response(struct fake *fake,
         struct bytes rest = {cluster->log + cluster->batch_positions[index],
                              cluster->log_bytes - cluster->batch_positions[index]};
         struct batch_header header;
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
+        enum pyr_err err = batch_header_read(rest, &header, nullptr);
         ASSERT(err == PYR_OK);
         if (offset < header.base_offset + header.record_count) {
             response.payload = (struct bytes){rest.data, header.bytes};
@@ -283,7 +283,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct fake_cluster *cluster = fake->cluster;
 
     enum pyr_err err =
-        wire_decode((struct bytes){frame->data, frame->count}, &space, &request, NULL);
+        wire_decode((struct bytes){frame->data, frame->count}, &space, &request, nullptr);
     ASSERT(err == PYR_OK);
     (void)pthread_mutex_lock(&cluster->lock);
     if (request.kind == cluster->check_kind && cluster->checks_left > 0 &&
@@ -336,7 +336,7 @@ void fake_start(struct fake_cluster *cluster)
     struct pyr_error error;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &cluster->io, &error),
               PYR_OK);
-    (void)pthread_mutex_init(&cluster->lock, NULL);
+    (void)pthread_mutex_init(&cluster->lock, nullptr);
     cluster->leader = 1;
     cluster->partition_count = 1;
     cluster->topic_id = 7;
@@ -361,7 +361,7 @@ void fake_kill(struct fake_cluster *cluster, int32_t node)
     (void)pthread_mutex_unlock(&cluster->lock);
 
     transport_destroy(cluster->nodes[node - 1].transport);
-    cluster->nodes[node - 1].transport = NULL;
+    cluster->nodes[node - 1].transport = nullptr;
 }
 
 void fake_stop(struct fake_cluster *cluster)

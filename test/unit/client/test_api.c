@@ -37,7 +37,7 @@ static struct fixture fixture_open(void)
     struct fixture fixture = {.cluster = calloc(1, sizeof *fixture.cluster)};
     struct pyr_client_options options;
     struct pyr_error error;
-    CHECK(fixture.cluster != NULL);
+    CHECK(fixture.cluster != nullptr);
     fake_start(fixture.cluster);
     (void)snprintf(fixture.addresses, sizeof fixture.addresses, "%s,%s",
                    fixture.cluster->nodes[0].address, fixture.cluster->nodes[1].address);
@@ -57,7 +57,7 @@ static void fixture_close(struct fixture *fixture)
 static struct pyr_producer *producer_open(struct fixture *fixture,
                                           const struct pyr_producer_options *options)
 {
-    struct pyr_producer *producer = NULL;
+    struct pyr_producer *producer = nullptr;
     struct pyr_error error;
     CHECK_INT(pyr_producer_open(fixture->client, "orders", options, &producer, &error), PYR_OK);
     return producer;
@@ -65,9 +65,9 @@ static struct pyr_producer *producer_open(struct fixture *fixture,
 
 static struct pyr_consumer *consumer_open(struct fixture *fixture, int64_t offset)
 {
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     struct pyr_error error;
-    CHECK_INT(pyr_consumer_open(fixture->client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture->client, nullptr, &consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, offset, &error), PYR_OK);
     return consumer;
 }
@@ -82,7 +82,7 @@ static enum pyr_err start(struct pyr_producer *producer,
     char text[RECORD_BYTES_MAX];
     int bytes = snprintf(text, sizeof text, "%d %d", writer, number);
     const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
-    return pyr_producer_start(producer, PYR_PARTITION_ANY, &record, delivered, ctx, NULL);
+    return pyr_producer_start(producer, PYR_PARTITION_ANY, &record, delivered, ctx, nullptr);
 }
 
 /* Check that the log has @count numbered records from each of @writers, once each and in order. */
@@ -93,14 +93,14 @@ static void check_log(struct fixture *fixture, int writers, int count)
     struct pyr_batch batch = {0};
     struct pyr_consumer *consumer = consumer_open(fixture, 0);
     while (seen < writers * count) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
         for (size_t index = 0; index < batch.record_count; index++, seen++) {
             char text[RECORD_BYTES_MAX] = "";
             const struct pyr_record *record = &batch.records[index];
             memcpy(text, record->value, record->value_bytes);
-            char *rest = NULL;
+            char *rest = nullptr;
             long writer = strtol(text, &rest, 10);
-            CHECK_INT(strtol(rest, NULL, 10), next[writer]++); /* PRO-2 */
+            CHECK_INT(strtol(rest, nullptr, 10), next[writer]++); /* PRO-2 */
             CHECK_INT(record->offset, seen);
         }
     }
@@ -135,7 +135,7 @@ static void *writer_run(void *arg)
         CHECK_INT(start(writer->producer, writer->number, number, writer_on_delivered, writer),
                   PYR_OK);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Despite lost responses and connections, each record is stored once, in its thread's order, and
@@ -157,12 +157,12 @@ TEST(producer, many_threads_lose_and_repeat_nothing)
     for (int index = 0; index < THREADS; index++) {
         writers[index].producer = producer;
         writers[index].number = index;
-        CHECK_INT(pthread_create(&threads[index], NULL, writer_run, &writers[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, writer_run, &writers[index]), 0);
     }
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
 
     for (int index = 0; index < THREADS; index++) {
         CHECK_INT(writers[index].callbacks, RECORDS_EACH);
@@ -187,13 +187,13 @@ TEST(producer, lz4_batches_round_trip)
         char text[RECORD_BYTES_MAX];
         int bytes = snprintf(text, sizeof text, "0 %-28d", number); /* Spaces compress well. */
         const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
-        CHECK_INT(pyr_producer_start(producer, 0, &record, NULL, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_start(producer, 0, &record, nullptr, nullptr, nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
 
     check_log(&fixture, 1, RECORDS_EACH);
     const struct bytes log = {fixture.cluster->log, fixture.cluster->log_bytes};
-    CHECK_INT(batch_header_read(log, &header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(log, &header, nullptr), PYR_OK);
     CHECK_INT(header.record_count, RECORDS_EACH);
     CHECK_INT(batch_codec(&header), BATCH_CODEC_LZ4);
     pyr_producer_close(producer);
@@ -205,15 +205,15 @@ TEST(producer, flush_reports_first_error)
 {
     static const enum fake_outcome outcomes[] = {FAKE_REFUSED};
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     struct pyr_error error;
     fake_set_outcomes(fixture.cluster, outcomes, 1);
 
-    CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
+    CHECK_INT(start(producer, 0, 0, nullptr, nullptr), PYR_OK);
     CHECK_INT(pyr_producer_flush(producer, &error), PYR_ERR_TOO_LARGE);
     CHECK(strncmp(error.message, "orders-0", strlen("orders-0")) == 0);
-    CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK_INT(start(producer, 0, 0, nullptr, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
 
     check_log(&fixture, 1, 1);
     pyr_producer_close(producer);
@@ -233,19 +233,19 @@ static void chain_on_delivered(void *ctx,
         CHECK_INT(start(writer->producer, 0, callbacks, chain_on_delivered, writer), PYR_OK);
     }
     /* Blocking here would stall the I/O thread. */
-    CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_flush(writer->producer, nullptr), PYR_ERR_INVALID);
 }
 
 /* A callback may start appends. A blocking call fails instead of hanging. */
 TEST(producer, callback_may_start_appends)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     struct writer writer = {.producer = producer};
 
     CHECK_INT(start(producer, 0, 0, chain_on_delivered, &writer), PYR_OK);
     while (atomic_load(&writer.callbacks) < RECORDS_EACH) {
-        CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
     }
 
     check_log(&fixture, 1, RECORDS_EACH);
@@ -262,8 +262,8 @@ static void other_on_delivered(void *ctx,
     const struct pyr_record record = {.value = "0 0", .value_bytes = 3};
     CHECK_INT(receipt->offset, 0);
     CHECK_INT(error->code, PYR_OK);
-    CHECK_INT(pyr_producer_append(writer->producer, 0, &record, NULL, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_append(writer->producer, 0, &record, nullptr, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_flush(writer->producer, nullptr), PYR_ERR_INVALID);
     atomic_fetch_add(&writer->callbacks, 1);
 }
 
@@ -271,11 +271,11 @@ static void other_on_delivered(void *ctx,
 TEST(producer, callback_cannot_block_on_another_producer)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
-    struct writer other = {.producer = producer_open(&fixture, NULL)};
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
+    struct writer other = {.producer = producer_open(&fixture, nullptr)};
 
     CHECK_INT(start(producer, 0, 0, other_on_delivered, &other), PYR_OK);
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
 
     CHECK_INT(atomic_load(&other.callbacks), 1);
     check_log(&fixture, 1, 1);
@@ -307,7 +307,8 @@ TEST(producer, lingering_batch_is_sent_without_flush)
     struct writer writer = {.producer = producer};
 
     CHECK_INT(start(producer, 0, 0, slow_on_delivered, &writer), PYR_OK);
-    CHECK_INT(start(producer, 0, 1, NULL, NULL), PYR_OK); /* Fills the batch, which is sent. */
+    CHECK_INT(start(producer, 0, 1, nullptr, nullptr),
+              PYR_OK); /* Fills the batch, which is sent. */
     (void)usleep(LINGER_MS * 1000 / 2);
     CHECK_INT(start(producer, 0, 2, writer_on_delivered, &writer), PYR_OK);
     for (int attempt = 0; attempt < WAIT_MS / 10 && atomic_load(&writer.callbacks) < 2; attempt++) {
@@ -363,7 +364,7 @@ TEST(producer, is_bounded_and_never_hangs)
         CHECK(stat.memory_bytes <= options.memory_bytes_max);
         taken += err == PYR_OK;
     }
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* Errors went to the callbacks. */
+    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK); /* Errors went to the callbacks. */
 
     CHECK(err == PYR_ERR_BUSY || taken == 3 * RECORDS_EACH);
     CHECK_INT(atomic_load(&writer.callbacks), taken);
@@ -375,19 +376,19 @@ TEST(producer, is_bounded_and_never_hangs)
 TEST(producer, reports_invalid_arguments)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
-    struct pyr_producer *missing = NULL;
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
+    struct pyr_producer *missing = nullptr;
     struct pyr_error error;
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     const struct pyr_record large = {.value = "a", .value_bytes = BATCH_BYTES_MAX};
 
-    CHECK_INT(pyr_producer_open(fixture.client, "fruit", NULL, &missing, &error),
+    CHECK_INT(pyr_producer_open(fixture.client, "fruit", nullptr, &missing, &error),
               PYR_ERR_NOT_FOUND);
     CHECK_TEXT(error.message, "there is no topic 'fruit'");
-    CHECK_INT(pyr_producer_append(producer, 3, &record, NULL, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_append(producer, 3, &record, nullptr, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "topic 'orders' has partitions 0 to 0, not 3");
-    CHECK_INT(pyr_producer_append(producer, 0, &large, NULL, &error), PYR_ERR_TOO_LARGE);
-    CHECK_INT(pyr_producer_append(producer, 0, NULL, NULL, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_append(producer, 0, &large, nullptr, &error), PYR_ERR_TOO_LARGE);
+    CHECK_INT(pyr_producer_append(producer, 0, nullptr, nullptr, &error), PYR_ERR_INVALID);
     CHECK_INT(pyr_producer_fence(producer, 0, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "cannot fence: this producer has no token");
 
@@ -400,20 +401,20 @@ TEST(producer, reports_invalid_arguments)
 TEST(producer, distinguishes_sequence_gap_from_failed_condition)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     const struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 0};
     fake_set_outcomes(fixture.cluster, &(enum fake_outcome){FAKE_CONDITION_FAILED}, 1);
-    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
-    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_OK);
 
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     int32_t epoch = fixture.cluster->producer_epoch;
     fixture.cluster->sequence_next--;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(epoch, 0);
-    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
-    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_OK);
 
     pyr_producer_close(producer);
     fixture_close(&fixture);
@@ -424,7 +425,7 @@ TEST(producer, distinguishes_sequence_gap_from_failed_condition)
 TEST(consumer, returns_record_headers)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     const struct pyr_header headers[] = {
         {.key = "a", .key_bytes = 1, .value = "one", .value_bytes = 3},
         {.key = "b", .key_bytes = 1}};
@@ -438,20 +439,20 @@ TEST(consumer, returns_record_headers)
                                       .record_count = 100,
                                       .expected_end = PYR_END_ANY};
     struct pyr_receipt receipt;
-    CHECK_INT(pyr_producer_append_if(producer, &append, &receipt, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append_if(producer, &append, &receipt, nullptr), PYR_OK);
     CHECK_INT(receipt.offset_end, 100);
 
     struct pyr_consumer *consumer = consumer_open(&fixture, 0);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
 
     CHECK_INT(batch.record_count, 100);
     for (size_t index = 0; index < 100; index++) {
         const struct pyr_record *record = &batch.records[index];
-        CHECK(record->key != NULL);
-        CHECK(record->value == NULL);
+        CHECK(record->key != nullptr);
+        CHECK(record->value == nullptr);
         CHECK_INT(record->header_count, index % 3);
         CHECK(record->header_count < 1 || memcmp(record->headers[0].value, "one", 3) == 0);
-        CHECK(record->header_count < 2 || record->headers[1].value == NULL);
+        CHECK(record->header_count < 2 || record->headers[1].value == nullptr);
     }
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
@@ -462,24 +463,24 @@ TEST(consumer, returns_record_headers)
 TEST(consumer, reports_gaps)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     struct pyr_batch batch;
     for (int number = 0; number < 10; number++) {
-        CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append(producer, 0, &record, nullptr, nullptr), PYR_OK);
     }
     fixture.cluster->offset_start = 7;
 
     struct pyr_consumer *consumer = consumer_open(&fixture, 2);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_DELETED);
     CHECK_INT(batch.gap_first, 2);
     CHECK_INT(batch.offset_next, 7);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_NONE);
     CHECK_INT(batch.records[0].offset, 7);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, 50, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, 50, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_LOST);
     CHECK_INT(batch.offset_next, 10);
 
@@ -495,10 +496,10 @@ static void produce_and_consume_ten(struct pyr_producer *producer, struct pyr_co
 {
     struct pyr_batch batch = {0};
     for (int number = 0; number < 10; number++) {
-        CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append(producer, 0, &one, nullptr, nullptr), PYR_OK);
     }
     while (batch.offset_next < 10) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     }
 }
 
@@ -506,7 +507,7 @@ static void produce_and_consume_ten(struct pyr_producer *producer, struct pyr_co
 TEST(consumer, rewinds_to_divergence_point)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     struct pyr_consumer *consumer = consumer_open(&fixture, 0);
     struct pyr_batch batch = {0};
     produce_and_consume_ten(producer, consumer);
@@ -515,11 +516,11 @@ TEST(consumer, rewinds_to_divergence_point)
     fixture.cluster->diverged_at = 4;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     while (batch.gap == PYR_GAP_NONE) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     }
     CHECK_INT(batch.gap, PYR_GAP_LOST);
     CHECK_INT(batch.gap_first, 4);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.records[0].offset, 4);
 
     pyr_consumer_close(consumer);
@@ -532,7 +533,7 @@ TEST(consumer, rewinds_to_divergence_point)
 TEST(consumer, resumes_after_log_truncation)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     struct pyr_consumer *consumer = consumer_open(&fixture, 0);
     struct pyr_batch batch = {0};
     produce_and_consume_ten(producer, consumer);
@@ -542,13 +543,13 @@ TEST(consumer, resumes_after_log_truncation)
     fixture.cluster->batch_count = 7;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     while (batch.gap == PYR_GAP_NONE) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     }
     CHECK_INT(batch.gap, PYR_GAP_LOST);
     CHECK_INT(batch.offset_next, 7);
-    CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append(producer, 0, &one, nullptr, nullptr), PYR_OK);
     while (batch.record_count == 0) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     }
     CHECK_INT(batch.records[0].offset, 7);
 
@@ -560,29 +561,29 @@ TEST(consumer, resumes_after_log_truncation)
 static void *wake_run(void *arg)
 {
     pyr_consumer_wake(arg);
-    return NULL;
+    return nullptr;
 }
 
 TEST(consumer, can_be_paused_and_woken)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_producer *producer = producer_open(&fixture, nullptr);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     struct pyr_consumer *consumer = consumer_open(&fixture, PYR_READ_END);
     struct pyr_batch batch;
     pthread_t thread;
-    CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append(producer, 0, &record, nullptr, nullptr), PYR_OK);
 
     pyr_consumer_pause(consumer, "orders", 0);
-    CHECK_INT(pyr_consumer_poll(consumer, 20, &batch, NULL), PYR_ERR_TIMEOUT);
-    CHECK_INT(pthread_create(&thread, NULL, wake_run, consumer), 0);
-    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_ERR_CLOSED);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pyr_consumer_poll(consumer, 20, &batch, nullptr), PYR_ERR_TIMEOUT);
+    CHECK_INT(pthread_create(&thread, nullptr, wake_run, consumer), 0);
+    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     pyr_consumer_resume(consumer, "orders", PYR_PARTITION_ALL);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.record_count, 1);
     pyr_consumer_unassign(consumer, "orders", 0);
-    CHECK_INT(pyr_consumer_poll(consumer, 0, &batch, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(pyr_consumer_poll(consumer, 0, &batch, nullptr), PYR_ERR_TIMEOUT);
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
@@ -595,7 +596,7 @@ TEST(consumer, can_be_paused_and_woken)
 TEST(program, finds_newly_created_topic)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     struct pyr_error error;
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     fixture.cluster->stale_metadata_count = 3;
@@ -611,7 +612,7 @@ TEST(program, finds_newly_created_topic)
 TEST(program, reads_cluster_metadata)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_cluster *cluster = nullptr;
     struct pyr_error error;
 
     CHECK_INT(pyr_cluster_read(fixture.client, "orders", &cluster, &error), PYR_OK);

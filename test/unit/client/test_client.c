@@ -33,7 +33,7 @@ static struct fixture fixture_open(void)
 {
     struct fixture fixture = {.cluster = calloc(1, sizeof *fixture.cluster)};
     struct pyr_error error;
-    CHECK(fixture.cluster != NULL);
+    CHECK(fixture.cluster != nullptr);
     fake_start(fixture.cluster);
     const struct client_options options = {.io = fixture.cluster->io,
                                            .addresses = fixture.cluster->nodes[1].address,
@@ -73,8 +73,8 @@ static struct client_producer *producer_open(struct fixture *fixture, bool is_pl
 {
     const struct client_producer_options options = {.partition = fixture->partition,
                                                     .is_plain = is_plain};
-    struct client_producer *producer = NULL;
-    CHECK_INT(client_producer_open(fixture->client, &options, &producer, NULL), PYR_OK);
+    struct client_producer *producer = nullptr;
+    CHECK_INT(client_producer_open(fixture->client, &options, &producer, nullptr), PYR_OK);
     return producer;
 }
 
@@ -85,8 +85,8 @@ static struct client_batch batch_of(struct fixture *fixture, int number)
     char text[16];
     (void)snprintf(text, sizeof text, "%d", number);
     const struct record record = {.timestamp = 1, .value = bytes_of_text(text)};
-    CHECK_INT(client_batch_begin(fixture->client, 200, &batch, NULL), PYR_OK);
-    CHECK_INT(builder_add(&batch.builder, &record, NULL), PYR_OK);
+    CHECK_INT(client_batch_begin(fixture->client, 200, &batch, nullptr), PYR_OK);
+    CHECK_INT(builder_add(&batch.builder, &record, nullptr), PYR_OK);
     return batch;
 }
 
@@ -94,7 +94,7 @@ static enum pyr_err produce(struct fixture *fixture, struct client_producer *pro
 {
     struct client_batch batch = batch_of(fixture, number);
     struct pyr_receipt receipt;
-    enum pyr_err err = client_produce(producer, &batch, &receipt, NULL);
+    enum pyr_err err = client_produce(producer, &batch, &receipt, nullptr);
     CHECK(err != PYR_OK || receipt.replicas_durable == 2);
     return err;
 }
@@ -103,17 +103,17 @@ static enum pyr_err produce(struct fixture *fixture, struct client_producer *pro
 static void check_log(struct fixture *fixture, int first, int last)
 {
     const struct client_reader_options options = {.partition = fixture->partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
-    CHECK_INT(client_reader_open(fixture->client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture->client, &options, &reader, nullptr), PYR_OK);
     for (int number = first; number <= last; number++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", number);
-        CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+        CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
         CHECK_INT(record.offset, number - first);
         CHECK(bytes_equal(record.value, bytes_of_text(text)));
     }
-    CHECK_INT(client_reader_next(reader, 0, &record, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_reader_next(reader, 0, &record, nullptr), PYR_ERR_TIMEOUT);
     CHECK_INT(client_reader_committed(reader), last - first + 1);
     client_reader_close(reader);
 }
@@ -186,17 +186,17 @@ static uint64_t frozen_failover_ns(bool is_plain)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, is_plain);
     const struct client_reader_options options = {.partition = fixture.partition, .offset = 1};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, 10, &record, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, 10, &record, nullptr), PYR_ERR_TIMEOUT);
 
     uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
     CHECK_INT(produce(&fixture, producer, 1), is_plain ? PYR_ERR_TIMEOUT : PYR_OK);
     CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     uint64_t took_ns = io_now_mono_ns(fixture.cluster->io) - begin_ns;
 
     client_reader_close(reader);
@@ -252,18 +252,18 @@ TEST(client, waits_for_the_only_replica)
     struct fixture fixture = fixture_open();
     struct fake_cluster *cluster = fixture.cluster;
     struct client_producer_id id; /* The short timeout must not apply to this request. */
-    CHECK_INT(client_producer_id_request(fixture.client, WAIT_MS, &id, NULL), PYR_OK);
+    CHECK_INT(client_producer_id_request(fixture.client, WAIT_MS, &id, nullptr), PYR_OK);
     const struct client_producer_options options = {.partition = fixture.partition,
                                                     .number = &id,
                                                     .timeout_ms = 900};
-    struct client_producer *producer = NULL;
-    struct client_topic *none = NULL;
+    struct client_producer *producer = nullptr;
+    struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&cluster->lock);
     cluster->has_one_replica = true;
     (void)pthread_mutex_unlock(&cluster->lock);
     /* Opening an unknown topic refreshes all open topics. */
-    CHECK_INT(client_topic_open(fixture.client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
-    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    CHECK_INT(client_topic_open(fixture.client, "nothing", 0, &none, nullptr), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, nullptr), PYR_OK);
     fake_set_outcomes(cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
     CHECK(produce(&fixture, producer, 0) != PYR_OK);
@@ -286,8 +286,8 @@ TEST(client, reports_deletion_only_if_the_controller_confirms_it)
     const struct client_producer_options options = {.partition = fixture.partition,
                                                     .is_plain = true,
                                                     .timeout_ms = 500};
-    struct client_producer *hurried = NULL;
-    CHECK_INT(client_producer_open(fixture.client, &options, &hurried, NULL), PYR_OK);
+    struct client_producer *hurried = nullptr;
+    CHECK_INT(client_producer_open(fixture.client, &options, &hurried, nullptr), PYR_OK);
     fake_set_leader(cluster, 0, true);
 
     (void)pthread_mutex_lock(&cluster->lock);
@@ -326,7 +326,7 @@ TEST(client, does_not_report_missing_topic_without_controller)
     fixture.cluster->stale_metadata_count = UINT32_MAX;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK(err_can_retry(client_call_sync(fixture.client, &call, &message, NULL, NULL)));
+    CHECK(err_can_retry(client_call_sync(fixture.client, &call, &message, nullptr, nullptr)));
 
     client_call_release(fixture.client, &call);
     fixture_close(&fixture);
@@ -338,10 +338,10 @@ static int listing_node(const struct fake_cluster *cluster)
     const struct client_options options = {.io = cluster->io,
                                            .addresses = cluster->nodes[1].address,
                                            .timeout_ms = WAIT_MS};
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct client_call call = {.target = CLIENT_CONTROLLER};
-    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
-    CHECK_INT(client_get_metadata(client, NULL, &call, NULL), PYR_OK);
+    CHECK_INT(client_open(&options, &client, nullptr), PYR_OK);
+    CHECK_INT(client_get_metadata(client, nullptr, &call, nullptr), PYR_OK);
     int node = call.response.as.metadata_response.cluster.value[0];
     client_call_release(client, &call);
     client_close(client);
@@ -364,7 +364,7 @@ TEST(client, lists_topics_from_the_controller_while_it_is_reachable)
 /* Check that a client that bootstraps from @addresses, starting with node 2, can delete a topic. */
 static void check_controller(struct fixture *fixture, const char *addresses)
 {
-    struct client *client = NULL;
+    struct client *client = nullptr;
     const struct client_options options = {.io = fixture->cluster->io,
                                            .addresses = addresses,
                                            .timeout_ms = WAIT_MS};
@@ -372,9 +372,9 @@ static void check_controller(struct fixture *fixture, const char *addresses)
     struct wire_message message = {.kind = WIRE_TOPIC_DELETE};
     struct client_call any = {.target = CLIENT_ANY};
     struct client_call call = {.target = CLIENT_CONTROLLER};
-    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
-    CHECK_INT(client_call_sync(client, &any, &handshake, NULL, NULL), PYR_OK);
-    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
+    CHECK_INT(client_open(&options, &client, nullptr), PYR_OK);
+    CHECK_INT(client_call_sync(client, &any, &handshake, nullptr, nullptr), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, nullptr, nullptr), PYR_OK);
     client_call_release(client, &any);
     client_call_release(client, &call);
     client_close(client);
@@ -398,9 +398,9 @@ TEST(client, finds_the_controller)
 /* With no reachable node, a call fails by its deadline and gives the reason (CLI-1). */
 TEST(client, gives_up_in_time)
 {
-    struct io *io = NULL;
-    struct client *client = NULL;
-    struct client_topic *topic = NULL;
+    struct io *io = nullptr;
+    struct client *client = nullptr;
+    struct client_topic *topic = nullptr;
     struct pyr_error error;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, &error), PYR_OK);
     const struct client_options options = {.io = io, .addresses = "127.0.0.1:1"};
@@ -409,7 +409,7 @@ TEST(client, gives_up_in_time)
     enum pyr_err err = client_topic_open(client, "orders", 100, &topic, &error);
 
     CHECK_INT(err, PYR_ERR_IO);
-    CHECK(strstr(error.message, "127.0.0.1:1") != NULL);
+    CHECK(strstr(error.message, "127.0.0.1:1") != nullptr);
     client_close(client);
     io_destroy(io);
 }
@@ -421,31 +421,31 @@ TEST(client, a_timeout_gives_the_last_error_of_the_leader)
     /* The slow response takes FAKE_CHECKS pings, which is longer than this timeout. */
     const struct client_producer_options options = {.partition = fixture.partition,
                                                     .timeout_ms = 600};
-    struct client_producer *producer = NULL;
+    struct client_producer *producer = nullptr;
     struct client_batch batch = batch_of(&fixture, 0);
     struct pyr_receipt receipt;
     struct pyr_error error;
-    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, nullptr), PYR_OK);
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
     CHECK_INT(client_produce(producer, &batch, &receipt, &error), PYR_ERR_TIMEOUT);
 
-    CHECK(strstr(error.message, "planned rejection") != NULL);
+    CHECK(strstr(error.message, "planned rejection") != nullptr);
     client_producer_close(producer);
     fixture_close(&fixture);
 }
 
 TEST(client, refuses_bad_addresses)
 {
-    struct io *io = NULL;
-    struct client *client = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    struct client *client = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
 
     const struct client_options none = {.io = io, .addresses = ","};
     const struct client_options bad = {.io = io, .addresses = "127.0.0.1:9192,no where"};
 
-    CHECK_INT(client_open(&none, &client, NULL), PYR_ERR_INVALID);
-    CHECK_INT(client_open(&bad, &client, NULL), PYR_ERR_INVALID);
+    CHECK_INT(client_open(&none, &client, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(client_open(&bad, &client, nullptr), PYR_ERR_INVALID);
     io_destroy(io);
 }
 
@@ -453,13 +453,13 @@ TEST(client, refuses_bad_addresses)
  * after a refresh. */
 static uint32_t partitions_change(struct fixture *fixture, uint32_t count, uint8_t topic_id)
 {
-    struct client_topic *none = NULL;
+    struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&fixture->cluster->lock);
     fixture->cluster->partition_count = count;
     fixture->cluster->topic_id = topic_id;
     (void)pthread_mutex_unlock(&fixture->cluster->lock);
     /* Opening an unknown topic refreshes all open topics. */
-    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, nullptr), PYR_ERR_NOT_FOUND);
     return client_topic_partitions(fixture->client, fixture->topic);
 }
 
@@ -475,13 +475,13 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
     CHECK_INT(partitions_change(&fixture, 2, topic_id + 1), 2);
 
     /* A lagging node that is not the controller cannot bring the deleted topic back. */
-    struct client_topic *none = NULL;
+    struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     fixture.cluster->has_no_controller = true;
     fixture.cluster->partition_count = 4;
     fixture.cluster->topic_id = topic_id;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
-    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, NULL) != PYR_OK);
+    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, nullptr) != PYR_OK);
     CHECK_INT(client_topic_partitions(fixture.client, fixture.topic), 2);
 
     fixture_close(&fixture);
@@ -491,11 +491,11 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
  * the client's partitioner after a refresh. */
 static enum pyr_table_partitioner partitioner_change(struct fixture *fixture, const char *name)
 {
-    struct client_topic *none = NULL;
+    struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&fixture->cluster->lock);
     fixture->cluster->partitioner = name;
     (void)pthread_mutex_unlock(&fixture->cluster->lock);
-    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, nullptr), PYR_ERR_NOT_FOUND);
     return client_topic_partitioner(fixture->topic);
 }
 
@@ -504,16 +504,16 @@ TEST(client, follows_the_partitioner_of_an_open_topic)
     struct fixture fixture = fixture_open();
 
     CHECK_INT(partitioner_change(&fixture, "crc32"), PYR_TABLE_CRC32);
-    CHECK_INT(partitioner_change(&fixture, NULL), PYR_TABLE_MURMUR2);
+    CHECK_INT(partitioner_change(&fixture, nullptr), PYR_TABLE_MURMUR2);
     CHECK_INT(partitioner_change(&fixture, "tagged"), PYR_TABLE_TAGGED);
 
     /* A lagging node that is not the controller cannot bring an old partitioner back. */
-    struct client_topic *none = NULL;
+    struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     fixture.cluster->has_no_controller = true;
     fixture.cluster->partitioner = "crc32";
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
-    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, NULL) != PYR_OK);
+    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, nullptr) != PYR_OK);
     CHECK_INT(client_topic_partitioner(fixture.topic), PYR_TABLE_TAGGED);
 
     fixture_close(&fixture);
@@ -536,9 +536,9 @@ TEST(client, does_not_pause_between_opening_topics)
 TEST(client, reports_missing_topic_without_waiting)
 {
     struct fixture fixture = fixture_open();
-    struct client_topic *topic = NULL;
+    struct client_topic *topic = nullptr;
 
-    CHECK_INT(client_topic_open(fixture.client, "nothing", WAIT_MS, &topic, NULL),
+    CHECK_INT(client_topic_open(fixture.client, "nothing", WAIT_MS, &topic, nullptr),
               PYR_ERR_NOT_FOUND);
 
     fixture_close(&fixture);
@@ -609,7 +609,8 @@ static void pipeline_run(struct fixture *fixture,
         struct client_batch batch = batch_of(fixture, number);
         pipeline->appends[number].done = pipeline_done;
         pipeline->appends[number].ctx = pipeline;
-        CHECK_INT(client_produce_start(producer, &batch, &pipeline->appends[number], NULL), PYR_OK);
+        CHECK_INT(client_produce_start(producer, &batch, &pipeline->appends[number], nullptr),
+                  PYR_OK);
     }
     for (int number = 0; number < APPENDS; number++) {
         (void)sem_wait(&pipeline->ended);
@@ -624,7 +625,7 @@ TEST(produce, keeps_pipelined_batches_in_order)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     struct pipeline *pipeline = calloc(1, sizeof *pipeline);
-    CHECK(pipeline != NULL);
+    CHECK(pipeline != nullptr);
     for (int index = 0; index < FAKE_OUTCOMES_MAX; index++) {
         outcomes[index] = index % 17 == 3    ? FAKE_BUSY
                           : index % 41 == 11 ? FAKE_LOST_AFTER
@@ -655,7 +656,7 @@ TEST(produce, resumes_after_eviction_without_duplicates)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     struct pipeline *pipeline = calloc(1, sizeof *pipeline);
-    CHECK(pipeline != NULL);
+    CHECK(pipeline != nullptr);
     CHECK_INT(produce(&fixture, producer, -1), PYR_OK);
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     fixture.cluster->is_producer_evicted = true;
@@ -680,7 +681,7 @@ TEST(produce, fails_batches_after_a_failure)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     struct pipeline *pipeline = calloc(1, sizeof *pipeline);
-    CHECK(pipeline != NULL);
+    CHECK(pipeline != nullptr);
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
     struct client_batch batches[5];
@@ -692,7 +693,7 @@ TEST(produce, fails_batches_after_a_failure)
         pipeline->appends[number].done = pipeline_done;
         pipeline->appends[number].ctx = pipeline;
         CHECK_INT(
-            client_produce_start(producer, &batches[number], &pipeline->appends[number], NULL),
+            client_produce_start(producer, &batches[number], &pipeline->appends[number], nullptr),
             PYR_OK);
     }
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
@@ -720,8 +721,8 @@ TEST(produce, sends_nothing_after_a_failure_in_the_last_epoch)
     const struct client_producer_id number = {.producer = 7, .epoch = INT16_MAX};
     const struct client_producer_options options = {.partition = fixture.partition,
                                                     .number = &number};
-    struct client_producer *producer = NULL;
-    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    struct client_producer *producer = nullptr;
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, nullptr), PYR_OK);
     fake_set_outcomes(fixture.cluster, outcomes, COUNT_OF(outcomes));
 
     CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_TOO_LARGE);
@@ -746,22 +747,22 @@ TEST(reader, waits_at_the_end)
     struct client_producer *producer = producer_open(&fixture, false);
     const struct client_reader_options options = {.partition = fixture.partition, .offset = 1};
     const struct client_reader_options beyond = {.partition = fixture.partition, .offset = 9};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     struct pyr_error error;
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
 
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, 1, &record, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, 1, &record, nullptr), PYR_ERR_TIMEOUT);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     CHECK_INT(record.offset, 1);
     CHECK_INT(client_reader_offset(reader), 2);
     client_reader_close(reader);
 
-    CHECK_INT(client_reader_open(fixture.client, &beyond, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &beyond, &reader, nullptr), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_OUT_OF_RANGE);
-    CHECK(strstr(error.message, "0 to 1") != NULL);
+    CHECK(strstr(error.message, "0 to 1") != nullptr);
     client_reader_close(reader);
     client_producer_close(producer);
     fixture_close(&fixture);
@@ -771,7 +772,7 @@ TEST(reader, waits_at_the_end)
 static struct client_reader *reader_after_first_record(struct fixture *fixture)
 {
     const struct client_reader_options options = {.partition = fixture->partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     fake_set_leader(fixture->cluster, 2, false);
     CHECK_INT(partitions_change(fixture, 1, fixture->cluster->topic_id), 1);
@@ -780,8 +781,8 @@ static struct client_reader *reader_after_first_record(struct fixture *fixture)
         CHECK_INT(produce(fixture, producer, number), PYR_OK);
     }
     client_producer_close(producer);
-    CHECK_INT(client_reader_open(fixture->client, &options, &reader, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture->client, &options, &reader, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     return reader;
 }
 
@@ -791,7 +792,7 @@ static void check_rest(struct fixture *fixture, struct client_reader *reader)
     struct record_view record = {.offset = 0};
     uint64_t end_ns = io_now_mono_ns(fixture->cluster->io) + (WAIT_MS / 2 * NS_PER_MS);
     while (record.offset < 3) {
-        enum pyr_err err = client_reader_next(reader, 100, &record, NULL);
+        enum pyr_err err = client_reader_next(reader, 100, &record, nullptr);
         CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
         CHECK(io_now_mono_ns(fixture->cluster->io) < end_ns);
     }
@@ -820,22 +821,22 @@ TEST(reader, clears_epoch_history_for_recreated_topic)
 TEST(reader, caps_long_poll_at_half_the_timeout)
 {
     struct fixture fixture = fixture_open();
-    struct client *client = NULL;
-    struct client_topic *topic = NULL;
-    struct client_reader *reader = NULL;
+    struct client *client = nullptr;
+    struct client_topic *topic = nullptr;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     const struct client_options hurried = {.io = fixture.cluster->io,
                                            .addresses = fixture.cluster->nodes[0].address,
                                            .timeout_ms = CLIENT_FETCH_WAIT_MS};
-    CHECK_INT(client_open(&hurried, &client, NULL), PYR_OK);
-    CHECK_INT(client_topic_open(client, "orders", WAIT_MS, &topic, NULL), PYR_OK);
+    CHECK_INT(client_open(&hurried, &client, nullptr), PYR_OK);
+    CHECK_INT(client_topic_open(client, "orders", WAIT_MS, &topic, nullptr), PYR_OK);
     const struct client_reader_options options = {.partition =
                                                       client_topic_partition(client, topic, 0)};
-    CHECK_INT(client_reader_open(client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(client, &options, &reader, nullptr), PYR_OK);
 
     uint32_t wait_ms = 0;
     for (int attempt = 0; wait_ms == 0 && attempt < WAIT_MS / 100; attempt++) {
-        CHECK_INT(client_reader_next(reader, 100, &record, NULL), PYR_ERR_TIMEOUT);
+        CHECK_INT(client_reader_next(reader, 100, &record, nullptr), PYR_ERR_TIMEOUT);
         (void)pthread_mutex_lock(&fixture.cluster->lock);
         wait_ms = fixture.cluster->wait_ms;
         (void)pthread_mutex_unlock(&fixture.cluster->lock);
@@ -855,23 +856,23 @@ TEST(reader, resolves_position_without_blocking)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     const struct client_reader_options options = {.partition = fixture.partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
 
     fake_set_leader(fixture.cluster, 0, true);
     uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
     client_reader_seek_position(reader, CLIENT_POSITION_END, 0);
-    CHECK_INT(client_reader_resolve(reader, 0, NULL), PYR_ERR_TIMEOUT);
-    CHECK_INT(client_reader_next(reader, 0, &record, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_reader_resolve(reader, 0, nullptr), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_reader_next(reader, 0, &record, nullptr), PYR_ERR_TIMEOUT);
     CHECK(io_now_mono_ns(fixture.cluster->io) - begin_ns < WAIT_MS / 4 * NS_PER_MS);
 
     fake_set_leader(fixture.cluster, 2, false);
-    CHECK_INT(client_reader_resolve(reader, WAIT_MS, NULL), PYR_OK);
+    CHECK_INT(client_reader_resolve(reader, WAIT_MS, nullptr), PYR_OK);
     CHECK_INT(client_reader_offset(reader), 1);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     CHECK_INT(record.offset, 1);
 
     client_reader_close(reader);
@@ -884,22 +885,22 @@ TEST(reader, stops_at_end_offset)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     struct client_reader_options options = {.partition = fixture.partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
     CHECK_INT(client_find_offset(fixture.client, fixture.partition, CLIENT_POSITION_END, 0,
-                                 &options.offset_end, NULL),
+                                 &options.offset_end, nullptr),
               PYR_OK);
     CHECK_INT(options.offset_end, 2);
     CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
 
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     CHECK_INT(record.offset, 1);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_ERR_NOT_FOUND);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_ERR_NOT_FOUND);
 
     client_reader_close(reader);
     client_producer_close(producer);
@@ -912,7 +913,7 @@ TEST(reader, rejects_corrupt_batch)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     const struct client_reader_options options = {.partition = fixture.partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
@@ -920,11 +921,11 @@ TEST(reader, rejects_corrupt_batch)
     fixture.cluster->log[fixture.cluster->log_bytes - 2] ^= 1;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_ERR_CORRUPT);
     CHECK_INT(client_reader_offset(reader), 1);
-    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_ERR_CORRUPT);
 
     client_reader_close(reader);
     client_producer_close(producer);
@@ -938,7 +939,7 @@ TEST(reader, rejects_unexpected_base_offset)
     struct fixture fixture = fixture_open();
     struct client_producer *producer = producer_open(&fixture, false);
     const struct client_reader_options options = {.partition = fixture.partition};
-    struct client_reader *reader = NULL;
+    struct client_reader *reader = nullptr;
     struct record_view record;
     struct pyr_error error;
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
@@ -946,7 +947,7 @@ TEST(reader, rejects_unexpected_base_offset)
     fixture.cluster->log[7] ^= 4;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, nullptr), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_CORRUPT);
     CHECK(strstr(error.message, "offset 0 was expected, but a batch starting at 4 arrived"));
     CHECK_INT(client_reader_offset(reader), 0);
@@ -962,13 +963,13 @@ TEST(client, joins_the_pages_of_a_list_that_exceeds_one_response)
     struct client_call offsets = {.target = CLIENT_LEADER, .partition = fixture.partition};
     struct client_call topics = {.target = CLIENT_ANY};
     CHECK_INT(client_call_list(fixture.client, &offsets,
-                               &(struct wire_message){.kind = WIRE_OFFSETS_FETCH}, NULL),
+                               &(struct wire_message){.kind = WIRE_OFFSETS_FETCH}, nullptr),
               PYR_OK);
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     fixture.cluster->has_long_lists = true;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(client_call_list(fixture.client, &topics,
-                               &(struct wire_message){.kind = WIRE_METADATA}, NULL),
+                               &(struct wire_message){.kind = WIRE_METADATA}, nullptr),
               PYR_OK);
 
     CHECK(!offsets.pages->response_frame); /* It would count against the receive window. */

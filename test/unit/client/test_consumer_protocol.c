@@ -40,7 +40,7 @@ TEST(subscription, matches_kafka_encoding)
                                               .generation = 7};
     uint8_t data[BYTES];
 
-    CHECK_INT(subscription_put(&subscription, NULL), sizeof expected);
+    CHECK_INT(subscription_put(&subscription, nullptr), sizeof expected);
     CHECK_INT(subscription_put(&subscription, data), sizeof expected);
     CHECK_BYTES(data, expected, sizeof expected);
 }
@@ -103,7 +103,7 @@ TEST(assignment, round_trips)
     struct subscription_part part;
     size_t bytes = assignment_put(parts, 3, data);
 
-    CHECK_INT(assignment_put(parts, 3, NULL), bytes);
+    CHECK_INT(assignment_put(parts, 3, nullptr), bytes);
     assignment_begin(&walk, (struct bytes){data, bytes});
     for (size_t index = 0; index < 3; index++) {
         CHECK(subscription_part(&walk, &part));
@@ -129,7 +129,7 @@ static enum pyr_err compute(struct client *client,
 
     while (err == PYR_ERR_TIMEOUT) {
         (void)usleep(1000);
-        err = group_assignments_compute(client, response, &lookup, assignments, NULL);
+        err = group_assignments_compute(client, response, &lookup, assignments, nullptr);
     }
     client_timer_stop(client, &lookup.timer);
     return err;
@@ -140,14 +140,14 @@ static enum pyr_err compute(struct client *client,
 TEST(group_leader, fails_without_topic_metadata)
 {
     struct fake_cluster *cluster = calloc(1, sizeof *cluster);
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct group_assignments assignments = {0};
     uint8_t data[BYTES];
-    CHECK(cluster != NULL);
+    CHECK(cluster != nullptr);
     fake_start(cluster);
     const struct client_options options = {.io = cluster->io,
                                            .addresses = cluster->nodes[0].address};
-    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+    CHECK_INT(client_open(&options, &client, nullptr), PYR_OK);
     const struct bytes topics[] = {bytes_of_text("orders"), bytes_of_text("fruit")};
     const struct subscription subscription = {.topics = topics, .topic_count = 2, .generation = -1};
     const struct wire_group_member member = {
@@ -169,7 +169,7 @@ TEST(group_leader, fails_without_topic_metadata)
     fake_kill(cluster, 1);
     fake_kill(cluster, 2);
     CHECK(compute(client, &response, &assignments) != PYR_OK);
-    CHECK(assignments.rows == NULL);
+    CHECK(assignments.rows == nullptr);
     group_assignments_free(client, &assignments);
     client_close(client);
     fake_stop(cluster);
@@ -194,14 +194,14 @@ static uint32_t assigned_count(struct bytes assignment)
 TEST(group_leader, withholds_a_partition_from_a_cooperative_member)
 {
     struct fake_cluster *cluster = calloc(1, sizeof *cluster);
-    struct client *client = NULL;
+    struct client *client = nullptr;
     uint8_t data[2][BYTES];
-    CHECK(cluster != NULL);
+    CHECK(cluster != nullptr);
     fake_start(cluster);
     cluster->partition_count = 2;
     const struct client_options options = {.io = cluster->io,
                                            .addresses = cluster->nodes[0].address};
-    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+    CHECK_INT(client_open(&options, &client, nullptr), PYR_OK);
     const struct bytes topic = bytes_of_text("orders");
     const struct subscription_part owned[] = {{topic, 1}, {topic, 0}};
     const struct subscription newcomer = {.topics = &topic, .topic_count = 1, .generation = -1};

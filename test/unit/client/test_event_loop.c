@@ -50,7 +50,7 @@ static void service_on_log(void *ctx, enum pyr_severity severity, const char *li
 static bool service_has_logged(struct service *service, const char *text)
 {
     (void)pthread_mutex_lock(&service->lock);
-    bool is_found = strstr(service->log, text) != NULL;
+    bool is_found = strstr(service->log, text) != nullptr;
     (void)pthread_mutex_unlock(&service->lock);
     return is_found;
 }
@@ -66,11 +66,11 @@ static void service_await_log(struct service *service, const char *text)
 static struct service *service_create(void)
 {
     struct service *service = calloc(1, sizeof *service);
-    CHECK(service != NULL);
+    CHECK(service != nullptr);
     service->cluster = calloc(1, sizeof *service->cluster);
-    CHECK(service->cluster != NULL);
+    CHECK(service->cluster != nullptr);
     service->thread = pthread_self();
-    (void)pthread_mutex_init(&service->lock, NULL);
+    (void)pthread_mutex_init(&service->lock, nullptr);
     fake_start(service->cluster);
     return service;
 }
@@ -83,7 +83,7 @@ static void service_connect(struct service *service, const char *addresses)
     options.timeout_ms = FOREVER_MS;
     options.logger = service_on_log;
     options.logger_ctx = service;
-    CHECK_INT(pyr_client_open(addresses, &options, &service->client, NULL), PYR_OK);
+    CHECK_INT(pyr_client_open(addresses, &options, &service->client, nullptr), PYR_OK);
 }
 
 static struct service *service_open(void)
@@ -117,7 +117,7 @@ static void service_produce(struct service *service, bool is_polled, uint32_t ti
     options.timeout_ms = timeout_ms;
     options.is_idempotent = timeout_ms == 0; /* The request for an ID would have that timeout. */
     service->is_polled = is_polled;
-    CHECK_INT(pyr_producer_open(service->client, "orders", &options, &service->producer, NULL),
+    CHECK_INT(pyr_producer_open(service->client, "orders", &options, &service->producer, nullptr),
               PYR_OK);
 }
 
@@ -138,14 +138,15 @@ static enum pyr_err service_start(struct service *service)
 {
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
 
-    return pyr_producer_start(service->producer, 0, &record, service_on_delivered, service, NULL);
+    return pyr_producer_start(service->producer, 0, &record, service_on_delivered, service,
+                              nullptr);
 }
 
 static bool service_is_readable(struct service *service, int timeout_ms)
 {
     struct pollfd descriptor = {.events = POLLIN};
 
-    CHECK_INT(pyr_producer_descriptor(service->producer, &descriptor.fd, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_descriptor(service->producer, &descriptor.fd, nullptr), PYR_OK);
     return poll(&descriptor, 1, timeout_ms) == 1;
 }
 
@@ -153,7 +154,7 @@ static bool service_is_readable(struct service *service, int timeout_ms)
 static enum pyr_err service_turn(struct service *service)
 {
     CHECK(service_is_readable(service, WAIT_MS));
-    return pyr_producer_poll(service->producer, 0, NULL);
+    return pyr_producer_poll(service->producer, 0, nullptr);
 }
 
 static void service_await_open(struct service *service)
@@ -189,14 +190,14 @@ TEST(event_loop, descriptor_drives_a_producer)
         CHECK_INT(service_turn(service), PYR_OK);
     }
 
-    CHECK_INT(pyr_producer_poll(service->producer, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_poll(service->producer, 0, nullptr), PYR_OK);
     CHECK(!service_is_readable(service, 0));
     pyr_producer_stat(service->producer, &stat);
     CHECK_INT(stat.records_acknowledged, RECORDS);
     CHECK_INT(stat.records_pending + stat.memory_bytes + stat.records_failed, 0);
     CHECK(refused > 0);
     CHECK_INT(stat.appends_refused, refused);
-    CHECK_INT(pyr_producer_append(service->producer, 0, &(struct pyr_record){0}, NULL, NULL),
+    CHECK_INT(pyr_producer_append(service->producer, 0, &(struct pyr_record){0}, nullptr, nullptr),
               PYR_ERR_INVALID);
     service_close(service);
 }
@@ -209,9 +210,9 @@ TEST(event_loop, producer_opens_and_closes_without_a_cluster)
     service_produce(service, true, 0);
 
     CHECK_INT(service_start(service), PYR_ERR_BUSY);
-    CHECK_INT(pyr_producer_poll(service->producer, 0, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_poll(service->producer, 0, nullptr), PYR_OK);
     CHECK_INT(pyr_producer_partitions(service->producer), 0);
-    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
     service_close(service);
 }
 
@@ -234,7 +235,7 @@ TEST(event_loop, producer_opens_once_its_topic_exists)
         CHECK(err == PYR_OK || err == PYR_ERR_NOT_FOUND);
     }
 
-    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
     CHECK_INT(service->acknowledged, 1);
     service_close(service);
 }
@@ -248,19 +249,19 @@ TEST(event_loop, cancel_fails_what_a_flush_has_left)
         service_produce(service, is_polled, 0);
         service_await_open(service);
         CHECK_INT(service_start(service), PYR_OK);
-        CHECK_INT(pyr_producer_flush_within(service->producer, WAIT_MS, &left, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_flush_within(service->producer, WAIT_MS, &left, nullptr), PYR_OK);
         service_freeze(service, true);
         for (int count = 0; count < 4; count++) {
             CHECK_INT(service_start(service), PYR_OK);
         }
 
-        CHECK_INT(pyr_producer_flush_within(service->producer, 1, &left, NULL), PYR_ERR_TIMEOUT);
+        CHECK_INT(pyr_producer_flush_within(service->producer, 1, &left, nullptr), PYR_ERR_TIMEOUT);
         CHECK_INT(left, 4);
         pyr_producer_cancel(service->producer);
         CHECK_INT(service_start(service), PYR_ERR_CLOSED);
         pyr_producer_close(service->producer);
 
-        service->producer = NULL;
+        service->producer = nullptr;
         CHECK_INT(service->unknown, 2);
         CHECK_INT(service->canceled, 2);
         service_close(service);
@@ -273,12 +274,12 @@ TEST(event_loop, client_reports_a_failover)
     struct pyr_client_stat stat;
     service_produce(service, false, 0);
     CHECK_INT(service_start(service), PYR_OK);
-    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
 
     fake_kill(service->cluster, 1);
     fake_set_leader(service->cluster, 2, false);
     CHECK_INT(service_start(service), PYR_OK);
-    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
 
     service_await_log(service, "0 connected to node 1 at '");
     service_await_log(service, "1 lost a connection to '");
@@ -300,7 +301,7 @@ TEST(event_loop, client_reports_an_expired_request)
     /* On a slow machine, a record can time out before it becomes a request. */
     do {
         CHECK_INT(service_start(service), PYR_OK);
-        CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
         pyr_client_stat(service->client, &stat);
     } while (stat.requests_expired == 0);
 
@@ -312,11 +313,11 @@ TEST(event_loop, client_reports_an_expired_request)
 SLOW_TEST(event_loop, idle_consumer_leaves_a_frozen_leader)
 {
     struct service *service = service_open();
-    struct pyr_consumer *consumer = NULL;
+    struct pyr_consumer *consumer = nullptr;
     struct pyr_batch batch = {0};
-    CHECK_INT(pyr_consumer_open(service->client, NULL, &consumer, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, NULL), PYR_OK);
-    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(service->client, nullptr, &consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK(batch.is_end);
 
     (void)pthread_mutex_lock(&service->cluster->lock);
@@ -325,7 +326,7 @@ SLOW_TEST(event_loop, idle_consumer_leaves_a_frozen_leader)
     (void)pthread_mutex_unlock(&service->cluster->lock);
     for (int polls = 0; !service_has_logged(service, "changed from node 1 to node 2"); polls++) {
         CHECK(polls < 800); /* After 10 s, the client would resend the fetch even without a ping. */
-        CHECK_INT(pyr_consumer_poll(consumer, 10, &batch, NULL), PYR_ERR_TIMEOUT);
+        CHECK_INT(pyr_consumer_poll(consumer, 10, &batch, nullptr), PYR_ERR_TIMEOUT);
     }
 
     pyr_consumer_close(consumer);
@@ -349,7 +350,7 @@ static struct service *service_open_by_name(bool has_second_node)
 
 static void resolver_release(void)
 {
-    slow_resolver_set(NULL, 0);
+    slow_resolver_set(nullptr, 0);
     while (slow_resolver_waiting() > 0) {
         (void)usleep(1000);
     }
@@ -379,7 +380,7 @@ TEST(event_loop, hung_resolver_delays_no_other_node)
 
     service_produce(service, false, 0);
     CHECK_INT(service_start(service), PYR_OK);
-    CHECK_INT(pyr_producer_flush(service->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
     while (slow_resolver_waiting() == 0) {
         (void)usleep(1000);
     }

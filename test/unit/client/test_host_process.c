@@ -21,8 +21,8 @@ enum { NAME_BYTES = 64, THREADS_MAX = 2, HEAP_BYTES_MAX = 1 << 20 };
 /* Opening succeeds because a client does not connect until its first request. */
 static struct pyr_client *client_without_server(void)
 {
-    struct pyr_client *client = NULL;
-    CHECK_INT(pyr_client_open("127.0.0.1:1", NULL, &client, NULL), PYR_OK);
+    struct pyr_client *client = nullptr;
+    CHECK_INT(pyr_client_open("127.0.0.1:1", nullptr, &client, nullptr), PYR_OK);
     return client;
 }
 
@@ -32,7 +32,7 @@ static void task_read(const char *task, const char *name, char *text, size_t byt
     char path[2 * NAME_BYTES + 256];
     (void)snprintf(path, sizeof path, "/proc/self/task/%s/%s", task, name);
     FILE *file = fopen(path, "r");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     size_t count = fread(text, 1, bytes - 1, file);
     text[count] = '\0';
     (void)fclose(file);
@@ -47,7 +47,7 @@ static int threads_count(void)
     static char status[1 << 14];
     (void)snprintf(self, sizeof self, "%ld", (long)getpid());
     DIR *tasks = opendir("/proc/self/task");
-    CHECK(tasks != NULL);
+    CHECK(tasks != nullptr);
     for (const struct dirent *task = readdir(tasks); task; task = readdir(tasks)) {
         if (task->d_name[0] == '.') {
             continue;
@@ -56,8 +56,8 @@ static int threads_count(void)
         count += strncmp(name, "pyr-poller", strlen("pyr-poller")) != 0;
         task_read(task->d_name, "status", status, sizeof status);
         const char *blocked = strstr(status, "SigBlk:\t");
-        CHECK(blocked != NULL);
-        uint64_t mask = strtoull(blocked + strlen("SigBlk:\t"), NULL, 16);
+        CHECK(blocked != nullptr);
+        uint64_t mask = strtoull(blocked + strlen("SigBlk:\t"), nullptr, 16);
         bool is_main = strcmp(task->d_name, self) == 0;
         CHECK(is_main || (mask & UINT64_C(1) << (SIGTERM - 1)) != 0);
     }
@@ -85,21 +85,21 @@ TEST(host_process, idle_client_is_small)
 static bool reports_unreachable_node(void)
 {
     struct pyr_client_options options;
-    struct pyr_client *client = NULL;
-    struct pyr_cluster *cluster = NULL;
+    struct pyr_client *client = nullptr;
+    struct pyr_cluster *cluster = nullptr;
     struct pyr_error error;
     pyr_client_options_init(&options);
     options.timeout_ms = 200;
-    if (pyr_client_open("127.0.0.1:1", &options, &client, NULL) != PYR_OK) {
+    if (pyr_client_open("127.0.0.1:1", &options, &client, nullptr) != PYR_OK) {
         return false;
     }
     /* On a slow machine, a request can time out before the connection is refused. */
     enum pyr_err err = PYR_OK;
     for (int attempt = 0; attempt < 300 && err != PYR_ERR_IO; attempt++) {
-        err = pyr_cluster_read(client, NULL, &cluster, &error);
+        err = pyr_cluster_read(client, nullptr, &cluster, &error);
     }
     pyr_client_close(client);
-    return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != NULL;
+    return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != nullptr;
 }
 
 /* A child lacks its parent's threads, so calls must fail instead of hanging. It can open a new
@@ -107,19 +107,19 @@ static bool reports_unreachable_node(void)
 TEST(host_process, forked_child_is_refused)
 {
     struct pyr_client *client = client_without_server();
-    struct pyr_consumer *consumer = NULL;
-    CHECK_INT(pyr_consumer_open(client, NULL, &consumer, NULL), PYR_OK);
+    struct pyr_consumer *consumer = nullptr;
+    CHECK_INT(pyr_consumer_open(client, nullptr, &consumer, nullptr), PYR_OK);
     CHECK(reports_unreachable_node());
 
     pid_t child = fork();
     if (child == 0) {
-        struct pyr_cluster *cluster = NULL;
-        struct pyr_producer *producer = NULL;
+        struct pyr_cluster *cluster = nullptr;
+        struct pyr_producer *producer = nullptr;
         struct pyr_batch batch;
         bool is_refused =
-            pyr_cluster_read(client, NULL, &cluster, NULL) == PYR_ERR_FORKED &&
-            pyr_producer_open(client, "orders", NULL, &producer, NULL) == PYR_ERR_FORKED &&
-            pyr_consumer_poll(consumer, -1, &batch, NULL) == PYR_ERR_FORKED;
+            pyr_cluster_read(client, nullptr, &cluster, nullptr) == PYR_ERR_FORKED &&
+            pyr_producer_open(client, "orders", nullptr, &producer, nullptr) == PYR_ERR_FORKED &&
+            pyr_consumer_poll(consumer, -1, &batch, nullptr) == PYR_ERR_FORKED;
         pyr_consumer_pause(consumer, "orders", PYR_PARTITION_ALL);
         pyr_consumer_wake(consumer);
         pyr_consumer_close(consumer);

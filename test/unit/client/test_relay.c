@@ -59,10 +59,11 @@ static struct relay_fixture open_tunnel(const char *address)
                             .msg_control = control,
                             .msg_controllen = sizeof control};
 
-    CHECK_INT(api_client_open(fixture.node.address, NULL, &login, NULL, &fixture.client, NULL),
-              PYR_OK);
+    CHECK_INT(
+        api_client_open(fixture.node.address, nullptr, &login, nullptr, &fixture.client, nullptr),
+        PYR_OK);
     CHECK_INT(relay_open(fixture.client->io, fixture.client->client, &fixture.relay,
-                         &fixture.control, NULL),
+                         &fixture.control, nullptr),
               PYR_OK);
     address = address ? address : fixture.node.address;
     CHECK(send(fixture.control, address, strlen(address), 0) > 0);
@@ -89,7 +90,8 @@ static void send_kind(int fd, enum wire_kind kind)
     uint8_t frame[256];
     size_t bytes = 0;
 
-    CHECK_INT(wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, nullptr),
+              PYR_OK);
     CHECK_INT(send(fd, frame, bytes, MSG_NOSIGNAL), bytes);
 }
 
@@ -105,19 +107,19 @@ static enum wire_kind receive_kind(int fd)
     bytes = get_le32(&bytes) + sizeof bytes;
     CHECK(bytes <= sizeof frame);
     CHECK_INT(recv(fd, frame, bytes, 0), bytes);
-    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &message, NULL),
+    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &message, nullptr),
               PYR_OK);
     return message.kind;
 }
 
 TEST(relay, forwards_no_request_before_the_login)
 {
-    struct relay_fixture fixture = open_tunnel(NULL);
+    struct relay_fixture fixture = open_tunnel(nullptr);
 
     send_kind(fixture.tunnel, WIRE_CLIENT_HELLO);
     send_kind(fixture.tunnel, WIRE_PING);
     CHECK(is_readable(fixture.node.listener, WAIT_MS));
-    int node = accept4(fixture.node.listener, NULL, NULL, SOCK_CLOEXEC);
+    int node = accept4(fixture.node.listener, nullptr, nullptr, SOCK_CLOEXEC);
     CHECK_INT(receive_kind(node), WIRE_CLIENT_HELLO);
     CHECK_INT(receive_kind(node), WIRE_LOGIN);
     send_kind(fixture.tunnel, WIRE_PING);
@@ -128,7 +130,7 @@ TEST(relay, forwards_no_request_before_the_login)
 
 TEST(relay, refuses_a_request_in_place_of_the_handshake)
 {
-    struct relay_fixture fixture = open_tunnel(NULL);
+    struct relay_fixture fixture = open_tunnel(nullptr);
 
     send_kind(fixture.tunnel, WIRE_PING);
     CHECK_INT(receive_kind(fixture.tunnel), WIRE_LOGIN_RESPONSE);

@@ -18,7 +18,7 @@ TEST(config_nodes, are_read_from_a_file)
 {
     config_case_init(&one);
     config_case_read(&one, "{\"node\": {\"cluster_nodes\": [3, 1, 2]}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_INT(nodes()->count, 3);
     CHECK_INT(nodes()->nodes[0].id, 3);
     CHECK_TEXT(nodes()->nodes[0].address, "");
@@ -26,7 +26,7 @@ TEST(config_nodes, are_read_from_a_file)
     config_case_init(&one);
     config_case_read(&one, "{\"node\": {\"cluster_nodes\": [{\"id\": 7, \"address\": \"a:1\"}, "
                            "{\"address\": \"[::1]:2\", \"id\": 9}]}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_INT(nodes()->count, 2);
     CHECK_INT(nodes()->nodes[1].id, 9);
     CHECK_TEXT(nodes()->nodes[1].address, "[::1]:2");
@@ -49,7 +49,7 @@ TEST(config_lists, name_the_wrong_key_of_an_item)
          "c.json:1:48: network.kafka_listeners: duplicate key 'name'"},
     };
     static const char *const environment[] = {
-        "PYRALOG_NETWORK_KAFKA_LISTENERS=[{\"adress\": \"a:1\"}]", NULL};
+        "PYRALOG_NETWORK_KAFKA_LISTENERS=[{\"adress\": \"a:1\"}]", nullptr};
 
     for (size_t index = 0; index < COUNT_OF(files); index++) {
         config_case_init(&one);
@@ -125,9 +125,9 @@ TEST(config_nodes, are_parsed_from_options_and_printed_as_json)
         strbuf_format(&text, "node.cluster_nodes=%s", rows[index].typed);
         config_case_init(&one);
         config_override(&one.target, assignment, &one.problems);
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
         text = strbuf_of(buffer, sizeof buffer);
-        config_put_nodes(nodes(), &(struct json){.text = &text, .is_spaced = true}, NULL);
+        config_put_nodes(nodes(), &(struct json){.text = &text, .is_spaced = true}, nullptr);
         CHECK_TEXT(buffer, rows[index].shown);
     }
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {

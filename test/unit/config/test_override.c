@@ -21,16 +21,16 @@ static void check_origin(const char *path, const char *expected)
 
 TEST(config_override, takes_precedence_over_environment_and_file)
 {
-    static const char *const environment[] = {"HOME=/root", "PYRALOG_STORAGE_SHARDS=3",
-                                              "PYRALOG_STORAGE_WAL_FILES_MAX=5",
-                                              "PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE=1MiB", NULL};
+    static const char *const environment[] = {
+        "HOME=/root", "PYRALOG_STORAGE_SHARDS=3", "PYRALOG_STORAGE_WAL_FILES_MAX=5",
+        "PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE=1MiB", nullptr};
     config_case_init(&one);
     config_case_read(&one, "{\"storage\": {\"shards\": 2, \"must_exist\": true}}");
     config_apply_environment(&one.target, environment, &one.problems);
     config_override(&one.target, "storage.wal.files_max=6", &one.problems);
     config_override(&one.target, "storage.wal.files_max=7", &one.problems);
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_INT(one.loaded.config.node.shards, 3);
     CHECK_INT(one.loaded.config.shard.wal_files_max, 7);
     CHECK_INT(one.loaded.config.node.cache_max_size, MIB);
@@ -44,7 +44,7 @@ TEST(config_override, takes_precedence_over_environment_and_file)
 /* The output of `config print`. */
 TEST(config_put_values, shows_each_value_with_its_origin)
 {
-    static const char *const environment[] = {"PYRALOG_STORAGE_SHARDS=3", NULL};
+    static const char *const environment[] = {"PYRALOG_STORAGE_SHARDS=3", nullptr};
     static char buffer[16384];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     config_case_init(&one);
@@ -59,7 +59,7 @@ TEST(config_put_values, shows_each_value_with_its_origin)
                                "storage.pin_shards = false  (default)\n"
                                "storage.reserve_bytes = \"0B\"  (default)\n";
     CHECK(!text.is_truncated);
-    CHECK(strstr(text.data, some) != NULL);
+    CHECK(strstr(text.data, some) != nullptr);
 }
 
 /* Silently ignoring a misspelled variable would mislead the operator. */
@@ -80,15 +80,15 @@ TEST(config_apply_environment, rejects_invalid_and_unknown_variables)
         {"PYRALOG_TOPICS_X=1",
          "PYRALOG_TOPICS_X: unknown variable; docs/reference/configuration.md has all "
          "keys"},
-        {"PYRALOG_MUTANT=none", NULL},
-        {"PYRALOG_STORAGE=1", NULL},
-        {"PYRALOG_STORAGE_SHARDS", NULL},
-        {"pyralog_storage_shards=1", NULL},
-        {"XPYRALOG_STORAGE_SHARDS=1", NULL},
+        {"PYRALOG_MUTANT=none", nullptr},
+        {"PYRALOG_STORAGE=1", nullptr},
+        {"PYRALOG_STORAGE_SHARDS", nullptr},
+        {"pyralog_storage_shards=1", nullptr},
+        {"XPYRALOG_STORAGE_SHARDS=1", nullptr},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
-        const char *const environment[] = {cases[index].variable, NULL};
+        const char *const environment[] = {cases[index].variable, nullptr};
         config_case_init(&one);
         config_apply_environment(&one.target, environment, &one.problems);
         config_case_check(&one, cases[index].problem);
@@ -132,7 +132,7 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
 /* A suggestion would name groups.share_session_ms_min, which has the opposite effect. */
 TEST(config_override, says_that_a_key_was_removed)
 {
-    static const char *const environment[] = {"PYRALOG_GROUPS_SHARE_SESSION_MS_MAX=9000", NULL};
+    static const char *const environment[] = {"PYRALOG_GROUPS_SHARE_SESSION_MS_MAX=9000", nullptr};
 
     config_case_init(&one);
     config_apply_environment(&one.target, environment, &one.problems);

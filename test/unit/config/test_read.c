@@ -209,7 +209,7 @@ TEST(config_read, enforces_its_limits)
     text[1] = '}';
     config_case_init(&one);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text - 1});
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text});
     config_case_check(&one, "c.json:1:1: the file is too large; allowed: 65536 bytes");
 
@@ -303,7 +303,7 @@ TEST(config_read, records_values_and_their_positions)
                            "\t\"topics\": {\"defaults\": {\"sync\": \"batch\", "
                            "\"sync_interval_ms\": \"2s\"}}\n}\n// end");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_INT(one.loaded.config.shard.wal_file_bytes, MIB);
     CHECK_INT(one.loaded.config.shard.wal_files_max, 3);
     CHECK_INT(one.loaded.config.node.backend, PYR_BACKEND_POSIX);
@@ -333,7 +333,7 @@ TEST(config_read, does_not_round_numbers)
     config_case_read(&one, "{\"topics\": {\"defaults\": {\"retention_bytes\": 9007199254740993, "
                            "\"retention_ms\": 9223372036854775807}}}");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK(one.loaded.config.topic.retention_bytes == INT64_C(9007199254740993));
     CHECK(one.loaded.config.topic.retention_ms == INT64_MAX);
 }
@@ -343,7 +343,7 @@ TEST(config_read, accepts_empty_sections)
     config_case_init(&one);
     config_case_read(&one, "{\"storage\": {}, \"replication\": {\"quorum\": {}}}");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
 }
 
 /* -- Texts and lists -- */
@@ -354,7 +354,7 @@ TEST(config_read, accepts_strings)
     CHECK_TEXT(one.other.name, "one");
     config_case_read(&one, "{\"node\": {\"name\": \"\\u00e4\\ud83d\\ude00\"}}");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_TEXT(one.other.name, "\xC3\xA4\xF0\x9F\x98\x80");
 }
 

@@ -27,7 +27,7 @@ TEST(config_validate, defaults_quorums_to_a_majority)
         one.loaded.config.topic.replication_factor = replicas;
         config_validate(&one.target, &one.problems);
 
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
         CHECK_INT(one.loaded.config.topic.write_quorum, replicas / 2 + 1);
         CHECK_INT(one.loaded.config.topic.read_quorum, replicas / 2 + 1);
     }
@@ -47,7 +47,7 @@ TEST(config_validate, defaults_to_one_replica_per_node_up_to_three)
         config_override(&one.target, assignment, &one.problems);
         config_validate(&one.target, &one.problems);
 
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
         CHECK_INT(one.loaded.config.topic.replication_factor, rows[index].replicas);
     }
 }
@@ -112,11 +112,11 @@ TEST(config_validate, derives_the_sync_policy_from_sync_on_write)
         int64_t interval_ms; /* 0 if it does not matter. */
     } rows[] = {
         {"{}", "storage.cache_config.max_buffer_time_ms=10", PYR_SYNC_ALWAYS, 0},
-        {"{" STORAGE("true", "") "}", NULL, PYR_SYNC_ALWAYS, 0},
-        {"{" STORAGE("false", "\"enabled\": false") "}", NULL, PYR_SYNC_ALWAYS, 0},
-        {"{" STORAGE("false", "") "}", NULL, PYR_SYNC_BATCH, 1000},
-        {"{" STORAGE("false", "\"max_buffer_time_ms\": 50") "}", NULL, PYR_SYNC_BATCH, 50},
-        {"{" STORAGE("false", "\"max_buffer_time_ms\": 0") "}", NULL, PYR_SYNC_BATCH, 1},
+        {"{" STORAGE("true", "") "}", nullptr, PYR_SYNC_ALWAYS, 0},
+        {"{" STORAGE("false", "\"enabled\": false") "}", nullptr, PYR_SYNC_ALWAYS, 0},
+        {"{" STORAGE("false", "") "}", nullptr, PYR_SYNC_BATCH, 1000},
+        {"{" STORAGE("false", "\"max_buffer_time_ms\": 50") "}", nullptr, PYR_SYNC_BATCH, 50},
+        {"{" STORAGE("false", "\"max_buffer_time_ms\": 0") "}", nullptr, PYR_SYNC_BATCH, 1},
         {"{" STORAGE("false", "") "}", "topics.defaults.sync_interval_ms=7", PYR_SYNC_BATCH, 7},
         {"{" STORAGE("false", "") "}", "topics.defaults.sync=always", PYR_SYNC_ALWAYS, 0},
         {"{" TOPICS("\"sync\": \"batch\"") "}", "storage.segment_config.sync_on_write=true",
@@ -132,7 +132,7 @@ TEST(config_validate, derives_the_sync_policy_from_sync_on_write)
         config_validate(&one.target, &one.problems);
 
         const struct config_topic *topic = &one.loaded.config.topic;
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
         CHECK_INT(topic->sync, rows[index].sync);
         CHECK(rows[index].interval_ms == 0 || topic->sync_interval_ms == rows[index].interval_ms);
     }

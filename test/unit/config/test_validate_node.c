@@ -25,7 +25,7 @@ TEST(config_validate_node, gives_a_lone_node_the_default_ports)
 {
     const struct config_node *node = parse_and_validate("{\"node\": {\"node_id\": 5}}");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_INT(node->cluster_nodes.count, 1);
     CHECK_INT(node->cluster_nodes.nodes[0].id, 5);
     CHECK_TEXT(node->cluster_nodes.nodes[0].address, "127.0.0.1:9193");
@@ -40,7 +40,7 @@ TEST(config_validate_node, assigns_distinct_ports_on_one_machine)
     const struct config_node *node =
         parse_and_validate("{\"node\": {\"node_id\": 3, \"cluster_nodes\": [1, 2, 3]}}");
 
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_TEXT(node->cluster_nodes.nodes[0].address, "127.0.0.1:9193");
     CHECK_TEXT(node->cluster_nodes.nodes[1].address, "127.0.0.1:9203");
     CHECK_TEXT(node->peer_address, "127.0.0.1:9213");
@@ -61,7 +61,7 @@ TEST(config_validate_node, never_assigns_a_port_twice)
         const char *all[] = {node->peer_address, node->client_address, node->http_address,
                              node->kafka_address};
         for (size_t index = 0; index < sizeof all / sizeof *all; index++) {
-            long port = strtol(all[index] + strlen("127.0.0.1:"), NULL, 10);
+            long port = strtol(all[index] + strlen("127.0.0.1:"), nullptr, 10);
             CHECK(!is_taken[port]);
             is_taken[port] = true;
         }
@@ -74,7 +74,7 @@ TEST(config_validate_node, listens_on_its_cluster_address)
     const struct config_node *node = parse_and_validate(
         "{\"node\": {\"node_id\": 2, \"cluster_nodes\": [{\"id\": 1, \"address\": \"a:1\"}, "
         "{\"id\": 2, \"address\": \"b:2\"}]}, \"network\": {\"allow_insecure\": true}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     CHECK_TEXT(node->peer_address, "b:2");
     CHECK_TEXT(node->client_address, "127.0.0.1:9192");
 
@@ -101,10 +101,10 @@ TEST(config_validate_node, requires_allow_insecure_for_remote_access)
     CHECK_INT(one.problems.count, 1);
     (void)parse_and_validate(
         "{\"network\": {\"peer_address\": \"10.0.0.1:1\", \"allow_insecure\": true}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     (void)parse_and_validate("{\"network\": {\"peer_address\": \"[::1]:9193\", \"client_address\": "
                              "\"localhost:1\", \"http_address\": \"127.0.0.2:0\"}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
 }
 
 TEST(config_validate_node, requires_a_valid_port)
@@ -125,12 +125,12 @@ TEST(config_validate_node, requires_a_valid_port)
                            addresses[index]);
             (void)parse_and_validate(text);
             CHECK_INT(one.problems.count, 1);
-            CHECK(strstr(one.problems.list[0].message, "allowed: host:port") != NULL);
+            CHECK(strstr(one.problems.list[0].message, "allowed: host:port") != nullptr);
         }
     }
     (void)parse_and_validate(
         "{\"network\": {\"client_address\": \"ipc:///run/a\", \"peer_address\": \"inproc://b\"}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
 }
 
 TEST(config_validate_node, requires_a_port_to_connect_to)
@@ -155,10 +155,10 @@ TEST(config_validate_node, requires_a_port_to_connect_to)
     for (size_t index = 0; index < COUNT_OF(valid); index++) {
         (void)snprintf(text, sizeof text, nodes, valid[index]);
         (void)parse_and_validate(text);
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
         (void)snprintf(text, sizeof text, advertised, valid[index]);
         (void)parse_and_validate(text);
-        config_case_check(&one, NULL);
+        config_case_check(&one, nullptr);
     }
 }
 
@@ -179,13 +179,13 @@ TEST(config_validate_node, rejects_two_listeners_on_one_port)
     (void)parse_and_validate(
         "{\"network\": {\"client_address\": \"127.0.0.1:0\", \"kafka_address\": \"127.0.0.1:0\", "
         "\"http_address\": \"127.0.0.2:9193\"}}");
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
 }
 
 TEST(config_validate_node, checks_the_kafka_listener)
 {
     CHECK(!config_has_kafka(parse_and_validate("{\"network\": {\"kafka_address\": \"off\"}}")));
-    config_case_check(&one, NULL);
+    config_case_check(&one, nullptr);
     (void)parse_and_validate("{\"network\": {\"kafka_address\": \"10.0.0.1:9092\"}}");
     CHECK_INT(one.problems.count, 1);
     (void)parse_and_validate("{\"network\": {\"kafka_address\": \"ipc://kafka\"}}");

@@ -41,7 +41,7 @@ void embed_check(enum pyr_err actual,
  * ring. */
 static void skip_without_uring(void)
 {
-    if (syscall(SYS_io_uring_setup, 1, NULL) < 0 && (errno == ENOSYS || errno == EPERM)) {
+    if (syscall(SYS_io_uring_setup, 1, nullptr) < 0 && (errno == ENOSYS || errno == EPERM)) {
         case_skip("io_uring is not available");
     }
 }
@@ -81,7 +81,7 @@ struct pyr_log *embed_open(const char *dir, const struct pyr_log_options *option
         log_options.store = &store_options;
     }
     struct pyr_error error;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     CHECK_OK(pyr_log_open(dir, &log_options, &log, &error), error);
     return log;
 }
@@ -91,7 +91,7 @@ struct pyr_store *embed_open_store(const char *dir)
     struct pyr_store_options options;
     embed_store_options(&options);
     struct pyr_error error;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
     return store;
 }
@@ -132,7 +132,7 @@ void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text)
 void embed_expect_numbered(struct pyr_log *log, int64_t first, int64_t end)
 {
     struct pyr_error error;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     CHECK_OK(pyr_reader_open(log, first, &reader, &error), error);
     for (int64_t number = first; number < end; number++) {
         char text[TEXT_BYTES];
@@ -159,7 +159,7 @@ FILE *embed_child(void (*body)(void *ctx), void *ctx, pid_t *ret_child)
 {
     int ends[2];
     CHECK_INT(pipe(ends), 0);
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     pid_t child = fork();
     CHECK(child >= 0);
     if (child == 0) {
@@ -167,12 +167,12 @@ FILE *embed_child(void (*body)(void *ctx), void *ctx, pid_t *ret_child)
         (void)close(ends[0]);
         (void)close(ends[1]);
         body(ctx);
-        (void)fflush(NULL);
+        (void)fflush(nullptr);
         _exit(0);
     }
     (void)close(ends[1]);
     FILE *stream = fdopen(ends[0], "r");
-    CHECK(stream != NULL);
+    CHECK(stream != nullptr);
     *ret_child = child;
     return stream;
 }
@@ -202,10 +202,10 @@ static void *append_thread_main(void *ctx)
     for (int round = 0; round < writer->rounds && writer->err == PYR_OK; round++) {
         const struct pyr_record record = {.value = &round, .value_bytes = sizeof round};
         for (int index = 0; index < writer->count && writer->err == PYR_OK; index++) {
-            writer->err = pyr_log_append(writer->logs[index], &record, NULL, NULL);
+            writer->err = pyr_log_append(writer->logs[index], &record, nullptr, nullptr);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void embed_append_concurrently(struct pyr_log **logs, int count, int threads, int rounds)
@@ -215,10 +215,10 @@ void embed_append_concurrently(struct pyr_log **logs, int count, int threads, in
     for (int index = 0; index < threads; index++) {
         struct append_thread *writer = &writers[index];
         *writer = (struct append_thread){.logs = logs, .count = count, .rounds = rounds};
-        CHECK_INT(pthread_create(&writer->thread, NULL, append_thread_main, writer), 0);
+        CHECK_INT(pthread_create(&writer->thread, nullptr, append_thread_main, writer), 0);
     }
     for (int index = 0; index < threads; index++) {
-        CHECK_INT(pthread_join(writers[index].thread, NULL), 0);
+        CHECK_INT(pthread_join(writers[index].thread, nullptr), 0);
         CHECK_INT(writers[index].err, PYR_OK);
     }
 }
@@ -236,14 +236,14 @@ struct pyr_log *embed_open_numbered(const char *dir, int64_t count)
 void embed_append_large(struct pyr_log *log, int count)
 {
     char *data = malloc(10000);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     memset(data, 'y', 10000);
     for (int index = 0; index < count; index++) {
         struct pyr_record record = {.timestamp_ms = 1000000 + INT64_C(1000) * index,
                                     .value = data,
                                     .value_bytes = 10000};
         struct pyr_error error;
-        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+        CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
     }
     free(data);
 }
@@ -259,7 +259,7 @@ int64_t embed_next_offset(struct pyr_reader *reader)
 struct pyr_reader *embed_reader(struct pyr_log *log, int64_t offset)
 {
     struct pyr_error error;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     CHECK_OK(pyr_reader_open(log, offset, &reader, &error), error);
     return reader;
 }

@@ -25,33 +25,33 @@ TEST(append, needs_a_key_in_a_compacted_log)
     const struct pyr_record records[] = {{.key = ""}, {.value = "v", .value_bytes = 1}};
     struct pyr_error error;
 
-    CHECK_INT(pyr_log_append_batch(log, records, 2, NULL, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_log_append_batch(log, records, 2, nullptr, &error), PYR_ERR_INVALID);
 
     CHECK(strstr(error.message, "record 1 has no key"));
-    CHECK_OK(pyr_log_append(log, &records[0], NULL, &error), error);
+    CHECK_OK(pyr_log_append(log, &records[0], nullptr, &error), error);
     pyr_log_close(log);
 }
 
 TEST(append, distinguishes_null_from_empty)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     const struct pyr_record records[] = {
-        {.key = NULL, .value = NULL},
+        {.key = nullptr, .value = nullptr},
         {.key = "", .key_bytes = 0, .value = "", .value_bytes = 0},
-        {.key = "k", .key_bytes = 1, .value = NULL},
-        {.key = NULL, .value = "v", .value_bytes = 1},
+        {.key = "k", .key_bytes = 1, .value = nullptr},
+        {.key = nullptr, .value = "v", .value_bytes = 1},
     };
     struct pyr_error error;
     for (size_t index = 0; index < 4; index++) {
-        CHECK_OK(pyr_log_append(log, &records[index], NULL, &error), error);
+        CHECK_OK(pyr_log_append(log, &records[index], nullptr, &error), error);
     }
     struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
 
     for (size_t index = 0; index < 4; index++) {
         struct pyr_record record;
         CHECK_OK(pyr_reader_next(reader, 0, &record, &error), error);
-        CHECK_INT(record.key == NULL, records[index].key == NULL);
-        CHECK_INT(record.value == NULL, records[index].value == NULL);
+        CHECK_INT(record.key == nullptr, records[index].key == nullptr);
+        CHECK_INT(record.value == nullptr, records[index].value == nullptr);
         CHECK_INT(record.key_bytes, records[index].key_bytes);
         CHECK_INT(record.value_bytes, records[index].value_bytes);
         CHECK_INT(record.header_count, 0);
@@ -63,10 +63,10 @@ TEST(append, distinguishes_null_from_empty)
 
 TEST(append, preserves_headers_and_timestamps)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     const struct pyr_header headers[] = {
         {.key = "trace", .key_bytes = 5, .value = "\0\xff", .value_bytes = 2},
-        {.key = "none", .key_bytes = 4, .value = NULL},
+        {.key = "none", .key_bytes = 4, .value = nullptr},
         {.key = "", .key_bytes = 0, .value = "", .value_bytes = 0},
     };
     const struct pyr_record given = {.timestamp_ms = 1234567890123,
@@ -78,9 +78,9 @@ TEST(append, preserves_headers_and_timestamps)
                                      .header_count = 3};
     struct pyr_error error;
 
-    CHECK_OK(pyr_log_append(log, &given, NULL, &error), error);
+    CHECK_OK(pyr_log_append(log, &given, nullptr, &error), error);
 
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_reader_open(log, 0, &reader, &error), error);
     CHECK_OK(pyr_reader_next(reader, 0, &record, &error), error);
@@ -91,7 +91,7 @@ TEST(append, preserves_headers_and_timestamps)
     for (size_t index = 0; index < 3; index++) {
         CHECK_INT(record.headers[index].key_bytes, headers[index].key_bytes);
         CHECK_BYTES(record.headers[index].key, headers[index].key, headers[index].key_bytes);
-        CHECK_INT(record.headers[index].value == NULL, headers[index].value == NULL);
+        CHECK_INT(record.headers[index].value == nullptr, headers[index].value == nullptr);
         CHECK_INT(record.headers[index].value_bytes, headers[index].value_bytes);
     }
     CHECK_BYTES(record.headers[0].value, "\0\xff", 2);
@@ -101,14 +101,14 @@ TEST(append, preserves_headers_and_timestamps)
 
 TEST(append, uses_the_current_time_for_timestamp_0)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct timespec before;
     struct timespec after;
     CHECK_INT(clock_gettime(CLOCK_REALTIME, &before), 0);
     (void)embed_append(log, "now");
     CHECK_INT(clock_gettime(CLOCK_REALTIME, &after), 0);
 
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     struct pyr_error error;
     CHECK_OK(pyr_reader_open(log, 0, &reader, &error), error);
@@ -134,14 +134,14 @@ TEST(append, accepts_records_of_every_length)
     const size_t lengths[] = {0, 1, 61, 4034, 4035, 4096, 65536, 1 << 20, (16 << 20) - 200};
     const size_t count = sizeof lengths / sizeof lengths[0];
     uint8_t *data = malloc(16 << 20);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     for (size_t index = 0; index < 16 << 20; index++) {
         data[index] = (uint8_t)(index * 31 + index / 251);
     }
     struct pyr_error error;
     for (size_t index = 0; index < count; index++) {
         struct pyr_record record = {.value = data, .value_bytes = lengths[index]};
-        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+        CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
     }
 
     for (int start = 0; start < 2; start++) {
@@ -167,17 +167,17 @@ TEST(append, accepts_records_of_every_length)
  * hang. */
 TEST(append, rejects_a_batch_larger_than_a_wal_file)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     char *data = calloc(1, 2 << 20);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     const struct pyr_record large = {.value = data, .value_bytes = 1 << 20};
     const struct pyr_record fits = {.value = data, .value_bytes = 15 << 16};
     struct pyr_error error;
 
-    CHECK_ERR(pyr_log_append(log, &large, NULL, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append(log, &large, nullptr, &error), PYR_ERR_TOO_LARGE, error);
 
-    CHECK(strstr(error.message, "wal_file_bytes") != NULL);
-    CHECK_OK(pyr_log_append(log, &fits, NULL, &error), error);
+    CHECK(strstr(error.message, "wal_file_bytes") != nullptr);
+    CHECK_OK(pyr_log_append(log, &fits, nullptr, &error), error);
     free(data);
     pyr_log_close(log);
 }
@@ -185,12 +185,12 @@ TEST(append, rejects_a_batch_larger_than_a_wal_file)
 /* Nothing is appended, and the receipt is not modified. */
 TEST(append, rejects_invalid_records)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
-    const struct pyr_header header = {.key = NULL, .key_bytes = 4};
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
+    const struct pyr_header header = {.key = nullptr, .key_bytes = 4};
     const struct pyr_header bad_value = {.key = "k", .key_bytes = 1, .value_bytes = 4};
     const struct pyr_record rows[] = {
-        {.key = NULL, .key_bytes = 1},           {.value = NULL, .value_bytes = 1},
-        {.headers = NULL, .header_count = 1},    {.timestamp_ms = -1},
+        {.key = nullptr, .key_bytes = 1},        {.value = nullptr, .value_bytes = 1},
+        {.headers = nullptr, .header_count = 1}, {.timestamp_ms = -1},
         {.headers = &header, .header_count = 1}, {.headers = &bad_value, .header_count = 1},
     };
     struct pyr_receipt receipt;
@@ -201,9 +201,9 @@ TEST(append, rejects_invalid_records)
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         CHECK_ERR(pyr_log_append(log, &rows[index], &receipt, &error), PYR_ERR_INVALID, error);
     }
-    CHECK_ERR(pyr_log_append(log, NULL, &receipt, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_log_append(log, nullptr, &receipt, &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_log_append_batch(log, rows, 0, &receipt, &error), PYR_ERR_INVALID, error);
-    CHECK_ERR(pyr_log_append_start(log, NULL, 3, &receipt, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_log_append_start(log, nullptr, 3, &receipt, &error), PYR_ERR_INVALID, error);
 
     CHECK_BYTES(&receipt, &untouched, sizeof receipt);
     struct pyr_log_stat stat;
@@ -215,27 +215,27 @@ TEST(append, rejects_invalid_records)
 /* The whole append is rejected, and the log stays usable. */
 TEST(append, rejects_batches_above_the_limit)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     char *data = calloc(1, 17 << 20);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     const struct pyr_record large = {.value = data, .value_bytes = 16 << 20};
     const struct pyr_record huge = {.value = data, .value_bytes = SIZE_MAX / 2};
     const struct pyr_record half = {.value = data, .value_bytes = 9 << 20};
     const struct pyr_record two[] = {half, half};
     const struct pyr_record wrapping[] = {huge, huge, huge};
     struct pyr_header *headers = calloc(100000, sizeof *headers);
-    CHECK(headers != NULL);
+    CHECK(headers != nullptr);
     for (size_t index = 0; index < 100000; index++) {
         headers[index] = (struct pyr_header){.key = "k", .key_bytes = 1};
     }
     const struct pyr_record many = {.headers = headers, .header_count = 100000};
     struct pyr_error error;
 
-    CHECK_ERR(pyr_log_append(log, &large, NULL, &error), PYR_ERR_TOO_LARGE, error);
-    CHECK_ERR(pyr_log_append(log, &huge, NULL, &error), PYR_ERR_TOO_LARGE, error);
-    CHECK_ERR(pyr_log_append_batch(log, two, 2, NULL, &error), PYR_ERR_TOO_LARGE, error);
-    CHECK_ERR(pyr_log_append_batch(log, wrapping, 3, NULL, &error), PYR_ERR_TOO_LARGE, error);
-    CHECK_ERR(pyr_log_append(log, &many, NULL, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append(log, &large, nullptr, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append(log, &huge, nullptr, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append_batch(log, two, 2, nullptr, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append_batch(log, wrapping, 3, nullptr, &error), PYR_ERR_TOO_LARGE, error);
+    CHECK_ERR(pyr_log_append(log, &many, nullptr, &error), PYR_ERR_TOO_LARGE, error);
 
     embed_append_numbered(log, 0, 3);
     embed_expect_numbered(log, 0, 3);
@@ -249,7 +249,7 @@ TEST(append, rejects_batches_above_the_limit)
 TEST(append_batch, assigns_consecutive_offsets)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     const struct pyr_record records[] = {embed_record("record 1"), embed_record("record 2"),
                                          embed_record("record 3")};
     struct pyr_receipt receipt;
@@ -263,14 +263,14 @@ TEST(append_batch, assigns_consecutive_offsets)
     embed_append_numbered(log, 4, 1);
     embed_expect_numbered(log, 0, 5);
     pyr_log_close(log);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     embed_expect_numbered(log, 0, 5);
     pyr_log_close(log);
 }
 
 TEST(append_batch, accepts_a_thousand_records)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
 
     enum { COUNT = 1000 };
     static struct pyr_record records[COUNT];
@@ -293,7 +293,7 @@ TEST(append_batch, accepts_a_thousand_records)
 
 TEST(append_start, is_durable_after_the_wait)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct pyr_receipt receipt = {0};
     struct pyr_error error;
 
@@ -320,10 +320,10 @@ TEST(append_start, is_durable_after_the_wait)
 
 TEST(append_start, becomes_durable_without_a_waiter)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct pyr_record record = embed_record("record 0");
     struct pyr_error error;
-    CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
+    CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
 
     struct pyr_log_stat stat = {0};
     for (int64_t waited_ms = 0; stat.offset_durable < 1 && waited_ms < HANG_TIMEOUT_MS;
@@ -363,7 +363,7 @@ TEST(append_start, batches_pending_appends_into_one_flush)
 {
     enum { ROUNDS = 200, COUNT = 16 };
 
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     int shared = 0;
     for (int round = 0; round < ROUNDS; round++) {
         shared += count_wal_entries(log, COUNT) == 1;
@@ -375,7 +375,7 @@ TEST(append_start, batches_pending_appends_into_one_flush)
 /* Such a wait would never end. */
 TEST(append_start, wait_rejects_unassigned_offsets)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct pyr_error error;
     embed_append_numbered(log, 0, 2);
 
@@ -394,9 +394,9 @@ static void *flood(void *log)
     static const char data[FLOOD_BYTES];
     const struct pyr_record record = {.value = data, .value_bytes = sizeof data};
     for (int index = 0; index < FLOOD_RECORDS; index++) {
-        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_log_append(log, &record, nullptr, nullptr), PYR_OK);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The sync starts while a batch is still waiting for a WAL file. With the policy `os`, nothing else
@@ -415,7 +415,7 @@ TEST(append_sync, covers_batches_not_yet_in_the_wal)
     struct pyr_log *log;
     CHECK_OK(pyr_log_open(embed_path(case_dir(), "data"), &options, &log, &error), error);
     pthread_t thread;
-    CHECK_INT(pthread_create(&thread, NULL, flood, log), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, flood, log), 0);
 
     struct pyr_log_stat stat = {0};
     while (stat.offset_durable < FLOOD_RECORDS) {
@@ -425,7 +425,7 @@ TEST(append_sync, covers_batches_not_yet_in_the_wal)
         CHECK(stat.offset_durable >= before);
     }
 
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     pyr_log_close(log);
 }
 
@@ -436,7 +436,7 @@ TEST(append_start, blocks_while_the_cache_is_full)
     embed_log_options(&options, PYR_SYNC_BATCH);
     struct pyr_log *log = embed_open(dir, &options);
     char *data = malloc(100000);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     memset(data, 'x', 100000);
     struct pyr_error error;
 
@@ -444,7 +444,7 @@ TEST(append_start, blocks_while_the_cache_is_full)
 
     for (int index = 0; index < COUNT; index++) {
         struct pyr_record record = {.value = data, .value_bytes = 100000};
-        CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
+        CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
     }
     CHECK_OK(pyr_log_sync(log, &error), error);
 
@@ -453,7 +453,7 @@ TEST(append_start, blocks_while_the_cache_is_full)
     CHECK_INT(stat.offset_end, COUNT);
     CHECK_INT(stat.offset_durable, COUNT);
     pyr_log_close(log);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, COUNT);
     pyr_log_close(log);
@@ -464,7 +464,7 @@ TEST(append_start, blocks_while_the_cache_is_full)
 
 TEST(receipt, reports_durable_with_sync_always)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
 
     struct pyr_receipt receipt = embed_append(log, "x");
 
@@ -562,7 +562,7 @@ static bool wal_has_all_records(const char *dir)
     glob_t found;
 
     (void)snprintf(text, sizeof text, "%s/wal/*/*.wal", dir);
-    CHECK_INT(glob(text, 0, NULL, &found), 0);
+    CHECK_INT(glob(text, 0, nullptr, &found), 0);
     FILE *file = fopen(found.gl_pathv[0], "re");
     globfree(&found);
     CHECK(file);
@@ -605,7 +605,7 @@ static int64_t count_records_after_kill(struct killed *killed)
     FILE *stream = embed_child(append_and_die, killed, &child);
     (void)embed_reap(child);
     (void)fclose(stream);
-    struct pyr_log *log = embed_open(killed->dir, NULL);
+    struct pyr_log *log = embed_open(killed->dir, nullptr);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     embed_expect_numbered(log, 0, stat.offset_end);
@@ -665,7 +665,7 @@ TEST(cache_off, appends_and_reads)
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes > 0);
         pyr_log_close(log);
-        log = embed_open(dir, NULL);
+        log = embed_open(dir, nullptr);
         embed_expect_numbered(log, 0, 20);
         pyr_log_close(log);
     }
@@ -689,9 +689,9 @@ static enum pyr_err append_started(struct pyr_log *log,
                                    bool must_wait,
                                    struct pyr_receipt *ret_receipt)
 {
-    enum pyr_err err = pyr_log_append_start(log, record, 1, ret_receipt, NULL);
+    enum pyr_err err = pyr_log_append_start(log, record, 1, ret_receipt, nullptr);
     if (err == PYR_OK && must_wait) {
-        err = pyr_log_wait(log, ret_receipt->offset_end, -1, NULL);
+        err = pyr_log_wait(log, ret_receipt->offset_end, -1, nullptr);
     }
     return err;
 }
@@ -708,13 +708,13 @@ static void *append_many(void *ctx)
         if (index % 7 == 0) {
             appender->err = append_started(appender->log, &record, index % 2 == 0, &receipt);
         } else if (index % 3 == 0) {
-            appender->err = pyr_log_append_batch(appender->log, two, 2, &receipt, NULL);
+            appender->err = pyr_log_append_batch(appender->log, two, 2, &receipt, nullptr);
         } else {
-            appender->err = pyr_log_append(appender->log, &record, &receipt, NULL);
+            appender->err = pyr_log_append(appender->log, &record, &receipt, nullptr);
         }
         appender->offsets[index] = receipt.offset;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Check that each record is at the offset in its receipt, and that each thread's records are in
@@ -724,7 +724,7 @@ static void check_order(struct pyr_log *log, const struct appender *appenders)
     uint32_t next[THREADS] = {0};
     bool is_second[THREADS] = {false};
     struct pyr_error error;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     int64_t expected = 0;
@@ -764,10 +764,11 @@ TEST(threads, append_concurrently_with_each_sync_policy)
         for (uint32_t index = 0; index < THREADS; index++) {
             appenders[index] = (struct appender){.log = log, .number = index};
             CHECK_INT(
-                pthread_create(&appenders[index].thread, NULL, append_many, &appenders[index]), 0);
+                pthread_create(&appenders[index].thread, nullptr, append_many, &appenders[index]),
+                0);
         }
         for (size_t index = 0; index < THREADS; index++) {
-            CHECK_INT(pthread_join(appenders[index].thread, NULL), 0);
+            CHECK_INT(pthread_join(appenders[index].thread, nullptr), 0);
             CHECK_INT(appenders[index].err, PYR_OK);
         }
         struct pyr_error error;
@@ -796,19 +797,19 @@ TEST(append_if, requires_the_end_of_the_last_data_record)
     options.retention_ms = 3600000;
     struct pyr_log *log = embed_open(dir, &options);
 
-    CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, NULL, &error), PYR_ERR_INVALID, error);
-    CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, NULL, &error), PYR_ERR_CONDITION, error);
+    CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, nullptr, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, nullptr, &error), PYR_ERR_CONDITION, error);
     CHECK_OK(pyr_log_append_if(log, 0, &record, 1, &first, &error), error);
     CHECK_INT(first.offset, 0);
-    CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, NULL, &error), PYR_ERR_CONDITION,
+    CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, nullptr, &error), PYR_ERR_CONDITION,
               error);
     CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);
     pyr_log_close(log);
     log = embed_open(dir, &options);
 
-    CHECK_ERR(pyr_log_append_if(log, first.offset_end, &record, 1, NULL, &error), PYR_ERR_CONDITION,
-              error);
-    CHECK_OK(pyr_log_append_if(log, second.offset_end, &record, 1, NULL, &error), error);
+    CHECK_ERR(pyr_log_append_if(log, first.offset_end, &record, 1, nullptr, &error),
+              PYR_ERR_CONDITION, error);
+    CHECK_OK(pyr_log_append_if(log, second.offset_end, &record, 1, nullptr, &error), error);
     pyr_log_close(log);
 }
 
@@ -821,24 +822,24 @@ static void *race(void *log)
         char text[32];
         (void)snprintf(text, sizeof text, "record %" PRId64, end);
         const struct pyr_record record = embed_record(text);
-        enum pyr_err err = pyr_log_append_if(log, end, &record, 1, NULL, NULL);
+        enum pyr_err err = pyr_log_append_if(log, end, &record, 1, nullptr, nullptr);
         if (err != PYR_OK && err != PYR_ERR_CONDITION) {
             break;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 TEST(append_if, lets_exactly_one_concurrent_append_succeed)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     pthread_t threads[RACERS];
 
     for (int index = 0; index < RACERS; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, race, log), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, race, log), 0);
     }
     for (int index = 0; index < RACERS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
 
     embed_expect_numbered(log, 0, RACES);

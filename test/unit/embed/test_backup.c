@@ -21,7 +21,7 @@ static struct pyr_log *open_small(const char *dir)
 static void expect_copy(const char *dir, int64_t first, int64_t end)
 {
     struct pyr_log_stat stat;
-    struct pyr_log *copy = embed_open(dir, NULL);
+    struct pyr_log *copy = embed_open(dir, nullptr);
     pyr_log_stat(copy, &stat);
     CHECK_INT(stat.offset_first, first);
     embed_expect_numbered(copy, first, end);
@@ -31,7 +31,7 @@ static void expect_copy(const char *dir, int64_t first, int64_t end)
 static void *append_many(void *log)
 {
     embed_append_numbered(log, 100, CONCURRENT_RECORDS);
-    return NULL;
+    return nullptr;
 }
 
 TEST(backup, follows_a_log_that_grows_and_loses_its_start)
@@ -45,9 +45,9 @@ TEST(backup, follows_a_log_that_grows_and_loses_its_start)
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
     expect_copy(backup, 40, 100);
 
-    CHECK_INT(pthread_create(&thread, NULL, append_many, log), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, append_many, log), 0);
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     embed_append_numbered(log, 100 + CONCURRENT_RECORDS, 50);
     CHECK_OK(pyr_log_delete_before(log, 110 + CONCURRENT_RECORDS, &error), error);
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
@@ -63,7 +63,7 @@ TEST(backup, follows_a_log_that_grows_and_loses_its_start)
 /* Return the offset of the second record of @log. */
 static int64_t second_offset(struct pyr_log *log)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     struct pyr_error error;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
@@ -88,8 +88,8 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
     const char *data = embed_path(case_dir(), "data");
     struct pyr_store *store = embed_open_store(data);
     struct pyr_kv_options options;
-    struct pyr_kv_reader *reader = NULL;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv_reader *reader = nullptr;
+    struct pyr_kv *kv = nullptr;
     struct pyr_error error;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
@@ -113,7 +113,7 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
     pyr_store_close(store);
 
     store = embed_open_store(backup);
-    CHECK_OK(pyr_kv_open(store, "users", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
     CHECK_OK(pyr_kv_put(kv, "new", 3, "1", 1, &error), error);
     CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
     expect_key(reader, "cold", 0);

@@ -36,9 +36,9 @@ static uint64_t bytes_of_appends(const char *dir, enum pyr_compression compressi
             records[at] =
                 (struct pyr_record){.value = values[at], .value_bytes = sizeof values[at]};
         }
-        CHECK_OK(pyr_log_append_batch(log, records, BATCH_RECORDS, NULL, &error), error);
+        CHECK_OK(pyr_log_append_batch(log, records, BATCH_RECORDS, nullptr, &error), error);
     }
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_log_sync(log, &error), error);
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);

@@ -37,7 +37,7 @@ TEST(delete_before, moves_the_start_and_frees_segments)
             pyr_log_stat(log, &stat);
         }
         CHECK(stat.bytes < before.bytes);
-        struct pyr_reader *reader = NULL;
+        struct pyr_reader *reader = nullptr;
         CHECK_ERR(pyr_reader_open(log, 56, &reader, &error), PYR_ERR_OUT_OF_RANGE, error);
         reader = embed_reader(log, PYR_READ_FIRST);
         for (int64_t offset = 57; offset < 100; offset++) {
@@ -121,9 +121,9 @@ TEST(find_time, finds_the_first_record_at_or_after)
 
 static struct pyr_log *open_orders(struct pyr_store *store)
 {
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_store_log(store, "orders", 0, NULL, &log, &error), error);
+    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &log, &error), error);
     return log;
 }
 
@@ -137,8 +137,8 @@ static void *wait_at_end(void *ctx)
 {
     struct waiting *waiting = ctx;
     struct pyr_record record;
-    waiting->err = pyr_reader_next(waiting->reader, HANG_TIMEOUT_MS, &record, NULL);
-    return NULL;
+    waiting->err = pyr_reader_next(waiting->reader, HANG_TIMEOUT_MS, &record, nullptr);
+    return nullptr;
 }
 
 /* Open handles and blocked readers get an error, and a restore brings back all records, also after
@@ -153,18 +153,18 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     struct pyr_reader *reader = embed_reader(log, PYR_READ_END);
     struct waiting waiting = {.reader = reader};
     pthread_t thread;
-    CHECK_INT(pthread_create(&thread, NULL, wait_at_end, &waiting), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, wait_at_end, &waiting), 0);
     (void)usleep(20000);
 
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
 
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK_INT(waiting.err, PYR_ERR_NOT_FOUND);
     struct pyr_record record = embed_record("late");
     struct pyr_position position;
-    CHECK_ERR(pyr_log_append(log, &record, NULL, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_log_append(log, &record, nullptr, &error), PYR_ERR_NOT_FOUND, error);
     CHECK(strstr(error.message, "was deleted"));
-    CHECK_ERR(pyr_log_append_batch(log, &record, 1, NULL, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_log_append_batch(log, &record, 1, nullptr, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_log_find_time(log, 1, &position, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_log_delete_before(log, 10, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_NOT_FOUND, error);
@@ -178,7 +178,7 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     pyr_log_close(log);
 
     for (int start = 0; start < 2; start++) {
-        CHECK_OK(pyr_store_restore_log(store, "orders", 0, NULL, &error), error);
+        CHECK_OK(pyr_store_restore_log(store, "orders", 0, nullptr, &error), error);
         log = open_orders(store);
         embed_expect_numbered(log, 0, 3000);
         CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
@@ -204,11 +204,11 @@ TEST(delete_log, frees_the_name_for_a_new_log)
     embed_append_numbered(fresh, 0, 10);
     pyr_log_close(log); /* Close the old handle while the new one is open. */
 
-    CHECK_ERR(pyr_store_restore_log(store, "orders", 0, NULL, &error), PYR_ERR_EXISTS, error);
+    CHECK_ERR(pyr_store_restore_log(store, "orders", 0, nullptr, &error), PYR_ERR_EXISTS, error);
 
     CHECK(strstr(error.message, "already exists"));
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, "12", &error), PYR_ERR_INVALID, error);
-    CHECK_ERR(pyr_store_restore_log(store, "none", 0, NULL, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_store_restore_log(store, "none", 0, nullptr, &error), PYR_ERR_NOT_FOUND, error);
     embed_expect_numbered(fresh, 0, 10);
     pyr_log_close(fresh);
     pyr_store_close(store);
@@ -224,7 +224,7 @@ TEST(delete_log, removes_the_dir_after_the_grace_period)
 {
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error;
     embed_store_options(&options);
     options.delete_grace_ms = 1;
@@ -241,8 +241,8 @@ TEST(delete_log, removes_the_dir_after_the_grace_period)
         pyr_store_stat(store, &stat);
     }
     glob_t found;
-    CHECK_INT(glob(embed_path(dir, "orders-0*"), 0, NULL, &found), GLOB_NOMATCH);
-    CHECK_ERR(pyr_store_restore_log(store, "orders", 0, NULL, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_INT(glob(embed_path(dir, "orders-0*"), 0, nullptr, &found), GLOB_NOMATCH);
+    CHECK_ERR(pyr_store_restore_log(store, "orders", 0, nullptr, &error), PYR_ERR_NOT_FOUND, error);
     pyr_log_close(log);
     pyr_store_close(store);
     store = embed_open_store(dir);

@@ -56,7 +56,7 @@ static bool namespace_enter(void)
  * if that is not permitted. */
 static void disk_make(const char *dir)
 {
-    if (!namespace_enter() || mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0 ||
+    if (!namespace_enter() || mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
         mount("tmpfs", dir, "tmpfs", 0, "size=32m") != 0) {
         _exit(STATUS_SKIPPED);
     }
@@ -88,7 +88,7 @@ static int64_t full_fill(struct pyr_log *log, const struct pyr_record *record)
     enum pyr_err err = PYR_OK;
     int64_t appended = 0;
     while (err == PYR_OK) {
-        err = pyr_log_append(log, record, NULL, &error);
+        err = pyr_log_append(log, record, nullptr, &error);
         appended += err == PYR_OK;
     }
     CHECK_ERR(err, PYR_ERR_DISK_FULL, error);
@@ -102,7 +102,7 @@ static void fill_and_free(void *ctx)
     disk_make(full->dir);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     const struct pyr_record record = {.value = data, .value_bytes = full->record_bytes};
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
@@ -111,7 +111,7 @@ static void fill_and_free(void *ctx)
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, appended); /* The rejected append used no offset. */
     CHECK(!stat.has_failed);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record read;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     for (int64_t offset = 0; offset < stat.offset_committed; offset++) {
@@ -121,7 +121,7 @@ static void fill_and_free(void *ctx)
     pyr_reader_close(reader);
 
     CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
-    while ((err = pyr_log_append(log, &record, NULL, &error)) == PYR_ERR_DISK_FULL) {
+    while ((err = pyr_log_append(log, &record, nullptr, &error)) == PYR_ERR_DISK_FULL) {
         (void)usleep(1000);
     }
     CHECK_OK(err, error);
@@ -157,7 +157,7 @@ static void fill_and_close(void *ctx)
     disk_make(full->dir);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     const struct pyr_record record = {.value = data, .value_bytes = full->record_bytes};
     struct pyr_error error;
     int64_t appended = full_fill(log, &record);
@@ -169,7 +169,7 @@ static void fill_and_close(void *ctx)
     CHECK_INT(stat.offset_end, appended);
     if (err != PYR_OK) {
         CHECK_ERR(err, PYR_ERR_DISK_FULL, error);
-        CHECK(strstr(error.message, "in memory only") != NULL);
+        CHECK(strstr(error.message, "in memory only") != nullptr);
     } else {
         CHECK_INT(durable, appended); /* A WAL retry used the remaining space. */
     }
@@ -214,7 +214,7 @@ static void *put_until_stopped(void *ctx)
         CHECK_ERR(err, PYR_ERR_DISK_FULL, error);
     }
     free(value);
-    return NULL;
+    return nullptr;
 }
 
 /* Wait until both threads stop making progress, because they failed or are blocked. */
@@ -236,21 +236,21 @@ static void fill_table(void *ctx)
     (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
     disk_make(full->dir);
     struct pyr_store *store = embed_open_store(embed_path(full->dir, "data"));
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     atomic_bool should_stop = false;
     struct putter putters[2];
     pthread_t threads[2];
     for (uint64_t index = 0; index < 2; index++) {
         putters[index] = (struct putter){kv, full->record_bytes, index, 0, &should_stop};
-        CHECK_INT(pthread_create(&threads[index], NULL, put_until_stopped, &putters[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, put_until_stopped, &putters[index]), 0);
     }
     wait_until_stalled(putters);
     atomic_store(&should_stop, true);
     CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     uint64_t count = atomic_load(&putters[0].count) + atomic_load(&putters[1].count);
     for (int start = 0; start < 2; start++) {
@@ -258,7 +258,7 @@ static void fill_table(void *ctx)
         pyr_kv_stat(kv, &stat);
         CHECK_INT(stat.keys, count);
         pyr_kv_close(kv);
-        CHECK_OK(pyr_kv_open(store, "table", NULL, &kv, &error), error);
+        CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     }
     pyr_kv_close(kv);
     pyr_store_close(store);

@@ -43,7 +43,7 @@ static void exercise_store(const char *dir)
         CHECK_OK(pyr_log_append_start(log, &record, 1, &receipt, &error), error);
     }
     CHECK_OK(pyr_log_wait(log, receipt.offset_end, -1, &error), error);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     while (pyr_reader_next(reader, 1, &record, &error) == PYR_OK) {
@@ -62,12 +62,12 @@ static uint64_t task_mask(const char *task, const char *key)
     char path[128];
     (void)snprintf(path, sizeof path, "/proc/self/task/%s/status", task);
     FILE *file = fopen(path, "r");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     char line[256];
     uint64_t mask = 0;
     while (fgets(line, sizeof line, file)) {
         if (strncmp(line, key, strlen(key)) == 0) {
-            mask = strtoull(line + strlen(key) + 1, NULL, 16);
+            mask = strtoull(line + strlen(key) + 1, nullptr, 16);
         }
     }
     (void)fclose(file);
@@ -80,13 +80,13 @@ TEST(host_process, threads_block_every_signal)
     /* Except for the signals that cannot be blocked, two that glibc reserves, and SIGPROF. */
     const uint64_t kept = UINT64_C(1) << (SIGKILL - 1) | UINT64_C(1) << (SIGSTOP - 1) |
                           UINT64_C(1) << (SIGPROF - 1) | UINT64_C(1) << 31 | UINT64_C(1) << 32;
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     embed_append_numbered(log, 0, 20);
     char self[16];
     (void)snprintf(self, sizeof self, "%ld", (long)getpid());
     int threads = 0;
     DIR *tasks = opendir("/proc/self/task");
-    CHECK(tasks != NULL);
+    CHECK(tasks != nullptr);
 
     for (struct dirent *task = readdir(tasks); task; task = readdir(tasks)) {
         if (task->d_name[0] == '.' || strcmp(task->d_name, self) == 0) {
@@ -107,22 +107,22 @@ TEST(host_process, does_not_change_signal_handlers_or_mask)
     sigset_t mask_before;
     memset(before, 0, sizeof before);
     for (int number = 1; number <= SIGNALS; number++) {
-        (void)sigaction(number, NULL, &before[number]);
+        (void)sigaction(number, nullptr, &before[number]);
     }
-    CHECK_INT(pthread_sigmask(SIG_SETMASK, NULL, &mask_before), 0);
+    CHECK_INT(pthread_sigmask(SIG_SETMASK, nullptr, &mask_before), 0);
     const char *dir = embed_path(case_dir(), "data");
 
     exercise_store(dir);
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
 
     for (int number = 1; number <= SIGNALS; number++) {
         struct sigaction after = {0};
-        (void)sigaction(number, NULL, &after);
+        (void)sigaction(number, nullptr, &after);
         CHECK(after.sa_handler == before[number].sa_handler);
         CHECK_INT(after.sa_flags, before[number].sa_flags);
     }
     sigset_t mask_after;
-    CHECK_INT(pthread_sigmask(SIG_SETMASK, NULL, &mask_after), 0);
+    CHECK_INT(pthread_sigmask(SIG_SETMASK, nullptr, &mask_after), 0);
     for (int number = 1; number <= SIGNALS; number++) {
         CHECK_INT(sigismember(&mask_after, number), sigismember(&mask_before, number));
     }
@@ -139,7 +139,7 @@ static void on_signal(int)
 /* A fast timer interrupts the library's system calls, which must be retried. */
 TEST(host_process, tolerates_interrupted_system_calls)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     const struct sigaction action = {.sa_handler = on_signal}; /* Without SA_RESTART. */
     struct sigaction before;
     CHECK_INT(sigaction(SIGALRM, &action, &before), 0);
@@ -148,11 +148,11 @@ TEST(host_process, tolerates_interrupted_system_calls)
     CHECK_INT(timer_create(CLOCK_MONOTONIC, &event, &timer), 0);
     const struct itimerspec often = {.it_interval = {.tv_nsec = 200000},
                                      .it_value = {.tv_nsec = 200000}};
-    CHECK_INT(timer_settime(timer, 0, &often, NULL), 0);
+    CHECK_INT(timer_settime(timer, 0, &often, nullptr), 0);
 
     embed_append_numbered(log, 0, 300);
     embed_expect_numbered(log, 0, 300);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     struct pyr_error error;
     CHECK_OK(pyr_reader_open(log, PYR_READ_END, &reader, &error), error);
@@ -161,7 +161,7 @@ TEST(host_process, tolerates_interrupted_system_calls)
     } while (interruptions <= 10);
 
     CHECK_INT(timer_delete(timer), 0);
-    CHECK_INT(sigaction(SIGALRM, &before, NULL), 0);
+    CHECK_INT(sigaction(SIGALRM, &before, nullptr), 0);
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
@@ -179,9 +179,9 @@ TEST(host_process, does_not_change_process_wide_state)
     }
     char dir_before[512];
     char dir_after[512];
-    CHECK(getcwd(dir_before, sizeof dir_before) != NULL);
-    char *locale_before = strdup(setlocale(LC_ALL, NULL)); /* Only queries the locale. */
-    CHECK(locale_before != NULL);
+    CHECK(getcwd(dir_before, sizeof dir_before) != nullptr);
+    char *locale_before = strdup(setlocale(LC_ALL, nullptr)); /* Only queries the locale. */
+    CHECK(locale_before != nullptr);
 
     exercise_store(embed_path(case_dir(), "data"));
 
@@ -192,9 +192,9 @@ TEST(host_process, does_not_change_process_wide_state)
         CHECK_INT(limit.rlim_cur, limits[which].rlim_cur);
         CHECK_INT(limit.rlim_max, limits[which].rlim_max);
     }
-    CHECK(getcwd(dir_after, sizeof dir_after) != NULL);
+    CHECK(getcwd(dir_after, sizeof dir_after) != nullptr);
     CHECK_TEXT(dir_after, dir_before);
-    CHECK_TEXT(setlocale(LC_ALL, NULL), locale_before);
+    CHECK_TEXT(setlocale(LC_ALL, nullptr), locale_before);
     free(locale_before);
 }
 
@@ -202,7 +202,7 @@ static int open_files(void)
 {
     int count = 0;
     DIR *files = opendir("/proc/self/fd");
-    CHECK(files != NULL);
+    CHECK(files != nullptr);
     while (readdir(files)) {
         count++;
     }
@@ -214,7 +214,7 @@ static int threads_of_process(void)
 {
     int count = 0;
     DIR *tasks = opendir("/proc/self/task");
-    CHECK(tasks != NULL);
+    CHECK(tasks != nullptr);
     for (struct dirent *task = readdir(tasks); task; task = readdir(tasks)) {
         count += task->d_name[0] != '.';
     }
@@ -229,12 +229,12 @@ TEST(host_process, leaks_no_descriptors_or_threads)
     exercise_store(dir);
     int files = open_files();
     struct pyr_error error;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
 
     for (int round = 0; round < 5; round++) {
         exercise_store(dir);
-        CHECK(pyr_log_open("/dev/null/data", NULL, &log, &error) != PYR_OK);
-        CHECK(pyr_log_open("/proc", NULL, &log, &error) != PYR_OK);
+        CHECK(pyr_log_open("/dev/null/data", nullptr, &log, &error) != PYR_OK);
+        CHECK(pyr_log_open("/proc", nullptr, &log, &error) != PYR_OK);
     }
 
     CHECK_INT(open_files(), files);
@@ -248,7 +248,7 @@ TEST(host_process, leaks_no_descriptors_or_threads)
 
 TEST(host_process, closes_its_files_on_exec)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     embed_append_numbered(log, 0, 3);
 
     for (int fd = 3; fd < 64; fd++) {
@@ -271,7 +271,7 @@ TEST(host_process, prints_nothing)
     int catcher = memfd_create("printed", MFD_CLOEXEC);
     CHECK(catcher >= 0);
     const char *dir = embed_path(case_dir(), "data");
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     int out = dup(STDOUT_FILENO);
     int err = dup(STDERR_FILENO);
     CHECK(out >= 0 && err >= 0);
@@ -279,10 +279,10 @@ TEST(host_process, prints_nothing)
 
     exercise_store(dir);
     struct pyr_error error;
-    struct pyr_log *log = NULL;
-    enum pyr_err failed = pyr_log_open("/dev/null/data", NULL, &log, &error);
+    struct pyr_log *log = nullptr;
+    enum pyr_err failed = pyr_log_open("/dev/null/data", nullptr, &log, &error);
 
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     CHECK(dup2(out, STDOUT_FILENO) >= 0 && dup2(err, STDERR_FILENO) >= 0);
     (void)close(out);
     (void)close(err);
@@ -310,7 +310,7 @@ TEST(host_process, works_with_closed_streams)
     FILE *stream = embed_child(exercise_with_closed_streams, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
-    CHECK(fgets(line, sizeof line, stream) != NULL);
+    CHECK(fgets(line, sizeof line, stream) != nullptr);
 
     CHECK_TEXT(line, "done\n");
     (void)fclose(stream);
@@ -332,11 +332,11 @@ static void try_all(void *ctx)
     struct pyr_record record = {.value = "c", .value_bytes = 1};
     struct pyr_receipt receipt;
     struct pyr_error error;
-    struct pyr_log *log = NULL;
-    struct pyr_reader *reader = NULL;
+    struct pyr_log *log = nullptr;
+    struct pyr_reader *reader = nullptr;
     struct pyr_position position;
     struct pyr_log_stat stat;
-    const void *data = NULL;
+    const void *data = nullptr;
     size_t count = 0;
 
     const enum pyr_err results[] = {
@@ -347,7 +347,7 @@ static void try_all(void *ctx)
         pyr_log_sync(forked->log, &error),
         pyr_log_delete_before(forked->log, 1, &error),
         pyr_log_find_time(forked->log, 1, &position, &error),
-        pyr_store_log(forked->store, "other", 0, NULL, &log, &error),
+        pyr_store_log(forked->store, "other", 0, nullptr, &log, &error),
         pyr_reader_open(forked->log, 0, &reader, &error),
         pyr_reader_seek(forked->reader, 0, &error),
         pyr_reader_next(forked->reader, -1, &record, &error),
@@ -370,7 +370,7 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     const char *dir = embed_path(case_dir(), "data");
     struct forked forked = {.store = embed_open_store(dir)};
     struct pyr_error error;
-    CHECK_OK(pyr_store_log(forked.store, "orders", 0, NULL, &forked.log, &error), error);
+    CHECK_OK(pyr_store_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
     embed_append_numbered(forked.log, 0, 5);
     CHECK_OK(pyr_reader_open(forked.log, 0, &forked.reader, &error), error);
     embed_expect(forked.reader, 0, "record 0");
@@ -380,7 +380,7 @@ TEST(host_process, rejects_calls_in_a_forked_child)
 
     char line[TEXT_BYTES];
     for (int index = 0; index < 12; index++) {
-        CHECK(fgets(line, sizeof line, stream) != NULL);
+        CHECK(fgets(line, sizeof line, stream) != nullptr);
         CHECK_TEXT(line, "PYR_ERR_FORKED\n");
     }
     (void)fclose(stream);
@@ -392,7 +392,7 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     pyr_log_close(forked.log);
     pyr_store_close(forked.store);
     forked.store = embed_open_store(dir);
-    CHECK_OK(pyr_store_log(forked.store, "orders", 0, NULL, &forked.log, &error), error);
+    CHECK_OK(pyr_store_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
     embed_expect_numbered(forked.log, 0, 25);
     pyr_log_close(forked.log);
     pyr_store_close(forked.store);
@@ -408,10 +408,11 @@ static void *append_until_stopped(void *ctx)
 {
     struct hammer *hammer = ctx;
     const struct pyr_record record = {.value = "x", .value_bytes = 1};
-    while (!hammer->should_stop && pyr_log_append(hammer->log, &record, NULL, NULL) == PYR_OK) {
+    while (!hammer->should_stop &&
+           pyr_log_append(hammer->log, &record, nullptr, nullptr) == PYR_OK) {
         hammer->appended++;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void call_in_child(void *ctx)
@@ -419,7 +420,7 @@ static void call_in_child(void *ctx)
     const struct pyr_record record = {.value = "c", .value_bytes = 1};
     struct hammer *hammer = ctx;
     struct pyr_log_stat stat;
-    enum pyr_err err = pyr_log_append(hammer->log, &record, NULL, NULL);
+    enum pyr_err err = pyr_log_append(hammer->log, &record, nullptr, nullptr);
     pyr_log_stat(hammer->log, &stat);
     pyr_log_close(hammer->log);
     _exit(err == PYR_ERR_FORKED ? 0 : 1);
@@ -434,7 +435,7 @@ TEST(host_process, does_not_deadlock_a_child_forked_during_an_append)
     struct hammer hammer = {.log = embed_open(embed_path(case_dir(), "data"), &options)};
     pthread_t threads[2];
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, append_until_stopped, &hammer), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, append_until_stopped, &hammer), 0);
     }
 
     for (int round = 0; round < 100; round++) {
@@ -457,7 +458,7 @@ TEST(host_process, does_not_deadlock_a_child_forked_during_an_append)
 
     hammer.should_stop = true;
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     pyr_log_close(hammer.log);
 }
@@ -475,20 +476,20 @@ static void fill_up(void *ctx)
     const struct rlimit low = {.rlim_cur = FILE_BYTES_MAX, .rlim_max = limit.rlim_max};
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &low), 0);
     CHECK(signal(SIGXFSZ, SIG_DFL) != SIG_ERR); /* If raised, it would kill the process. */
-    struct pyr_log *log = embed_open(ctx, NULL);
+    struct pyr_log *log = embed_open(ctx, nullptr);
     char *data = malloc(LARGE_BYTES);
-    CHECK(data != NULL);
+    CHECK(data != nullptr);
     memset(data, 'f', LARGE_BYTES);
     const struct pyr_record record = {.value = data, .value_bytes = LARGE_BYTES};
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     int64_t appended = 0;
     while (err == PYR_OK && appended < 1000) {
-        err = pyr_log_append(log, &record, NULL, &error);
+        err = pyr_log_append(log, &record, nullptr, &error);
         appended += err == PYR_OK;
     }
     (void)printf("%s after %" PRId64 "\n", pyr_err_name(err), appended);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record read;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     for (int64_t offset = 0; offset < appended; offset++) {
@@ -499,7 +500,7 @@ static void fill_up(void *ctx)
 
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &limit), 0);
     for (int64_t waited_ms = 0; waited_ms < HANG_TIMEOUT_MS; waited_ms += 10) {
-        err = pyr_log_append(log, &record, NULL, &error);
+        err = pyr_log_append(log, &record, nullptr, &error);
         if (err != PYR_ERR_DISK_FULL) {
             break;
         }
@@ -522,11 +523,11 @@ TEST(host_process, treats_the_file_length_limit_as_a_full_disk)
     FILE *stream = embed_child(fill_up, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
-    CHECK(fgets(line, sizeof line, stream) != NULL);
+    CHECK(fgets(line, sizeof line, stream) != nullptr);
     if (strncmp(line, "PYR_ERR_DISK_FULL after ", strlen("PYR_ERR_DISK_FULL after ")) != 0) {
         fail_msg("%s", line);
     }
-    CHECK(fgets(line, sizeof line, stream) != NULL);
+    CHECK(fgets(line, sizeof line, stream) != nullptr);
     CHECK_TEXT(line, "done\n");
     (void)fclose(stream);
     CHECK_INT(embed_reap(child), 0);
@@ -536,9 +537,9 @@ static void open_below_wal(void *ctx)
 {
     const struct rlimit low = {.rlim_cur = 100000, .rlim_max = 100000};
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &low), 0);
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
-    enum pyr_err err = pyr_log_open(ctx, NULL, &log, &error);
+    enum pyr_err err = pyr_log_open(ctx, nullptr, &log, &error);
     (void)printf("%s\n", pyr_err_name(err));
 }
 
@@ -549,7 +550,7 @@ TEST(host_process, fails_to_open_if_the_wal_does_not_fit)
     FILE *stream = embed_child(open_below_wal, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
-    CHECK(fgets(line, sizeof line, stream) != NULL);
+    CHECK(fgets(line, sizeof line, stream) != nullptr);
 
     CHECK_TEXT(line, "PYR_ERR_DISK_FULL\n");
     (void)fclose(stream);

@@ -68,7 +68,8 @@ static void put(struct fixture *fixture, const char *key, const char *value)
 static void expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
-    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry, NULL) == PYR_OK, value != NULL);
+    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry, nullptr) == PYR_OK,
+              value != nullptr);
     if (value) {
         CHECK_INT(entry.value_bytes, strlen(value));
         CHECK_BYTES(entry.value, value, entry.value_bytes);
@@ -117,7 +118,7 @@ TEST(kv, persists_puts_and_deletes)
 
     for (int start = 0; start < 2; start++) {
         expect(&fixture, "a", "3");
-        expect(&fixture, "b", NULL);
+        expect(&fixture, "b", nullptr);
         expect(&fixture, "", "");
         CHECK_ERR(pyr_kv_delete(fixture.kv, "b", 1, &fixture.error), PYR_ERR_NOT_FOUND,
                   fixture.error);
@@ -138,20 +139,20 @@ TEST(kv, writes_only_if_the_condition_holds)
     write.condition = PYR_KV_IF_ABSENT;
     CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, &receipt, &fixture.error), fixture.error);
     CHECK_INT(receipt.replicas_durable, 1);
-    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_CONDITION,
+    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     CHECK_TEXT(fixture.error.message, "condition failed: key 'key' exists with version 0");
 
     write = write_of("key", "second");
     write.condition = PYR_KV_IF_VERSION;
     write.version = receipt.offset;
-    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
-    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_CONDITION,
+    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
+    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     expect(&fixture, "key", "second");
     write = write_of("other", "value");
     write.condition = PYR_KV_IF_PRESENT;
-    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_CONDITION,
+    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     close_table(&fixture);
 }
@@ -161,16 +162,16 @@ TEST(kv, writes_multiple_changes_atomically)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     put(&fixture, "from", "10");
-    struct pyr_kv_write writes[4] = {write_of("from", NULL), write_of("to", "10"),
+    struct pyr_kv_write writes[4] = {write_of("from", nullptr), write_of("to", "10"),
                                      write_of("from", "0"), write_of("to", "11")};
     writes[2].condition = PYR_KV_IF_ABSENT;
-    CHECK_OK(pyr_kv_write(fixture.kv, writes, 4, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_write(fixture.kv, writes, 4, nullptr, &fixture.error), fixture.error);
     expect(&fixture, "from", "0");
     expect(&fixture, "to", "11");
 
     writes[0].value = "9";
     writes[0].value_bytes = 1;
-    CHECK_ERR(pyr_kv_write(fixture.kv, writes, 4, NULL, &fixture.error), PYR_ERR_CONDITION,
+    CHECK_ERR(pyr_kv_write(fixture.kv, writes, 4, nullptr, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     CHECK_TEXT(fixture.error.message,
                "condition failed: key 'from' was set by an earlier change in the same write");
@@ -183,14 +184,14 @@ TEST(kv, rejects_invalid_writes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv_write write = write_of("key", "value");
-    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 0, NULL, &fixture.error), PYR_ERR_INVALID,
+    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 0, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     write.ttl_ms = -1;
-    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_INVALID,
+    CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     CHECK_ERR(pyr_kv_put(fixture.kv, "key", (64 << 10) + 1, "", 0, &fixture.error),
               PYR_ERR_TOO_LARGE, fixture.error);
-    expect(&fixture, "key", NULL);
+    expect(&fixture, "key", nullptr);
     close_table(&fixture);
 }
 
@@ -220,11 +221,11 @@ TEST(kv, keeps_the_expiry_time_of_a_counter)
                                        .value = &zero,
                                        .value_bytes = sizeof zero,
                                        .ttl_ms = 3600000};
-    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     int64_t expiry_ms = kv_entry_expiry_ms(kv_table_newest(fixture.kv->table, bytes_of_text("n")));
     for (int start = 0; start < 2; start++) {
         (void)usleep(2000);
-        CHECK_OK(pyr_kv_add(fixture.kv, "n", 1, 1, NULL, &fixture.error), fixture.error);
+        CHECK_OK(pyr_kv_add(fixture.kv, "n", 1, 1, nullptr, &fixture.error), fixture.error);
         const struct kv_entry *entry = kv_table_newest(fixture.kv->table, bytes_of_text("n"));
         CHECK(entry->has_expiry);
         CHECK_INT(kv_entry_expiry_ms(entry), expiry_ms);
@@ -241,18 +242,18 @@ TEST(kv, hides_expired_values)
     struct pyr_kv_write writes[2] = {write_of("short", "1"), write_of("long", "2")};
     writes[0].ttl_ms = 1;
     writes[1].ttl_ms = 3600000;
-    CHECK_OK(pyr_kv_write(fixture.kv, writes, 2, NULL, &fixture.error), fixture.error);
-    while (pyr_kv_get(fixture.reader, "short", 5, NULL, NULL) == PYR_OK) {
+    CHECK_OK(pyr_kv_write(fixture.kv, writes, 2, nullptr, &fixture.error), fixture.error);
+    while (pyr_kv_get(fixture.reader, "short", 5, nullptr, nullptr) == PYR_OK) {
         (void)usleep(1000);
     }
     for (int start = 0; start < 2; start++) {
-        expect(&fixture, "short", NULL);
+        expect(&fixture, "short", nullptr);
         expect(&fixture, "long", "2");
         close_table(&fixture);
         open_table(&fixture, PYR_SYNC_OS);
     }
     writes[0].condition = PYR_KV_IF_ABSENT;
-    CHECK_OK(pyr_kv_write(fixture.kv, writes, 1, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_write(fixture.kv, writes, 1, nullptr, &fixture.error), fixture.error);
     close_table(&fixture);
 }
 
@@ -267,7 +268,7 @@ TEST(kv, deletes_expired_keys)
         (void)snprintf(key, sizeof key, "key %d", number);
         struct pyr_kv_write write = write_of(key, "value");
         write.ttl_ms = number % 100 == 0 ? 3600000 : 1;
-        CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
+        CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     }
     struct pyr_kv_stat stat = {.keys = KEYS};
     for (int turn = 0; turn < TURNS_MAX && stat.keys > KEYS / 100 + 1; turn++) {
@@ -299,7 +300,7 @@ TEST(kv, reclaims_expired_values_when_full)
                                            .value = value,
                                            .value_bytes = VALUE_BYTES,
                                            .ttl_ms = 1200000};
-        err = pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error);
+        err = pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error);
     }
     CHECK_INT(err, PYR_ERR_NO_MEMORY);
     embed_skip_half_an_hour(fixture.store);
@@ -317,7 +318,7 @@ TEST(kv, accepts_the_maximum_ttl)
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv_write write = write_of("long", "1");
     write.ttl_ms = INT64_MAX;
-    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     expect(&fixture, "long", "1");
     close_table(&fixture);
     open_table(&fixture, PYR_SYNC_OS);
@@ -337,7 +338,7 @@ TEST(kv, reopens_within_the_same_memory_limit)
     options.sync = PYR_SYNC_OS;
     options.memory_max_size = 8 << 20;
     options.compression = PYR_COMPRESSION_LZ4;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     CHECK_OK(pyr_kv_open(fixture.store, "packed", &options, &kv, &fixture.error), fixture.error);
     char *value = calloc(1, VALUE_BYTES);
     for (int round = 0; round < ROUNDS; round++) {
@@ -364,7 +365,7 @@ TEST(kv, scans_ranges_in_both_directions)
         put(&fixture, keys[index], "");
     }
     struct pyr_kv_range range = {.is_backward = false};
-    expect_scan(&fixture, NULL, "a ab abc ac a\xff a\xff\xff b c ");
+    expect_scan(&fixture, nullptr, "a ab abc ac a\xff a\xff\xff b c ");
     range.prefix = key_of("a\xff");
     expect_scan(&fixture, &range, "a\xff a\xff\xff ");
     range.is_backward = true;
@@ -395,11 +396,11 @@ TEST(kv, gives_a_pinned_reader_a_stable_view)
 
     expect(&fixture, "a", "1");
     expect(&fixture, "b", "1");
-    expect(&fixture, "c", NULL);
-    expect_scan(&fixture, NULL, "a b ");
+    expect(&fixture, "c", nullptr);
+    expect_scan(&fixture, nullptr, "a b ");
     pyr_kv_unpin(fixture.reader);
     expect(&fixture, "a", "3");
-    expect_scan(&fixture, NULL, "a c ");
+    expect_scan(&fixture, nullptr, "a c ");
     close_table(&fixture);
 }
 
@@ -419,10 +420,10 @@ TEST(kv, gets_many_keys_at_once)
             put(&fixture, names[index], names[index]);
         }
     }
-    CHECK_INT(pyr_kv_get_many(fixture.reader, keys, MANY, entries, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_get_many(fixture.reader, keys, MANY, entries, nullptr), PYR_OK);
     for (int index = 0; index < MANY; index++) {
         put(&fixture, names[index], "new");
-        CHECK_INT(entries[index].value != NULL, index % 3 != 0);
+        CHECK_INT(entries[index].value != nullptr, index % 3 != 0);
         if (index % 3 != 0) {
             CHECK_BYTES(entries[index].value, names[index], strlen(names[index]));
         }
@@ -447,7 +448,7 @@ static struct pyr_kv *open_indexed(struct fixture *fixture)
     options.memory_max_size = 8 << 20;
     options.indexes = indexes;
     options.index_count = sizeof indexes / sizeof indexes[0];
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     CHECK_OK(pyr_kv_open(fixture->store, "people", &options, &kv, &fixture->error), fixture->error);
     pyr_kv_reader_close(fixture->reader);
     CHECK_OK(pyr_kv_reader_open(kv, &fixture->reader, &fixture->error), fixture->error);
@@ -496,12 +497,12 @@ TEST(kv, scans_secondary_indexes)
         range = (struct pyr_kv_range){.index = "head", .prefix = key_of("n")};
         expect_scan(&fixture, &range, "fay ");
         pyr_kv_reader_close(fixture.reader);
-        fixture.reader = NULL;
+        fixture.reader = nullptr;
         pyr_kv_close(kv);
         kv = open_indexed(&fixture);
     }
     pyr_kv_reader_close(fixture.reader);
-    fixture.reader = NULL;
+    fixture.reader = nullptr;
     pyr_kv_close(kv);
     close_table(&fixture);
 }
@@ -516,7 +517,7 @@ TEST(kv, rejects_invalid_indexes_and_bounds)
         {{.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1025}},
         {{.name = "a", .field = "b"}, {.name = "a", .field = "c"}},
     };
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     for (size_t index = 0; index < sizeof invalid / sizeof invalid[0]; index++) {
@@ -535,9 +536,9 @@ TEST(kv, rejects_invalid_indexes_and_bounds)
               fixture.error);
     range = (struct pyr_kv_range){.index = "age", .first = key_of("old")};
     CHECK_ERR(pyr_kv_scan(fixture.reader, &range, &fixture.error), PYR_ERR_INVALID, fixture.error);
-    CHECK(!pyr_kv_next(fixture.reader, NULL));
+    CHECK(!pyr_kv_next(fixture.reader, nullptr));
     pyr_kv_reader_close(fixture.reader);
-    fixture.reader = NULL;
+    fixture.reader = nullptr;
     pyr_kv_close(kv);
     close_table(&fixture);
 }
@@ -553,7 +554,7 @@ static void expect_as_of(struct fixture *fixture, int64_t version, const char *k
     struct fixture view = *fixture;
     CHECK_OK(pyr_kv_open_as_of(fixture->kv, version, &options, &view.kv, &view.error), view.error);
     CHECK_OK(pyr_kv_reader_open(view.kv, &view.reader, &view.error), view.error);
-    expect_scan(&view, NULL, keys);
+    expect_scan(&view, nullptr, keys);
     CHECK_ERR(pyr_kv_put(view.kv, "x", 1, "", 0, &view.error), PYR_ERR_UNSUPPORTED, view.error);
     CHECK_ERR(pyr_kv_snapshot(view.kv, &view.error), PYR_ERR_UNSUPPORTED, view.error);
     pyr_kv_reader_close(view.reader);
@@ -565,20 +566,20 @@ TEST(kv, opens_as_of_each_version)
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
     const struct pyr_kv_write both[2] = {write_of("b", "2"), write_of("c", "2")};
-    CHECK_OK(pyr_kv_write(fixture.kv, both, 2, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_write(fixture.kv, both, 2, nullptr, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_delete(fixture.kv, "a", 1, &fixture.error), fixture.error);
     expect_as_of(&fixture, 0, "");
     expect_as_of(&fixture, 1, "a ");
     expect_as_of(&fixture, 2, "a b ");
     expect_as_of(&fixture, 3, "a b c ");
     expect_as_of(&fixture, 4, "b c ");
-    struct pyr_kv *view = NULL;
-    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 5, NULL, &view, &fixture.error), PYR_ERR_OUT_OF_RANGE,
-              fixture.error);
+    struct pyr_kv *view = nullptr;
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 5, nullptr, &view, &fixture.error),
+              PYR_ERR_OUT_OF_RANGE, fixture.error);
     expect(&fixture, "b", "2");
     CHECK_OK(pyr_log_delete_before(pyr_kv_log(fixture.kv), 1, &fixture.error), fixture.error);
-    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 4, NULL, &view, &fixture.error), PYR_ERR_OUT_OF_RANGE,
-              fixture.error);
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 4, nullptr, &view, &fixture.error),
+              PYR_ERR_OUT_OF_RANGE, fixture.error);
     close_table(&fixture);
 }
 
@@ -594,7 +595,7 @@ static void expect_change(struct fixture *fixture,
     CHECK_OK(pyr_kv_watch_next(watch, 0, &change, &fixture->error), fixture->error);
     CHECK_INT(change.key_bytes, strlen(key));
     CHECK_BYTES(change.key, key, change.key_bytes);
-    CHECK_INT(change.value != NULL, value != NULL);
+    CHECK_INT(change.value != nullptr, value != nullptr);
     if (value) {
         CHECK_INT(change.value_bytes, strlen(value));
         CHECK_BYTES(change.value, value, change.value_bytes);
@@ -611,12 +612,13 @@ TEST(kv, delivers_changes_in_the_watched_range)
     CHECK_OK(pyr_kv_delete(fixture.kv, "b1", 2, &fixture.error), fixture.error);
     put(&fixture, "c", "4");
 
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
-    CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, version, &watch, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_watch_open(fixture.kv, nullptr, version, &watch, &fixture.error),
+             fixture.error);
     expect_change(&fixture, watch, "b1", "2");
     expect_change(&fixture, watch, "a", "3");
-    expect_change(&fixture, watch, "b1", NULL);
+    expect_change(&fixture, watch, "b1", nullptr);
     expect_change(&fixture, watch, "c", "4");
     CHECK_ERR(pyr_kv_watch_next(watch, 1, &change, &fixture.error), PYR_ERR_TIMEOUT, fixture.error);
     pyr_kv_watch_close(watch);
@@ -624,7 +626,7 @@ TEST(kv, delivers_changes_in_the_watched_range)
     struct pyr_kv_range range = {.prefix = key_of("b")};
     CHECK_OK(pyr_kv_watch_open(fixture.kv, &range, 0, &watch, &fixture.error), fixture.error);
     expect_change(&fixture, watch, "b1", "2");
-    expect_change(&fixture, watch, "b1", NULL);
+    expect_change(&fixture, watch, "b1", nullptr);
     CHECK_ERR(pyr_kv_watch_next(watch, 1, &change, &fixture.error), PYR_ERR_TIMEOUT, fixture.error);
     pyr_kv_watch_close(watch);
 
@@ -635,7 +637,7 @@ TEST(kv, delivers_changes_in_the_watched_range)
     put(&fixture, "b", "6");
     expect_change(&fixture, watch, "b", "6");
     pyr_kv_watch_close(watch);
-    pyr_kv_watch_close(NULL);
+    pyr_kv_watch_close(nullptr);
     close_table(&fixture);
 }
 
@@ -644,22 +646,22 @@ TEST(kv, fails_a_watch_of_unavailable_versions)
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
     put(&fixture, "a", "2");
-    struct pyr_kv_watch *watch = NULL;
-    CHECK_ERR(pyr_kv_watch_open(fixture.kv, NULL, 3, &watch, &fixture.error), PYR_ERR_OUT_OF_RANGE,
-              fixture.error);
+    struct pyr_kv_watch *watch = nullptr;
+    CHECK_ERR(pyr_kv_watch_open(fixture.kv, nullptr, 3, &watch, &fixture.error),
+              PYR_ERR_OUT_OF_RANGE, fixture.error);
     const struct pyr_kv_range ranges[] = {{.is_backward = true}, {.index = "city"}};
     for (size_t index = 0; index < sizeof ranges / sizeof *ranges; index++) {
         CHECK_ERR(pyr_kv_watch_open(fixture.kv, &ranges[index], 0, &watch, &fixture.error),
                   PYR_ERR_INVALID, fixture.error);
     }
-    CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 0, &watch, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_watch_open(fixture.kv, nullptr, 0, &watch, &fixture.error), fixture.error);
     CHECK_OK(pyr_log_delete_before(pyr_kv_log(fixture.kv), 1, &fixture.error), fixture.error);
     struct pyr_record change;
     CHECK_ERR(pyr_kv_watch_next(watch, 0, &change, &fixture.error), PYR_ERR_OUT_OF_RANGE,
               fixture.error);
     pyr_kv_watch_close(watch);
-    CHECK_ERR(pyr_kv_watch_open(fixture.kv, NULL, 0, &watch, &fixture.error), PYR_ERR_OUT_OF_RANGE,
-              fixture.error);
+    CHECK_ERR(pyr_kv_watch_open(fixture.kv, nullptr, 0, &watch, &fixture.error),
+              PYR_ERR_OUT_OF_RANGE, fixture.error);
     close_table(&fixture);
 }
 
@@ -684,17 +686,17 @@ static void transfer_forever(void *ctx)
         char values[2][TEXT_BYTES];
         struct pyr_kv_write writes[2];
         for (int side = 0; side < 2; side++) {
-            struct pyr_kv_entry entry = {.value = NULL};
+            struct pyr_kv_entry entry = {.value = nullptr};
             account_key(accounts[side], keys[side]);
-            (void)!pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry, NULL);
+            (void)!pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry, nullptr);
             char text[TEXT_BYTES] = {0};
             memcpy(text, entry.value ? entry.value : "100", entry.value ? entry.value_bytes : 3);
-            long amount = strtol(text, NULL, 10) + (side == 0 ? -1 : 1);
+            long amount = strtol(text, nullptr, 10) + (side == 0 ? -1 : 1);
             (void)snprintf(values[side], TEXT_BYTES, "%ld", amount);
             writes[side] = write_of(keys[side], values[side]);
         }
         bool is_same = accounts[0] == accounts[1];
-        if (!is_same && pyr_kv_write(fixture.kv, writes, 2, NULL, NULL) == PYR_OK) {
+        if (!is_same && pyr_kv_write(fixture.kv, writes, 2, nullptr, nullptr) == PYR_OK) {
             (void)printf("%d %d\n", accounts[0], accounts[1]);
             (void)fflush(stdout);
         }
@@ -707,17 +709,17 @@ static long amount_of(struct fixture *fixture, int account)
     char text[TEXT_BYTES] = {0};
     struct pyr_kv_entry entry;
     account_key(account, key);
-    if (pyr_kv_get(fixture->reader, key, strlen(key), &entry, NULL) == PYR_ERR_NOT_FOUND) {
+    if (pyr_kv_get(fixture->reader, key, strlen(key), &entry, nullptr) == PYR_ERR_NOT_FOUND) {
         return START_SUM / ACCOUNTS;
     }
     memcpy(text, entry.value, entry.value_bytes);
-    return strtol(text, NULL, 10);
+    return strtol(text, nullptr, 10);
 }
 
 /* Check that the table matches a plain replay of its log. */
 static void check_matches_log(struct fixture *fixture)
 {
-    struct pyr_reader *log = NULL;
+    struct pyr_reader *log = nullptr;
     CHECK_OK(pyr_reader_open(pyr_kv_log(fixture->kv), PYR_READ_FIRST, &log, &fixture->error),
              fixture->error);
     long amounts[ACCOUNTS];
@@ -729,7 +731,7 @@ static void check_matches_log(struct fixture *fixture)
         char text[TEXT_BYTES] = {0};
         memcpy(text, record.value, record.value_bytes);
         int account = ((const char *)record.key)[record.key_bytes - 1] - '0';
-        amounts[account] = strtol(text, NULL, 10);
+        amounts[account] = strtol(text, nullptr, 10);
     }
     pyr_reader_close(log);
     for (int account = 0; account < ACCOUNTS; account++) {
@@ -749,11 +751,11 @@ static void fail_twice(void *ctx)
     struct pyr_kv_write write = write_of("key", "1");
     write.condition = PYR_KV_IF_ABSENT;
     for (int turn = 0; turn < 2; turn++) {
-        CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_FAILED,
+        CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_FAILED,
                   fixture.error);
     }
     expect(&fixture, "before", "1");
-    expect(&fixture, "key", NULL);
+    expect(&fixture, "key", nullptr);
     (void)printf("done\n");
     (void)fflush(stdout);
     _exit(0);
@@ -832,7 +834,7 @@ static void expect_reopened(struct fixture *fixture, int64_t version, int round)
         char value[TEXT_BYTES];
         (void)snprintf(key, sizeof key, "key %d", number);
         (void)snprintf(value, sizeof value, "%d of %d", number, round);
-        expect(fixture, key, number % 10 == round ? NULL : value);
+        expect(fixture, key, number % 10 == round ? nullptr : value);
     }
 }
 
@@ -868,7 +870,8 @@ TEST(kv, opens_from_a_snapshot)
                                       .key_bytes = 5,
                                       .value = "x",
                                       .value_bytes = 1};
-    CHECK_OK(pyr_log_append(pyr_kv_log(fixture.kv), &record, NULL, &fixture.error), fixture.error);
+    CHECK_OK(pyr_log_append(pyr_kv_log(fixture.kv), &record, nullptr, &fixture.error),
+             fixture.error);
     put(&fixture, "other", "1");
     CHECK_ERR(pyr_kv_snapshot(fixture.kv, &fixture.error), PYR_ERR_UNSUPPORTED, fixture.error);
     close_table(&fixture);
@@ -905,12 +908,12 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
         writes[index].value = value;
         writes[index].value_bytes = sizeof value;
     }
-    CHECK_OK(pyr_kv_write(fixture->kv, writes, COUNT, NULL, &fixture->error), fixture->error);
+    CHECK_OK(pyr_kv_write(fixture->kv, writes, COUNT, nullptr, &fixture->error), fixture->error);
     for (int index = 0; index < COUNT; index++) {
-        writes[index].value = index % 100 == 0 ? "kept" : NULL;
+        writes[index].value = index % 100 == 0 ? "kept" : nullptr;
         writes[index].value_bytes = index % 100 == 0 ? 4 : 0;
     }
-    CHECK_OK(pyr_kv_write(fixture->kv, writes, COUNT, NULL, &fixture->error), fixture->error);
+    CHECK_OK(pyr_kv_write(fixture->kv, writes, COUNT, nullptr, &fixture->error), fixture->error);
 }
 
 /* Tombstones are compacted away after a snapshot, so a table with ever-new keys does not grow on
@@ -919,20 +922,20 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
 SLOW_TEST(kv, purges_tombstones_after_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_reader *slow = NULL;
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_reader *slow = nullptr;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record record;
     int number = 0;
     CHECK_OK(pyr_kv_put(fixture.kv, "job 1", 5, "1", 1, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_put(fixture.kv, "first", 5, "1", 1, &fixture.error), fixture.error);
-    struct pyr_reader *restarted = NULL;
+    struct pyr_reader *restarted = nullptr;
     CHECK_OK(pyr_reader_open(fixture.kv->log, PYR_READ_FIRST, &restarted, &fixture.error),
              fixture.error);
     CHECK_OK(pyr_reader_next(restarted, 0, &record, &fixture.error), fixture.error);
     CHECK_OK(pyr_reader_open(fixture.kv->log, PYR_READ_FIRST, &slow, &fixture.error),
              fixture.error);
     CHECK_OK(pyr_reader_next(slow, 0, &record, &fixture.error), fixture.error);
-    CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 1, &watch, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_watch_open(fixture.kv, nullptr, 1, &watch, &fixture.error), fixture.error);
 
     const struct partition *partition = fixture.kv->log->partition;
     int64_t purged_to = 0;
@@ -982,7 +985,7 @@ SLOW_TEST(kv, purges_tombstones_after_a_snapshot)
     pyr_reader_close(slow);
     CHECK(deletions < number - purged_to / 3);
     expect(&fixture, "first", "1");
-    expect(&fixture, "job 1", NULL);
+    expect(&fixture, "job 1", nullptr);
     expect(&fixture, "job 100", "kept");
     close_table(&fixture);
 }

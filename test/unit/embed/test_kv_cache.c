@@ -62,7 +62,7 @@ static bool has_key(struct fixture *fixture, int number)
 {
     char key[KEY_BYTES + 1];
     key_of(number, key);
-    return pyr_kv_get(fixture->reader, key, KEY_BYTES, NULL, NULL) == PYR_OK;
+    return pyr_kv_get(fixture->reader, key, KEY_BYTES, nullptr, nullptr) == PYR_OK;
 }
 
 /* Write three times the cache's capacity, and periodically read the hot keys. */
@@ -133,7 +133,7 @@ TEST(kv_cache, rejects_large_values_and_keeps_the_newest_keys_in_less_memory)
     options.is_cache = true;
     options.indexes = &index;
     options.index_count = 1;
-    struct pyr_kv *other = NULL;
+    struct pyr_kv *other = nullptr;
     CHECK_ERR(pyr_kv_open(fixture.store, "other", &options, &other, &fixture.error),
               PYR_ERR_UNSUPPORTED, fixture.error);
     close_cache(&fixture);
@@ -153,14 +153,15 @@ TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
         pyr_kv_options_init(&options);
         options.indexes = &index;
         options.index_count = index_count;
-        CHECK_INT(pyr_kv_open(fixture.store, "table", &options, &fixture.kv, NULL), PYR_OK);
+        CHECK_INT(pyr_kv_open(fixture.store, "table", &options, &fixture.kv, nullptr), PYR_OK);
         put(&fixture, 1);
         pyr_kv_close(fixture.kv);
-        CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, NULL), PYR_ERR_INVALID);
+        CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, nullptr),
+                  PYR_ERR_INVALID);
 
         struct pyr_kv_info info;
         struct pyr_kv_stat stat;
-        CHECK_INT(pyr_kv_open(fixture.store, "table", NULL, &fixture.kv, NULL), PYR_OK);
+        CHECK_INT(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, nullptr), PYR_OK);
         pyr_kv_describe(fixture.kv, &info);
         pyr_kv_stat(fixture.kv, &stat);
         CHECK_INT(info.index_count, index_count);
@@ -170,7 +171,7 @@ TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
 
     /* Version 0.4.0 wrote no definition. */
     CHECK_INT(remove(embed_path(dir, "table-0/table.indexes")), 0);
-    CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, nullptr), PYR_OK);
     close_cache(&fixture);
 }
 

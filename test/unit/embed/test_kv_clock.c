@@ -18,24 +18,24 @@ TEST(kv, counts_a_ttl_on_the_expiry_clock)
     const struct pyr_kv_write write = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 1200000};
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     struct pyr_error error;
 
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     embed_skip_half_an_hour(store);
-    CHECK_OK(pyr_kv_write(kv, &write, 1, NULL, &error), error);
+    CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
     pyr_kv_close(kv);
     pyr_store_close(store);
 
     store = embed_open_store(dir);
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
     CHECK(kv->log->partition->clock.newest_ms > 0);
-    CHECK_INT(pyr_kv_get(reader, "k", 1, &entry, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_get(reader, "k", 1, &entry, nullptr), PYR_OK);
     embed_skip_half_an_hour(store);
-    CHECK_INT(pyr_kv_get(reader, "k", 1, &entry, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_kv_get(reader, "k", 1, &entry, nullptr), PYR_ERR_NOT_FOUND);
     pyr_kv_reader_close(reader);
     pyr_kv_close(kv);
     pyr_store_close(store);
@@ -45,7 +45,7 @@ TEST(kv, counts_a_ttl_on_the_expiry_clock)
 static struct pyr_kv *open_filled(struct pyr_store *store, int count)
 {
     struct pyr_kv_options options;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     struct pyr_error error;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
@@ -55,7 +55,7 @@ static struct pyr_kv *open_filled(struct pyr_store *store, int count)
                                            .key_bytes = sizeof number,
                                            .value = "",
                                            .ttl_ms = number % 2 * INT64_C(86400000)};
-        CHECK_OK(pyr_kv_write(kv, &write, 1, NULL, &error), error);
+        CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
     }
     return kv;
 }
@@ -67,14 +67,14 @@ TEST(kv, reports_an_expiry_to_the_watcher_of_an_idle_table)
     const struct pyr_kv_range range = {.prefix = {"lease", 5}};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_kv *kv = open_filled(store, 30000);
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
     struct pyr_error error;
 
     CHECK_OK(pyr_kv_watch_open(kv, &range, PYR_READ_END, &watch, &error), error);
     uint64_t sweeps = 0;
     for (int round = 0; round < 2; round++) {
-        CHECK_OK(pyr_kv_write(kv, &lease, 1, NULL, &error), error);
+        CHECK_OK(pyr_kv_write(kv, &lease, 1, nullptr, &error), error);
         sweeps = kv->lock.acquisitions;
         CHECK_OK(pyr_kv_watch_next(watch, HANG_TIMEOUT_MS, &change, &error), error);
         CHECK(change.value);
@@ -105,7 +105,7 @@ TEST(kv, deletes_exactly_the_expired_keys)
                                                .key_bytes = sizeof key,
                                                .value = "",
                                                .ttl_ms = (life * HALF_HOUR_MS) - HALF_HOUR_MS / 2};
-            CHECK_OK(pyr_kv_write(kv, &write, 1, NULL, &error), error);
+            CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
             expires[key] = round + life;
         }
         embed_skip_half_an_hour(store);
@@ -130,16 +130,17 @@ TEST(kv, fails_a_transaction_whose_lease_has_expired)
     const struct pyr_kv_write lease = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 2400000};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_kv *kv = open_filled(store, 0);
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     struct pyr_error error;
 
-    CHECK_OK(pyr_kv_write(kv, &lease, 1, NULL, &error), error);
+    CHECK_OK(pyr_kv_write(kv, &lease, 1, nullptr, &error), error);
     for (int round = 0; round < 2; round++) {
         CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
-        CHECK(pyr_kv_txn_get(txn, "k", 1, NULL));
+        CHECK(pyr_kv_txn_get(txn, "k", 1, nullptr));
         pyr_kv_txn_put_ttl(txn, "k", 1, "", 0, PYR_KV_KEEP_TTL);
         embed_skip_half_an_hour(store);
-        CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), round == 0 ? PYR_OK : PYR_ERR_CONDITION);
+        CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr),
+                  round == 0 ? PYR_OK : PYR_ERR_CONDITION);
     }
     pyr_kv_close(kv);
     pyr_store_close(store);

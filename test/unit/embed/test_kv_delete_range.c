@@ -57,7 +57,7 @@ static uint32_t fill(struct fixture *fixture, uint32_t end, size_t key_bytes)
     uint8_t key[VALUE_BYTES] = {0};
     for (uint32_t number = 0; number < end; number++) {
         put_be32(key, number);
-        if (pyr_kv_put(fixture->kv, key, key_bytes, value, sizeof value, NULL) != PYR_OK) {
+        if (pyr_kv_put(fixture->kv, key, key_bytes, value, sizeof value, nullptr) != PYR_OK) {
             return number;
         }
     }
@@ -67,11 +67,11 @@ static uint32_t fill(struct fixture *fixture, uint32_t end, size_t key_bytes)
 static uint64_t count_keys(struct pyr_kv *kv, const char *index)
 {
     const struct pyr_kv_range range = {.index = index, .is_keys_only = true};
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     uint64_t count = 0;
-    CHECK_INT(pyr_kv_reader_open(kv, &reader, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_scan(reader, &range, NULL), PYR_OK);
-    while (pyr_kv_next(reader, NULL)) {
+    CHECK_INT(pyr_kv_reader_open(kv, &reader, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_scan(reader, &range, nullptr), PYR_OK);
+    while (pyr_kv_next(reader, nullptr)) {
         count++;
     }
     pyr_kv_reader_close(reader);
@@ -91,14 +91,14 @@ TEST(kv_delete_range, is_seen_by_indexes_watchers_transactions_and_views)
 
     const struct pyr_kv_range range = {.first = {"\0\0\x01", 3}, .end = {"\0\0\x0a", 3}};
     struct fixture *fixture = &(struct fixture){0};
-    struct pyr_kv_watch *watch = NULL;
-    struct pyr_kv_txn *txn = NULL;
-    struct pyr_kv *view = NULL;
+    struct pyr_kv_watch *watch = nullptr;
+    struct pyr_kv_txn *txn = nullptr;
+    struct pyr_kv *view = nullptr;
     struct pyr_record change;
     init_fixture(fixture, 1);
     open_table(fixture);
     CHECK_INT(fill(fixture, KEYS, 4), KEYS);
-    OK(pyr_kv_watch_open(fixture->kv, NULL, PYR_READ_END, &watch, &fixture->error));
+    OK(pyr_kv_watch_open(fixture->kv, nullptr, PYR_READ_END, &watch, &fixture->error));
     OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
 
     CHECK_INT(delete_range(fixture, &range), END - FIRST);
@@ -108,19 +108,19 @@ TEST(kv_delete_range, is_seen_by_indexes_watchers_transactions_and_views)
         OK(pyr_kv_watch_next(watch, 0, &change, &fixture->error));
         CHECK(!change.value && get_be32(change.key) == number);
     }
-    CHECK_INT(pyr_kv_watch_next(watch, 0, &change, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(pyr_kv_watch_next(watch, 0, &change, nullptr), PYR_ERR_TIMEOUT);
     pyr_kv_watch_close(watch);
-    CHECK(pyr_kv_txn_get(txn, "\0\0\x05\0", 4, NULL));
+    CHECK(pyr_kv_txn_get(txn, "\0\0\x05\0", 4, nullptr));
     pyr_kv_txn_put(txn, "other", 5, "", 0);
-    CHECK_INT(pyr_kv_txn_commit(txn, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_CONDITION);
     OK(pyr_kv_open_as_of(fixture->kv, KEYS, &fixture->options, &view, &fixture->error));
-    CHECK_INT(pyr_kv_delete_range(view, NULL, NULL, NULL), PYR_ERR_UNSUPPORTED);
-    CHECK_INT(count_keys(view, NULL), KEYS);
+    CHECK_INT(pyr_kv_delete_range(view, nullptr, nullptr, nullptr), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(count_keys(view, nullptr), KEYS);
     pyr_kv_close(view);
 
     close_table(fixture);
     open_table(fixture);
-    CHECK_INT(count_keys(fixture->kv, NULL), KEYS - (END - FIRST));
+    CHECK_INT(count_keys(fixture->kv, nullptr), KEYS - (END - FIRST));
     close_table(fixture);
 }
 
@@ -132,7 +132,7 @@ TEST(kv_delete_range, empties_a_full_table)
     open_table(fixture);
     uint32_t count = fill(fixture, UINT32_MAX, 4);
     CHECK(count > 2000);
-    CHECK_INT(delete_range(fixture, NULL), count);
+    CHECK_INT(delete_range(fixture, nullptr), count);
     CHECK_INT(count_keys(fixture->kv, "most"), 0);
     CHECK(fill(fixture, count, 4) > count / 2);
     close_table(fixture);
@@ -142,21 +142,21 @@ TEST(kv_delete_range, empties_a_full_table)
 TEST(kv_delete_range, can_be_repeated_after_an_error)
 {
     struct fixture *fixture = &(struct fixture){0};
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry first;
     init_fixture(fixture, 2);
     open_table(fixture);
     uint32_t count = fill(fixture, UINT32_MAX, 4);
     OK(pyr_kv_reader_open(fixture->kv, &reader, &fixture->error));
     (void)pyr_kv_pin(reader);
-    CHECK_ERR(pyr_kv_delete_range(fixture->kv, NULL, NULL, &fixture->error), PYR_ERR_NO_MEMORY,
-              fixture->error);
+    CHECK_ERR(pyr_kv_delete_range(fixture->kv, nullptr, nullptr, &fixture->error),
+              PYR_ERR_NO_MEMORY, fixture->error);
     pyr_kv_unpin(reader);
-    OK(pyr_kv_scan(reader, NULL, &fixture->error));
+    OK(pyr_kv_scan(reader, nullptr, &fixture->error));
     CHECK(pyr_kv_next(reader, &first));
     uint32_t left = count - get_be32(first.key);
     pyr_kv_reader_close(reader);
-    CHECK_INT(delete_range(fixture, NULL), left);
+    CHECK_INT(delete_range(fixture, nullptr), left);
     close_table(fixture);
 }
 
@@ -169,6 +169,6 @@ TEST(kv_delete_range, empties_a_cache)
     fixture->options.memory_max_size = 3 << 19;
     open_table(fixture);
     CHECK_INT(fill(fixture, 100, VALUE_BYTES), 100);
-    CHECK_INT(delete_range(fixture, NULL), 100);
+    CHECK_INT(delete_range(fixture, nullptr), 100);
     close_table(fixture);
 }

@@ -78,7 +78,7 @@ static void delete_keys(struct fixture *fixture, int first, int end)
 static void expect_keys(struct fixture *fixture, int first, int end, uint8_t fill)
 {
     struct pyr_kv_stat stat;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     uint8_t value[VALUE_BYTES];
     memset(value, fill, sizeof value);
     pyr_kv_stat(fixture->kv, &stat);
@@ -210,7 +210,7 @@ SLOW_TEST(kv_disk, keeps_events_in_an_oversized_log)
     struct fixture fixture = make_fixture();
     open_table(&fixture);
     for (int count = 0; count < LOADED_KEYS; count++) {
-        CHECK_OK(pyr_kv_write(fixture.kv, &event, 1, NULL, &fixture.error), fixture.error);
+        CHECK_OK(pyr_kv_write(fixture.kv, &event, 1, nullptr, &fixture.error), fixture.error);
     }
     close_table(&fixture);
     CHECK(disk_bytes(&fixture, "table-0") >= (uint64_t)LOADED_KEYS * VALUE_BYTES);
@@ -238,7 +238,7 @@ static void put_and_expire(struct fixture *fixture)
     for (int number = 0; number < (int)(2 * KV_DISK_BYTES_IGNORED / sizeof value); number++) {
         const struct pyr_kv_write write = {&number, sizeof number, value,
                                            .value_bytes = sizeof value, .ttl_ms = 1200000};
-        CHECK_OK(pyr_kv_write(fixture->kv, &write, 1, NULL, &fixture->error), fixture->error);
+        CHECK_OK(pyr_kv_write(fixture->kv, &write, 1, nullptr, &fixture->error), fixture->error);
     }
     embed_skip_half_an_hour(fixture->store);
 }
@@ -279,13 +279,13 @@ static size_t awkward_key(int number, uint8_t key[128])
 
 static void expect_ascending_keys(struct fixture *fixture, int count)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     uint8_t previous[128];
     size_t previous_bytes = 0;
     int seen = 0;
     CHECK_OK(pyr_kv_reader_open(fixture->kv, &reader, &fixture->error), fixture->error);
-    CHECK_OK(pyr_kv_scan(reader, NULL, &fixture->error), fixture->error);
+    CHECK_OK(pyr_kv_scan(reader, nullptr, &fixture->error), fixture->error);
     for (; pyr_kv_next(reader, &entry); seen++) {
         CHECK(kv_compare((struct bytes){previous, previous_bytes},
                          (struct bytes){entry.key, entry.key_bytes}) < 0);
@@ -357,9 +357,9 @@ static void write_keys(struct fixture *fixture, int count, uint8_t fill)
 static void expect_divided_writes(struct fixture *fixture, int count)
 {
     struct pyr_reader *reader = embed_reader(pyr_kv_log(fixture->kv), PYR_READ_FIRST);
-    const void *data = NULL;
+    const void *data = nullptr;
     size_t bytes = 0;
-    while (pyr_reader_next_bytes(reader, 0, &data, &bytes, NULL) == PYR_OK) {
+    while (pyr_reader_next_bytes(reader, 0, &data, &bytes, nullptr) == PYR_OK) {
         CHECK_INT(pyr_reader_position(reader).segment % count, 0);
         for (struct batch_iter iter = {.rest = {data, bytes}}; batch_iter_next(&iter);) {
             CHECK(iter.data.count <= KV_BATCH_BYTES_TARGET + VALUE_BYTES);
@@ -405,7 +405,7 @@ static void write_until_killed(void *ctx)
 static uint8_t expect_one_write(struct pyr_kv *kv)
 {
     struct fixture view = {.kv = kv};
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     CHECK_OK(pyr_kv_reader_open(kv, &reader, &view.error), view.error);
     CHECK_OK(pyr_kv_get(reader, "0000000000000000", KEY_BYTES, &entry, &view.error), view.error);
@@ -432,8 +432,9 @@ TEST(kv_disk, keeps_divided_writes_atomic)
         for (; acknowledged < 10 + 10 * (int)round; acknowledged++) {
             CHECK(fgets(line, sizeof line, stream));
         }
-        struct pyr_kv *view = NULL;
-        enum pyr_err err = pyr_kv_open_read_only(fixture.dir, "table", NULL, &view, &fixture.error);
+        struct pyr_kv *view = nullptr;
+        enum pyr_err err =
+            pyr_kv_open_read_only(fixture.dir, "table", nullptr, &view, &fixture.error);
         CHECK_INT(kill(child, SIGKILL), 0);
         CHECK_OK(err, fixture.error);
         CHECK(expect_one_write(view) >= acknowledged);

@@ -34,10 +34,10 @@ static enum pyr_err write_batch(struct full_table *table, uint64_t first, size_t
         put_be64(keys[index] + sizeof first, first + index);
         writes[index] = (struct pyr_kv_write){.key = keys[index],
                                               .key_bytes = KEY_BYTES,
-                                              .value = bytes > 0 ? value : NULL,
+                                              .value = bytes > 0 ? value : nullptr,
                                               .value_bytes = bytes};
     }
-    return pyr_kv_write(table->kv, writes, BATCH, NULL, NULL);
+    return pyr_kv_write(table->kv, writes, BATCH, nullptr, nullptr);
 }
 
 /* Add keys with values of @bytes until the table is full, and return how many it took. */
@@ -89,7 +89,7 @@ TEST(kv_full, reopens_with_the_same_options)
         }
         CHECK(fill_up(&table, 300) * 300 > table.options.memory_max_size / 16);
         check_reopens(&table, name);
-        CHECK_INT(pyr_kv_snapshot(table.kv, NULL), PYR_OK);
+        CHECK_INT(pyr_kv_snapshot(table.kv, nullptr), PYR_OK);
         check_reopens(&table, name);
         CHECK_INT(write_batch(&table, BATCH, 0), PYR_OK);
         pyr_kv_close(table.kv);

@@ -165,7 +165,7 @@ static void scan(struct pyr_kv_txn *txn, struct op *op)
     const struct pyr_kv_range range = {
         .first = key_of(op->first),
         .end = key_of(op->end),
-        .after = op->after >= 0 ? key_of(op->after) : (struct pyr_kv_key){NULL, 0},
+        .after = op->after >= 0 ? key_of(op->after) : (struct pyr_kv_key){nullptr, 0},
         .is_backward = op->is_backward,
     };
     struct pyr_kv_entry entry;
@@ -254,8 +254,8 @@ static bool has_written(const struct txn *txn)
 /* Commit @txn, and return whether the outcome is correct. */
 static bool end_txn(struct run *run, struct txn *txn)
 {
-    enum pyr_err err = pyr_kv_txn_commit(txn->txn, NULL, NULL);
-    txn->txn = NULL;
+    enum pyr_err err = pyr_kv_txn_commit(txn->txn, nullptr, nullptr);
+    txn->txn = nullptr;
     switch ((int)err) {
     case PYR_OK:
         return !has_written(txn) || replay_serially(run, txn);
@@ -274,9 +274,9 @@ static void change(struct run *run, struct prng *prng)
     bool is_deletion = prng_chance(prng, 1, 3);
     const struct pyr_kv_write write = {.key = key.data,
                                        .key_bytes = key.bytes,
-                                       .value = is_deletion ? NULL : &run->now,
+                                       .value = is_deletion ? nullptr : &run->now,
                                        .value_bytes = is_deletion ? 0 : sizeof run->now};
-    if (pyr_kv_write(run->kv, &write, 1, NULL, NULL) == PYR_OK) {
+    if (pyr_kv_write(run->kv, &write, 1, nullptr, nullptr) == PYR_OK) {
         run->list.value[at] = is_deletion ? 0 : run->now;
         run->list.written[at] = run->now;
     }
@@ -290,8 +290,8 @@ static bool watch_begin(struct run *run, struct prng *prng)
     pyr_kv_stat(run->kv, &stat);
     run->copy = run->list;
     run->has_prefix = prng_chance(prng, 1, 2);
-    enum pyr_err err = pyr_kv_watch_open(run->kv, run->has_prefix ? &range : NULL, stat.version_end,
-                                         &run->watch, NULL);
+    enum pyr_err err = pyr_kv_watch_open(run->kv, run->has_prefix ? &range : nullptr,
+                                         stat.version_end, &run->watch, nullptr);
     return err == PYR_OK || run->may_fail;
 }
 
@@ -301,7 +301,7 @@ static bool drain_watch(struct run *run)
     struct pyr_record change;
     int64_t last = -1;
     bool is_good = true;
-    while (pyr_kv_watch_next(run->watch, 0, &change, NULL) == PYR_OK) {
+    while (pyr_kv_watch_next(run->watch, 0, &change, nullptr) == PYR_OK) {
         int key = 0;
         while (key_of(key).bytes != change.key_bytes ||
                memcmp(key_of(key).data, change.key, change.key_bytes) != 0) {
@@ -334,7 +334,7 @@ static bool check_index_scan(const struct run *run, const struct entry_list *lis
     struct pyr_kv_range range = {.index = "first", .is_backward = is_backward};
     struct pyr_kv_entry entry;
     int64_t last = is_backward ? INT64_MAX : 0;
-    bool is_good = pyr_kv_scan(run->reader, &range, NULL) == PYR_OK;
+    bool is_good = pyr_kv_scan(run->reader, &range, nullptr) == PYR_OK;
     for (int left = KEYS; is_good && left > 0; left--) {
         int64_t next = is_backward ? 0 : INT64_MAX;
         for (int key = 0; key < KEYS; key++) {
@@ -344,7 +344,7 @@ static bool check_index_scan(const struct run *run, const struct entry_list *lis
         }
         if (left == KEYS / 2) {
             range.after = pyr_kv_scan_position(run->reader);
-            is_good = pyr_kv_scan(run->reader, &range, NULL) == PYR_OK;
+            is_good = pyr_kv_scan(run->reader, &range, nullptr) == PYR_OK;
         }
         if (next == 0 || next == INT64_MAX || !is_good) {
             return is_good && !pyr_kv_next(run->reader, &entry);
@@ -391,13 +391,13 @@ static bool take_step(struct run *run, const struct step *step)
         bool is_good = run->watch ? drain_watch(run) : watch_begin(run, &prng);
         if (prng_chance(&prng, 1, 3)) {
             pyr_kv_watch_close(run->watch);
-            run->watch = NULL;
+            run->watch = nullptr;
         }
         return is_good || run->may_fail;
     }
     if (!txn->txn) {
         *txn = (struct txn){.list = run->list, .began_at = run->now};
-        return pyr_kv_txn_begin(run->kv, &txn->txn, NULL) == PYR_OK || run->may_fail;
+        return pyr_kv_txn_begin(run->kv, &txn->txn, nullptr) == PYR_OK || run->may_fail;
     }
     if (prng_chance(&prng, 1, 5)) {
         return end_txn(run, txn);
@@ -514,19 +514,19 @@ static enum pyr_err open_add_and_snapshot(struct pyr_store *store, const char *n
 {
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 8};
     struct pyr_kv_options options;
-    struct pyr_kv *kv = NULL;
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv *view = nullptr;
     int64_t before = *sum;
     pyr_kv_options_init(&options);
     options.is_ordered = true;
     options.indexes = &index;
     options.index_count = 1;
 
-    enum pyr_err err = pyr_kv_open(store, name, &options, &kv, NULL);
-    err = err == PYR_OK ? pyr_kv_add(kv, "sum", 3, 1, sum, NULL) : err;
+    enum pyr_err err = pyr_kv_open(store, name, &options, &kv, nullptr);
+    err = err == PYR_OK ? pyr_kv_add(kv, "sum", 3, 1, sum, nullptr) : err;
     CHECK_INT(*sum, before + (err == PYR_OK));
-    err = err == PYR_OK ? pyr_kv_snapshot(kv, NULL) : err;
-    err = err == PYR_OK ? pyr_kv_open_as_of(kv, *sum, &options, &view, NULL) : err;
+    err = err == PYR_OK ? pyr_kv_snapshot(kv, nullptr) : err;
+    err = err == PYR_OK ? pyr_kv_open_as_of(kv, *sum, &options, &view, nullptr) : err;
     pyr_kv_close(view);
     pyr_kv_close(kv);
     return err;

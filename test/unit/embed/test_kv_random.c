@@ -161,7 +161,7 @@ static bool holds(struct pyr_kv_reader *reader,
         pyr_kv_get_ttl(reader, name, name_key(owner, key, name), &entry, &ttl_ms, &error);
     REQUIRE(err == PYR_OK || err == PYR_ERR_NOT_FOUND, "%s", error.message);
     if (err == PYR_ERR_NOT_FOUND) {
-        return allows(content, NULL, from_ms);
+        return allows(content, nullptr, from_ms);
     }
     return allows(content, &entry, from_ms) && (ttl_ms > 0) == (content->ttl_ms > 0);
 }
@@ -239,7 +239,7 @@ static enum pyr_err write_in_transaction(struct owner *owner,
                                          int count,
                                          struct pyr_error *reterr)
 {
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
 
     REQUIRE(pyr_kv_txn_begin(model->kv, &txn, reterr) == PYR_OK, "%s", reterr->message);
     for (int index = 0; index < count; index++) {
@@ -249,7 +249,8 @@ static enum pyr_err write_in_transaction(struct owner *owner,
         int64_t from_ms = now_ms();
         if (old->ttl_ms != SHORT_TTL_MS) { /* An expiry would be a conflict. */
             bool is_found = pyr_kv_txn_get(txn, write->key, write->key_bytes, &entry);
-            REQUIRE(allows(old, is_found ? &entry : NULL, from_ms), "%s", (const char *)write->key);
+            REQUIRE(allows(old, is_found ? &entry : nullptr, from_ms), "%s",
+                    (const char *)write->key);
         }
         if (write->value) {
             pyr_kv_txn_put_ttl(txn, write->key, write->key_bytes, write->value, write->value_bytes,
@@ -258,7 +259,7 @@ static enum pyr_err write_in_transaction(struct owner *owner,
             pyr_kv_txn_delete(txn, write->key, write->key_bytes);
         }
     }
-    return pyr_kv_txn_commit(txn, NULL, reterr);
+    return pyr_kv_txn_commit(txn, nullptr, reterr);
 }
 
 /* Write a few consecutive keys atomically. The table may be full only if the live data takes half
@@ -283,7 +284,7 @@ static void write_randomly(struct owner *owner)
         writes[index] =
             (struct pyr_kv_write){.key = names[index],
                                   .key_bytes = name_key(owner, first + index, names[index]),
-                                  .value = content.stamp != 0 ? values[index] : NULL,
+                                  .value = content.stamp != 0 ? values[index] : nullptr,
                                   .value_bytes = content.bytes,
                                   .ttl_ms = content.ttl_ms};
     }
@@ -292,7 +293,7 @@ static void write_randomly(struct owner *owner)
     int64_t bytes_before = live_bytes();
     enum pyr_err err = prng_below(&owner->prng, 4) == 0
                            ? write_in_transaction(owner, writes, count, &error)
-                           : pyr_kv_write(model->kv, writes, (size_t)count, NULL, &error);
+                           : pyr_kv_write(model->kv, writes, (size_t)count, nullptr, &error);
     if (err == PYR_OK) {
         take_over(owner);
         return;
@@ -348,26 +349,26 @@ static void check_scan(struct pyr_kv_reader *reader,
     struct pyr_kv_entry entry;
     int64_t from_ms = now_ms();
 
-    REQUIRE(pyr_kv_scan(reader, &range, NULL) == PYR_OK, "%s", bounds[0]);
+    REQUIRE(pyr_kv_scan(reader, &range, nullptr) == PYR_OK, "%s", bounds[0]);
     bool has_entry = pyr_kv_next(reader, &entry);
     for (int key = first; key < end; key++) {
         char name[KEY_BYTES_MAX];
         size_t length = name_key(owner, key, name);
         bool is_next = has_entry && entry.key_bytes == length && !memcmp(entry.key, name, length);
-        REQUIRE(allows(&owner->contents[key], is_next ? &entry : NULL, from_ms), "%s", name);
+        REQUIRE(allows(&owner->contents[key], is_next ? &entry : nullptr, from_ms), "%s", name);
         if (is_next) {
             has_entry = pyr_kv_next(reader, &entry);
         }
     }
-    REQUIRE(!has_entry && pyr_kv_scan_error(reader, NULL) == PYR_OK, "%s", bounds[0]);
+    REQUIRE(!has_entry && pyr_kv_scan_error(reader, nullptr) == PYR_OK, "%s", bounds[0]);
 }
 
 static void *run_owner(void *ctx)
 {
     struct owner *owner = ctx;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
 
-    REQUIRE(pyr_kv_reader_open(model->kv, &reader, NULL) == PYR_OK, "%d", owner->number);
+    REQUIRE(pyr_kv_reader_open(model->kv, &reader, nullptr) == PYR_OK, "%d", owner->number);
     for (;; model->operations++) {
         int key = (int)prng_below(&owner->prng, KEYS);
         uint64_t choice = prng_below(&owner->prng, 100);
@@ -383,14 +384,14 @@ static void *run_owner(void *ctx)
             write_randomly(owner);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct pyr_kv *open_table(struct pyr_store **ret_store)
 {
     struct pyr_store_options options;
     struct pyr_error error;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
 
     pyr_store_options_init(&options);
     REQUIRE(pyr_store_open(model->dir, &options, ret_store, &error) == PYR_OK, "%s", error.message);
@@ -401,12 +402,12 @@ static struct pyr_kv *open_table(struct pyr_store **ret_store)
 
 static void run_child(void *)
 {
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     pthread_t thread;
 
     model->kv = open_table(&store);
     for (int number = 1; number < THREADS; number++) {
-        REQUIRE(!pthread_create(&thread, NULL, run_owner, &model->owners[number]), "%d", number);
+        REQUIRE(!pthread_create(&thread, nullptr, run_owner, &model->owners[number]), "%d", number);
     }
     (void)run_owner(&model->owners[0]);
 }
@@ -417,9 +418,9 @@ static void run_child(void *)
  * all. */
 static void check_table(struct pyr_kv *kv)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
 
-    CHECK_INT(pyr_kv_reader_open(kv, &reader, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_reader_open(kv, &reader, nullptr), PYR_OK);
     for (struct owner *owner = model->owners; owner < model->owners + THREADS; owner++) {
         struct pending *pending = &owner->pending;
         bool is_written = true;
@@ -449,7 +450,7 @@ static void run_round(struct prng *prng, int round, uint64_t operations_max)
 {
     static const uint32_t value_bytes_max[] = {16, 200, 3000, VALUE_BYTES_MAX};
     static const uint32_t delete_percents[] = {2, 90, 30};
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     pid_t child = 0;
 
     model->value_bytes_max = value_bytes_max[round == 0 ? 2 : prng_below(prng, 4)];
@@ -458,9 +459,9 @@ static void run_round(struct prng *prng, int round, uint64_t operations_max)
     if (model->value_bytes_max == VALUE_BYTES_MAX) {
         end = model->operations + (end - model->operations) / 8;
     }
-    FILE *out = embed_child(run_child, NULL, &child);
+    FILE *out = embed_child(run_child, nullptr, &child);
     while (model->operations < end) {
-        CHECK_INT(waitpid(child, NULL, WNOHANG), 0);
+        CHECK_INT(waitpid(child, nullptr, WNOHANG), 0);
         (void)usleep(1000);
     }
     CHECK_INT(kill(child, SIGKILL), 0);
@@ -470,7 +471,7 @@ static void run_round(struct prng *prng, int round, uint64_t operations_max)
     struct pyr_kv *kv = open_table(&store);
     check_table(kv);
     if (round % 2 == 1) { /* The log may have held more than the table does now. */
-        struct pyr_kv *view = NULL;
+        struct pyr_kv *view = nullptr;
         struct pyr_kv_options options = model->options;
         struct pyr_error error;
         options.memory_max_size *= options.is_larger_than_memory ? 128 : 4;
@@ -489,7 +490,7 @@ static void run_seed(uint64_t seed, int rounds, uint64_t operations_max)
     static const struct pyr_kv_index index = {"head", PYR_KV_INDEX_BYTES, .bytes = 4};
     struct prng prng = prng_of(seed, THREADS);
 
-    model = mmap(NULL, sizeof *model, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    model = mmap(nullptr, sizeof *model, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(model != MAP_FAILED);
     model->dir = case_dir();
     pyr_kv_options_init(&model->options);

@@ -25,7 +25,7 @@ static struct pyr_kv *open_table(struct pyr_store *store,
                                  size_t index_count)
 {
     struct pyr_kv_options options;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
 
     pyr_kv_options_init(&options);
     options.indexes = indexes;
@@ -36,9 +36,9 @@ static struct pyr_kv *open_table(struct pyr_store *store,
 
 static struct pyr_kv *open_view(const char *dir)
 {
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
 
-    CHECK_OK(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), error);
+    CHECK_OK(pyr_kv_open_read_only(dir, "users", nullptr, &view, &error), error);
     return view;
 }
 
@@ -49,10 +49,10 @@ static void put_text(struct pyr_kv *kv, const char *key, const char *value)
 
 static bool has_key(struct pyr_kv *kv, const char *key)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
 
     CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
-    bool is_found = pyr_kv_get(reader, key, strlen(key), NULL, NULL) == PYR_OK;
+    bool is_found = pyr_kv_get(reader, key, strlen(key), nullptr, nullptr) == PYR_OK;
     pyr_kv_reader_close(reader);
     return is_found;
 }
@@ -100,8 +100,8 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     pyr_store_close(store);
 
     store = embed_open_store(dir);
-    kv = open_table(store, "users", NULL, 0);
-    struct pyr_kv_reader *reader = NULL;
+    kv = open_table(store, "users", nullptr, 0);
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     const struct pyr_kv_range london = {.index = "city", .prefix = {"Lon", 3}};
     CHECK_OK(pyr_kv_reader_open(kv, &reader, &error), error);
@@ -113,9 +113,9 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     expect_indexes(open_view(backup), 2);
 
     expect_indexes(open_table(store, "users", known_indexes, 1), 1);
-    expect_indexes(open_table(store, "users", NULL, 0), 1);
+    expect_indexes(open_table(store, "users", nullptr, 0), 1);
     expect_indexes(open_table(store, "users", known_indexes, 0), 0);
-    expect_indexes(open_table(store, "users", NULL, 0), 0);
+    expect_indexes(open_table(store, "users", nullptr, 0), 0);
     pyr_store_close(store);
 }
 
@@ -123,30 +123,30 @@ TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
 {
     const char *dir = case_dir();
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     expect_indexes(open_table(store, "users", known_indexes, 2), 2);
 
     damage_byte(embed_path(dir, "users-0/table.indexes"), 29);
 
-    CHECK_ERR(pyr_kv_open(store, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_kv_open(store, "users", nullptr, &kv, &error), PYR_ERR_CORRUPT, error);
     CHECK(strstr(error.message, "pass the table's indexes"));
     expect_indexes(open_table(store, "users", known_indexes, 2), 2);
-    expect_indexes(open_table(store, "users", NULL, 0), 2);
+    expect_indexes(open_table(store, "users", nullptr, 0), 2);
     pyr_store_close(store);
 }
 
 TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
 {
     const char *dir = embed_path(case_dir(), "store");
-    struct pyr_kv_list *list = NULL;
-    struct pyr_log *log = NULL;
+    struct pyr_kv_list *list = nullptr;
+    struct pyr_log *log = nullptr;
     CHECK_ERR(pyr_kv_list(case_dir(), &list, &error), PYR_ERR_NOT_FOUND, error);
     struct pyr_store *store = embed_open_store(dir);
-    pyr_kv_close(open_table(store, "users--old", NULL, 0));
-    pyr_kv_close(open_table(store, "users", NULL, 0));
-    pyr_kv_close(open_table(store, "gone", NULL, 0));
+    pyr_kv_close(open_table(store, "users--old", nullptr, 0));
+    pyr_kv_close(open_table(store, "users", nullptr, 0));
+    pyr_kv_close(open_table(store, "gone", nullptr, 0));
     CHECK_OK(pyr_store_delete_log(store, "gone", 0, &error), error);
-    CHECK_OK(pyr_store_log(store, "events", 0, NULL, &log, &error), error);
+    CHECK_OK(pyr_store_log(store, "events", 0, nullptr, &log, &error), error);
 
     CHECK_OK(pyr_kv_list(dir, &list, &error), error);
 
@@ -164,27 +164,28 @@ TEST(kv_read_only, sees_the_writes_before_it_and_cannot_write)
 {
     const char *dir = case_dir();
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
-    struct pyr_kv *view = NULL;
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
+    struct pyr_kv *view = nullptr;
+    struct pyr_kv_watch *watch = nullptr;
     const struct pyr_kv_write leases[] = {
         {.key = "short", .key_bytes = 5, .value = "", .ttl_ms = 1},
         {.key = "long", .key_bytes = 4, .value = "", .ttl_ms = HANG_TIMEOUT_MS}};
     put_text(kv, "ada", "1815");
-    CHECK_OK(pyr_kv_write(kv, leases, 2, NULL, &error), error);
+    CHECK_OK(pyr_kv_write(kv, leases, 2, nullptr, &error), error);
     while (has_key(kv, "short")) {
         (void)usleep(1000);
     }
     (void)usleep(20000); /* The two expiry clocks may be rounded differently. */
 
-    CHECK_ERR(pyr_kv_open_read_only(dir, "other", NULL, &view, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "other", nullptr, &view, &error), PYR_ERR_NOT_FOUND,
+              error);
     view = open_view(dir);
     put_text(kv, "alan", "1912");
 
     CHECK(has_key(view, "ada") && has_key(view, "long"));
     CHECK(!has_key(view, "alan") && !has_key(view, "short"));
     CHECK_ERR(pyr_kv_put(view, "a", 1, "b", 1, &error), PYR_ERR_UNSUPPORTED, error);
-    CHECK_ERR(pyr_kv_watch_open(view, NULL, 0, &watch, &error), PYR_ERR_UNSUPPORTED, error);
+    CHECK_ERR(pyr_kv_watch_open(view, nullptr, 0, &watch, &error), PYR_ERR_UNSUPPORTED, error);
     pyr_kv_close(kv);
     pyr_store_close(store);
     CHECK(has_key(view, "ada"));
@@ -195,14 +196,14 @@ TEST(kv_read_only, reports_a_damaged_segment)
 {
     const char *dir = case_dir();
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
+    struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
     put_text(kv, "ada", "1815");
     pyr_kv_close(kv);
     pyr_store_close(store);
 
     damage_byte(embed_path(dir, "users-0/00000000000000000000.log"), 66);
 
-    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", nullptr, &kv, &error), PYR_ERR_CORRUPT, error);
 }
 
 /* Create a table with three segments or more. Return the path of the first. */
@@ -211,7 +212,7 @@ static const char *make_segments(const char *dir)
     static const char value[3000];
     struct pyr_store *store = embed_open_store(dir);
     struct pyr_kv_options options;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
 
     pyr_kv_options_init(&options);
     options.segment_bytes = 4096;
@@ -229,15 +230,15 @@ SLOW_TEST(kv_read_only, reports_an_older_segment_that_is_damaged_empty_or_missin
 {
     const char *dir = case_dir();
     const char *path = make_segments(dir);
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
     pyr_kv_close(open_view(dir));
 
     damage_byte(path, 66);
-    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", nullptr, &view, &error), PYR_ERR_CORRUPT, error);
     CHECK_INT(truncate(path, 0), 0);
-    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", nullptr, &view, &error), PYR_ERR_CORRUPT, error);
     CHECK_INT(unlink(path), 0);
-    CHECK_ERR(pyr_kv_open_read_only(dir, "users", NULL, &view, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_kv_open_read_only(dir, "users", nullptr, &view, &error), PYR_ERR_CORRUPT, error);
     CHECK(strstr(error.message, "cannot be read from offset 0 on"));
 }
 
@@ -247,11 +248,11 @@ SLOW_TEST(kv_read_only, reads_a_batch_that_is_larger_than_one_read)
     static const char value[1500000];
     const char *dir = case_dir();
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     embed_store_options(&options);
     options.wal_file_bytes = 2 << 20;
     CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
-    struct pyr_kv *kv = open_table(store, "users", NULL, 0);
+    struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
     CHECK_OK(pyr_kv_put(kv, "large", 5, value, sizeof value, &error), error);
     put_text(kv, "ada", "1815");
     pyr_kv_close(kv);
@@ -284,30 +285,30 @@ static void *write_window(void *ctx)
             {.key = &step, .key_bytes = sizeof step, .value = value, .value_bytes = bytes},
             {.key = &old, .key_bytes = sizeof old},
             {.key = "last", .key_bytes = 4, .value = &step, .value_bytes = sizeof step}};
-        CHECK_INT(pyr_kv_write(writer->kv, writes, 3, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_kv_write(writer->kv, writes, 3, nullptr, nullptr), PYR_OK);
         writer->acknowledged = step;
         if (step % (INT64_C(4) * WINDOW) == 0) { /* Lets compaction drop the tombstones. */
-            CHECK_INT(pyr_kv_snapshot(writer->kv, NULL), PYR_OK);
+            CHECK_INT(pyr_kv_snapshot(writer->kv, nullptr), PYR_OK);
             embed_trigger_cleanup(writer->kv);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Check that @view has exactly the keys of one step, which is at least @step_min. */
 static void expect_window(struct pyr_kv *view, int64_t step_min)
 {
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
     int64_t last = 0;
 
     CHECK_OK(pyr_kv_reader_open(view, &reader, &error), error);
-    if (pyr_kv_get(reader, "last", 4, &entry, NULL) == PYR_OK) {
+    if (pyr_kv_get(reader, "last", 4, &entry, nullptr) == PYR_OK) {
         memcpy(&last, entry.value, sizeof last);
     }
     CHECK(last >= step_min);
     for (int64_t key = 1; key <= last + WINDOW; key++) {
-        bool is_found = pyr_kv_get(reader, &key, sizeof key, NULL, NULL) == PYR_OK;
+        bool is_found = pyr_kv_get(reader, &key, sizeof key, nullptr, nullptr) == PYR_OK;
         CHECK_INT(is_found, key > last - WINDOW && key <= last);
     }
     pyr_kv_reader_close(reader);
@@ -325,7 +326,7 @@ static void read_beside_writer(int64_t steps)
     pyr_kv_options_init(&options);
     options.segment_bytes = 1 << 20;
     CHECK_OK(pyr_kv_open(store, "users", &options, &writer.kv, &error), error);
-    CHECK_INT(pthread_create(&thread, NULL, write_window, &writer), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, write_window, &writer), 0);
 
     for (int64_t step = 0; step < steps;) {
         step = writer.acknowledged;
@@ -335,7 +336,7 @@ static void read_beside_writer(int64_t steps)
     }
 
     writer.is_stopping = true;
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     pyr_kv_close(writer.kv);
     pyr_store_close(store);
 }

@@ -27,37 +27,38 @@ static void *add_loop(void *ctx)
             {.key = "y", .key_bytes = 1, .value = &round, .value_bytes = sizeof round}};
         struct pyr_kv_write rejected = both[0];
         rejected.condition = PYR_KV_IF_ABSENT;
-        bool is_good = pyr_kv_add(shared->kv, "sum", 3, 1, NULL, NULL) == PYR_OK &&
-                       pyr_kv_write(shared->kv, both, 2, NULL, NULL) == PYR_OK &&
-                       pyr_kv_write(shared->kv, &rejected, 1, NULL, NULL) == PYR_ERR_CONDITION;
+        bool is_good =
+            pyr_kv_add(shared->kv, "sum", 3, 1, nullptr, nullptr) == PYR_OK &&
+            pyr_kv_write(shared->kv, both, 2, nullptr, nullptr) == PYR_OK &&
+            pyr_kv_write(shared->kv, &rejected, 1, nullptr, nullptr) == PYR_ERR_CONDITION;
         atomic_fetch_add(&shared->errors, !is_good);
     }
     atomic_fetch_sub(&shared->left, 1);
-    return NULL;
+    return nullptr;
 }
 
 /* A pinned reader must see equal values for two keys that are always written together. */
 static void *read_loop(void *ctx)
 {
     struct shared *shared = ctx;
-    struct pyr_kv_reader *reader = NULL;
-    if (pyr_kv_reader_open(shared->kv, &reader, NULL) != PYR_OK) {
+    struct pyr_kv_reader *reader = nullptr;
+    if (pyr_kv_reader_open(shared->kv, &reader, nullptr) != PYR_OK) {
         atomic_fetch_add(&shared->errors, 1);
-        return NULL;
+        return nullptr;
     }
     while (atomic_load(&shared->left) > 0) {
         const struct pyr_kv_key keys[2] = {{"x", 1}, {"y", 1}};
         struct pyr_kv_entry entries[2];
         (void)pyr_kv_pin(reader);
-        CHECK_INT(pyr_kv_get_many(reader, keys, 2, entries, NULL), PYR_OK);
-        int found = (entries[0].value != NULL) + (entries[1].value != NULL);
+        CHECK_INT(pyr_kv_get_many(reader, keys, 2, entries, nullptr), PYR_OK);
+        int found = (entries[0].value != nullptr) + (entries[1].value != nullptr);
         bool is_good =
             found == 0 || (found == 2 && memcmp(entries[0].value, entries[1].value, 4) == 0);
         atomic_fetch_add(&shared->errors, !is_good);
         pyr_kv_unpin(reader);
     }
     pyr_kv_reader_close(reader);
-    return NULL;
+    return nullptr;
 }
 
 /* No increment is lost and no reader sees half of a write, while snapshots are written
@@ -65,24 +66,24 @@ static void *read_loop(void *ctx)
 SLOW_TEST(kv, supports_concurrent_writers_readers_and_snapshots)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct shared shared = {.kv = NULL};
+    struct shared shared = {.kv = nullptr};
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &shared.kv, &error), error);
     atomic_init(&shared.left, ADDERS);
     pthread_t threads[ADDERS + 2];
     for (int index = 0; index < ADDERS + 2; index++) {
         void *(*run)(void *) = index < ADDERS ? add_loop : read_loop;
-        CHECK_INT(pthread_create(&threads[index], NULL, run, &shared), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, run, &shared), 0);
     }
     while (atomic_load(&shared.left) > 0) {
         CHECK_OK(pyr_kv_snapshot(shared.kv, &error), error);
     }
     for (int index = 0; index < ADDERS + 2; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_close(shared.kv);
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &shared.kv, &error), error);
     struct pyr_kv_stat stat;
     pyr_kv_stat(shared.kv, &stat);
     CHECK(stat.snapshot_version > 0);
@@ -97,34 +98,34 @@ static void *increment_loop(void *ctx)
 {
     struct shared *shared = ctx;
     for (int round = 0; round < ADDS; round++) {
-        bool is_good = pyr_kv_add(shared->kv, "sum", 3, 1, NULL, NULL) == PYR_OK;
+        bool is_good = pyr_kv_add(shared->kv, "sum", 3, 1, nullptr, nullptr) == PYR_OK;
         atomic_fetch_add(&shared->errors, !is_good);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A lookup after a watch notification must see that change or a later one. */
 TEST(kv, makes_watched_changes_visible_to_readers)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct shared shared = {.kv = NULL};
+    struct shared shared = {.kv = nullptr};
     struct pyr_error error;
-    struct pyr_kv_watch *watch = NULL;
-    struct pyr_kv_reader *reader = NULL;
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
-    CHECK_OK(pyr_kv_watch_open(shared.kv, NULL, 0, &watch, &error), error);
+    struct pyr_kv_watch *watch = nullptr;
+    struct pyr_kv_reader *reader = nullptr;
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &shared.kv, &error), error);
+    CHECK_OK(pyr_kv_watch_open(shared.kv, nullptr, 0, &watch, &error), error);
     CHECK_OK(pyr_kv_reader_open(shared.kv, &reader, &error), error);
     pthread_t adder;
-    CHECK_INT(pthread_create(&adder, NULL, increment_loop, &shared), 0);
+    CHECK_INT(pthread_create(&adder, nullptr, increment_loop, &shared), 0);
     for (int64_t version = 0; version < ADDS; version++) {
         struct pyr_record change;
         struct pyr_kv_entry entry;
         CHECK_OK(pyr_kv_watch_next(watch, HANG_TIMEOUT_MS, &change, &error), error);
         CHECK_INT(change.offset, version);
-        CHECK(pyr_kv_get(reader, "sum", 3, &entry, NULL) == PYR_OK);
+        CHECK(pyr_kv_get(reader, "sum", 3, &entry, nullptr) == PYR_OK);
         CHECK(entry.version >= version);
     }
-    CHECK_INT(pthread_join(adder, NULL), 0);
+    CHECK_INT(pthread_join(adder, nullptr), 0);
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_watch_close(watch);
     pyr_kv_reader_close(reader);
@@ -142,18 +143,18 @@ static void *overwrite_loop(void *ctx)
         uint8_t key = (uint8_t)(round % MOVERS);
         uint8_t value = (uint8_t)(round * 37 % 101);
         atomic_fetch_add(&shared->errors,
-                         pyr_kv_put(shared->kv, &key, 1, &value, 1, NULL) != PYR_OK);
+                         pyr_kv_put(shared->kv, &key, 1, &value, 1, nullptr) != PYR_OK);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Despite concurrent updates, an index scan returns each key once, in order of its value. */
 TEST(kv, scans_an_index_during_writes)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct shared shared = {.kv = NULL};
+    struct shared shared = {.kv = nullptr};
     struct pyr_error error;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
@@ -168,7 +169,7 @@ TEST(kv, scans_an_index_during_writes)
     CHECK_OK(pyr_kv_reader_open(shared.kv, &reader, &error), error);
     atomic_init(&shared.left, 1);
     pthread_t mover;
-    CHECK_INT(pthread_create(&mover, NULL, overwrite_loop, &shared), 0);
+    CHECK_INT(pthread_create(&mover, nullptr, overwrite_loop, &shared), 0);
     for (int scan = 0; scan < SCANS; scan++) {
         const struct pyr_kv_range range = {.index = "all"};
         struct pyr_kv_entry entry;
@@ -182,7 +183,7 @@ TEST(kv, scans_an_index_during_writes)
         CHECK_INT(count, MOVERS);
     }
     atomic_store(&shared.left, 0);
-    CHECK_INT(pthread_join(mover, NULL), 0);
+    CHECK_INT(pthread_join(mover, nullptr), 0);
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_reader_close(reader);
     pyr_kv_close(shared.kv);
@@ -197,14 +198,14 @@ static void start_threads(pthread_t threads[THREADS], void *(*run)(void *), stru
 {
     atomic_store(&shared->left, THREADS);
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, run, shared), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, run, shared), 0);
     }
 }
 
 static void join_threads(const pthread_t threads[THREADS], struct shared *shared)
 {
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     CHECK_INT(atomic_load(&shared->errors), 0);
 }
@@ -215,7 +216,7 @@ static bool write_pair(struct pyr_kv *kv, int value)
     const struct pyr_kv_write both[2] = {
         {.key = "x", .key_bytes = 1, .value = &value, .value_bytes = sizeof value},
         {.key = "y", .key_bytes = 1, .value = &value, .value_bytes = sizeof value}};
-    return pyr_kv_write(kv, both, 2, NULL, NULL) == PYR_OK;
+    return pyr_kv_write(kv, both, 2, nullptr, nullptr) == PYR_OK;
 }
 
 /* Return whether the scan of @range finds two keys with the same value. */
@@ -223,7 +224,7 @@ static bool scan_pair(struct pyr_kv_reader *reader, const struct pyr_kv_range *r
 {
     struct pyr_kv_entry entry;
     int first = 0;
-    if (pyr_kv_scan(reader, range, NULL) != PYR_OK || !pyr_kv_next(reader, &entry)) {
+    if (pyr_kv_scan(reader, range, nullptr) != PYR_OK || !pyr_kv_next(reader, &entry)) {
         return false;
     }
     memcpy(&first, entry.value, sizeof first);
@@ -246,19 +247,19 @@ static void *read_pairs(void *ctx)
     const struct pyr_kv_range by_index = {.index = "all"};
     struct shared *shared = ctx;
     for (int round = 0; round < PAIR_READS; round++) {
-        struct pyr_kv_reader *reader = NULL;
+        struct pyr_kv_reader *reader = nullptr;
         uint64_t estimate = 0;
         bool is_equal = false;
-        bool is_good = pyr_kv_reader_open(shared->kv, &reader, NULL) == PYR_OK &&
+        bool is_good = pyr_kv_reader_open(shared->kv, &reader, nullptr) == PYR_OK &&
                        scan_pair(reader, &by_index) &&
-                       pyr_kv_estimate(reader, &by_index, &estimate, NULL) == PYR_OK &&
-                       pyr_kv_pin(reader) > 0 && scan_pair(reader, NULL) &&
-                       pyr_kv_transact(shared->kv, get_pair, &is_equal, NULL) == PYR_OK;
+                       pyr_kv_estimate(reader, &by_index, &estimate, nullptr) == PYR_OK &&
+                       pyr_kv_pin(reader) > 0 && scan_pair(reader, nullptr) &&
+                       pyr_kv_transact(shared->kv, get_pair, &is_equal, nullptr) == PYR_OK;
         atomic_fetch_add(&shared->errors, !is_good || !is_equal);
         pyr_kv_reader_close(reader);
     }
     atomic_fetch_sub(&shared->left, 1);
-    return NULL;
+    return nullptr;
 }
 
 /* Readers finish while both locks are held, and then see snapshots while a writer prunes (KV-9). */
@@ -266,7 +267,7 @@ TEST(kv, reads_without_the_locks_of_writers)
 {
     const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct shared shared = {.kv = NULL};
+    struct shared shared = {.kv = nullptr};
     struct pyr_kv_options options;
     struct pyr_error error;
     pthread_t threads[THREADS];
@@ -316,11 +317,11 @@ static void *write_numbers(void *ctx)
         int count = writer->next % 3 == 0 ? 1 : 2;
         struct pyr_receipt receipt;
         writer->has_failed =
-            pyr_kv_write(writer->kv, writes, (size_t)count, &receipt, NULL) != PYR_OK ||
+            pyr_kv_write(writer->kv, writes, (size_t)count, &receipt, nullptr) != PYR_OK ||
             receipt.offset != keys[0] || receipt.offset_end != keys[0] + count;
         writer->next += count;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Run all @writers until they reach the key @end. Meanwhile, sync their logs @syncs times. */
@@ -329,13 +330,13 @@ static void run_writers(struct table_writer writers[THREADS], int end, int syncs
     pthread_t threads[THREADS];
     for (int index = 0; index < THREADS; index++) {
         writers[index].end = end;
-        CHECK_INT(pthread_create(&threads[index], NULL, write_numbers, &writers[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, write_numbers, &writers[index]), 0);
     }
     for (int index = 0; index < syncs; index++) {
-        CHECK_INT(pyr_log_sync(pyr_kv_log(writers[index % THREADS].kv), NULL), PYR_OK);
+        CHECK_INT(pyr_log_sync(pyr_kv_log(writers[index % THREADS].kv), nullptr), PYR_OK);
     }
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
         CHECK(!writers[index].has_failed);
     }
 }
@@ -347,7 +348,7 @@ TEST(kv, writes_to_different_tables_in_parallel)
 
     static const char *const names[THREADS] = {"a", "b", "c", "d", "e", "f"};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct table_writer writers[THREADS] = {{.kv = NULL}};
+    struct table_writer writers[THREADS] = {{.kv = nullptr}};
     struct pyr_kv_options options;
     struct pyr_error error;
     pyr_kv_options_init(&options);
@@ -389,28 +390,28 @@ enum { CACHED_KEYS = 8000, CACHED_BYTES = 1000 };
 static void *cache_read_loop(void *ctx)
 {
     struct shared *shared = ctx;
-    struct pyr_kv_reader *reader = NULL;
-    if (pyr_kv_reader_open(shared->kv, &reader, NULL) != PYR_OK) {
+    struct pyr_kv_reader *reader = nullptr;
+    if (pyr_kv_reader_open(shared->kv, &reader, nullptr) != PYR_OK) {
         atomic_fetch_add(&shared->errors, 1);
-        return NULL;
+        return nullptr;
     }
     for (uint32_t key = 0; atomic_load(&shared->left) > 0; key = (key * 5 + 1) % CACHED_KEYS) {
         struct pyr_kv_entry entry;
         uint8_t wanted[CACHED_BYTES];
         memset(wanted, (int)(key % 251), sizeof wanted);
         bool is_good =
-            pyr_kv_get(reader, &key, sizeof key, &entry, NULL) == PYR_ERR_NOT_FOUND ||
+            pyr_kv_get(reader, &key, sizeof key, &entry, nullptr) == PYR_ERR_NOT_FOUND ||
             (entry.value_bytes == sizeof wanted && memcmp(entry.value, wanted, sizeof wanted) == 0);
         atomic_fetch_add(&shared->errors, !is_good);
     }
     pyr_kv_reader_close(reader);
-    return NULL;
+    return nullptr;
 }
 
 TEST(kv, evicts_safely_with_concurrent_readers)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
-    struct shared shared = {.kv = NULL};
+    struct shared shared = {.kv = nullptr};
     struct pyr_error error;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
@@ -421,7 +422,7 @@ TEST(kv, evicts_safely_with_concurrent_readers)
     atomic_init(&shared.left, 1);
     pthread_t threads[2];
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, cache_read_loop, &shared), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, cache_read_loop, &shared), 0);
     }
     for (uint32_t key = 0; key < CACHED_KEYS; key++) {
         uint8_t value[CACHED_BYTES];
@@ -430,7 +431,7 @@ TEST(kv, evicts_safely_with_concurrent_readers)
     }
     atomic_store(&shared.left, 0);
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     CHECK_INT(atomic_load(&shared.errors), 0);
     struct pyr_kv_stat stat;

@@ -50,14 +50,14 @@ static void close_fixture(struct fixture *fixture)
 
 static struct pyr_kv_txn *begin(struct fixture *fixture)
 {
-    struct pyr_kv_txn *txn = NULL;
+    struct pyr_kv_txn *txn = nullptr;
     CHECK_OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error), fixture->error);
     return txn;
 }
 
 static void commit(struct fixture *fixture, struct pyr_kv_txn *txn)
 {
-    CHECK_OK(pyr_kv_txn_commit(txn, NULL, &fixture->error), fixture->error);
+    CHECK_OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error), fixture->error);
 }
 
 /* Check that committing @txn fails with a conflict on @key. */
@@ -65,7 +65,7 @@ static void expect_conflict(struct fixture *fixture, struct pyr_kv_txn *txn, con
 {
     char prefix[96];
     (void)snprintf(prefix, sizeof prefix, "transaction conflict: key '%s' was changed after", key);
-    CHECK_ERR(pyr_kv_txn_commit(txn, NULL, &fixture->error), PYR_ERR_CONDITION, fixture->error);
+    CHECK_ERR(pyr_kv_txn_commit(txn, nullptr, &fixture->error), PYR_ERR_CONDITION, fixture->error);
     CHECK_INT(strncmp(fixture->error.message, prefix, strlen(prefix)), 0);
 }
 
@@ -73,7 +73,7 @@ static void expect_conflict(struct fixture *fixture, struct pyr_kv_txn *txn, con
 static void expect(struct pyr_kv_txn *txn, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
-    CHECK_INT(pyr_kv_txn_get(txn, key, strlen(key), &entry), value != NULL);
+    CHECK_INT(pyr_kv_txn_get(txn, key, strlen(key), &entry), value != nullptr);
     if (value) {
         CHECK_INT(entry.value_bytes, strlen(value));
         CHECK_BYTES(entry.value, value, entry.value_bytes);
@@ -92,7 +92,7 @@ static int scan(struct pyr_kv_txn *txn, const char *prefix, int count, bool is_b
                                        .is_backward = is_backward};
     int seen = 0;
     pyr_kv_txn_scan(txn, &range);
-    while (seen < count && pyr_kv_txn_next(txn, NULL)) {
+    while (seen < count && pyr_kv_txn_next(txn, nullptr)) {
         seen++;
     }
     return seen;
@@ -106,7 +106,7 @@ TEST(kv_txn, prevents_dirty_reads)
     set(first, "x", "3");
     pyr_kv_txn_delete(first, "y", 1);
     expect(first, "x", "3");
-    expect(first, "y", NULL);
+    expect(first, "y", nullptr);
     struct pyr_kv_txn *second = begin(&fixture);
     expect(second, "x", "1");
     expect(second, "y", "1");
@@ -120,7 +120,7 @@ TEST(kv_txn, prevents_dirty_reads)
     commit(&fixture, first);
     second = begin(&fixture);
     expect(second, "x", "4");
-    expect(second, "y", NULL);
+    expect(second, "y", nullptr);
     commit(&fixture, second);
     close_fixture(&fixture);
 }
@@ -156,7 +156,7 @@ TEST(kv_txn, prevents_lost_updates)
     expect_conflict(&fixture, second, "x");
 
     first = begin(&fixture); /* A concurrent insert of a key that was read as absent. */
-    expect(first, "new", NULL);
+    expect(first, "new", nullptr);
     set(first, "new", "1");
     put(&fixture, "new", "2");
     expect_conflict(&fixture, first, "new");
@@ -260,8 +260,8 @@ TEST(kv_txn, validates_only_the_scanned_part_of_a_range)
 TEST(kv_txn, commits_events_atomically_with_changes)
 {
     struct fixture fixture = make_fixture(false);
-    struct pyr_kv_watch *watch = NULL;
-    CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 2, &watch, &fixture.error), fixture.error);
+    struct pyr_kv_watch *watch = nullptr;
+    CHECK_OK(pyr_kv_watch_open(fixture.kv, nullptr, 2, &watch, &fixture.error), fixture.error);
     struct pyr_kv_txn *txn = begin(&fixture);
     expect(txn, "x", "1");
     pyr_kv_txn_event(txn, "refused", 7);
@@ -280,11 +280,11 @@ TEST(kv_txn, commits_events_atomically_with_changes)
     static const struct {
         const char *key;
         const char *value;
-    } expected[] = {{"x", "2"}, {"y", "3"}, {NULL, "first"}, {NULL, ""}, {NULL, "alone"}};
+    } expected[] = {{"x", "2"}, {"y", "3"}, {nullptr, "first"}, {nullptr, ""}, {nullptr, "alone"}};
     struct pyr_record change;
     for (size_t index = 0; index < sizeof expected / sizeof expected[0]; index++) {
         CHECK_OK(pyr_kv_watch_next(watch, 0, &change, &fixture.error), fixture.error);
-        CHECK_INT(change.key != NULL, expected[index].key != NULL);
+        CHECK_INT(change.key != nullptr, expected[index].key != nullptr);
         CHECK_INT(change.value_bytes, strlen(expected[index].value));
         CHECK_BYTES(change.value, expected[index].value, change.value_bytes);
     }
@@ -292,10 +292,11 @@ TEST(kv_txn, commits_events_atomically_with_changes)
     pyr_kv_watch_close(watch);
 
     struct pyr_kv_write invalid = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
-    CHECK_ERR(pyr_kv_write(fixture.kv, &invalid, 1, NULL, &fixture.error), PYR_ERR_INVALID,
+    CHECK_ERR(pyr_kv_write(fixture.kv, &invalid, 1, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     pyr_kv_close(fixture.kv);
-    CHECK_OK(pyr_kv_open(fixture.store, "table", NULL, &fixture.kv, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, &fixture.error),
+             fixture.error);
     struct pyr_kv_stat stat;
     pyr_kv_stat(fixture.kv, &stat);
     CHECK_INT(stat.keys, 2);
@@ -340,10 +341,10 @@ TEST(kv_txn, compacts_away_released_events)
         CHECK(attempts++ < 1200);
     } while (stat.bytes > ROUNDS * EVENTS * EVENT_BYTES / 8);
 
-    struct pyr_kv_watch *watch = NULL;
+    struct pyr_kv_watch *watch = nullptr;
     struct pyr_record change;
     int64_t kept = 0;
-    CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, PYR_READ_FIRST, &watch, &fixture.error),
+    CHECK_OK(pyr_kv_watch_open(fixture.kv, nullptr, PYR_READ_FIRST, &watch, &fixture.error),
              fixture.error);
     CHECK_OK(pyr_kv_watch_next(watch, 0, &change, &fixture.error), fixture.error);
     CHECK_INT(change.offset, 0);
@@ -361,11 +362,11 @@ TEST(kv_txn, reports_earlier_errors_at_commit)
     struct pyr_kv_txn *txn = begin(&fixture);
     set(txn, "x", "2");
     CHECK_INT(scan(txn, "", 1, false), 0);
-    CHECK_ERR(pyr_kv_txn_commit(txn, NULL, &fixture.error), PYR_ERR_UNSUPPORTED, fixture.error);
+    CHECK_ERR(pyr_kv_txn_commit(txn, nullptr, &fixture.error), PYR_ERR_UNSUPPORTED, fixture.error);
     txn = begin(&fixture);
     expect(txn, "x", "1");
     pyr_kv_txn_abort(txn);
-    pyr_kv_txn_abort(NULL);
+    pyr_kv_txn_abort(nullptr);
     close_fixture(&fixture);
 }
 
@@ -381,7 +382,7 @@ struct mover {
 
 static int balance(struct pyr_kv_txn *txn, const char *key)
 {
-    struct pyr_kv_entry entry = {.value = NULL};
+    struct pyr_kv_entry entry = {.value = nullptr};
     CHECK(pyr_kv_txn_get(txn, key, 1, &entry));
     int amount = 0;
     memcpy(&amount, entry.value, sizeof amount);
@@ -412,7 +413,7 @@ static void *transfer_loop(void *arg)
     for (int count = 0; count < MOVES; count++) {
         mover->moves += pyr_kv_transact(mover->kv, transfer, mover, &error) == PYR_OK;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The total is preserved, and no balance becomes negative. */
@@ -429,10 +430,10 @@ TEST(kv_txn, preserves_the_total_in_concurrent_transfers)
     pthread_t threads[THREADS];
     for (uint32_t index = 0; index < THREADS; index++) {
         movers[index] = (struct mover){.kv = fixture.kv, .state = index + 1};
-        CHECK_INT(pthread_create(&threads[index], NULL, transfer_loop, &movers[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, transfer_loop, &movers[index]), 0);
     }
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
         CHECK_INT(movers[index].moves, MOVES);
     }
     struct pyr_kv_txn *txn = begin(&fixture);

@@ -128,7 +128,7 @@ TEST(kv_values, reads_values_from_the_log)
     write_round(&fixture, 1);
     expect_round(&fixture, KEYS - 1, KEYS, 1); /* This record is still in the open batch. */
     expect_round(&fixture, 0, KEYS, 1);
-    CHECK_INT(count_scan(&fixture, NULL), KEYS);
+    CHECK_INT(count_scan(&fixture, nullptr), KEYS);
     CHECK_INT(count_scan(&fixture, &group), KEYS / GROUPS);
     struct pyr_kv_stat stat = stat_of(&fixture);
     CHECK(stat.values_on_disk > KEYS / 2 && stat.values_evicted > 0 && stat.bytes <= LIMIT);
@@ -138,7 +138,7 @@ TEST(kv_values, reads_values_from_the_log)
     struct pyr_kv_entry entries[3];
     CHECK_OK(pyr_kv_get_many(fixture.reader, keys, 3, entries, &fixture.error), fixture.error);
     CHECK(is_intact(&entries[0]) && !entries[1].value && is_intact(&entries[2]));
-    CHECK_ERR(pyr_kv_add(fixture.kv, "00002500", 8, 1, NULL, &fixture.error), PYR_ERR_INVALID,
+    CHECK_ERR(pyr_kv_add(fixture.kv, "00002500", 8, 1, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     CHECK(strstr(fixture.error.message, "4000 bytes"));
     close_table(&fixture);
@@ -240,9 +240,9 @@ TEST(kv_values, reads_the_newer_value_after_compaction)
 static void *read_randomly(void *arg)
 {
     struct fixture *fixture = arg;
-    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_reader *reader = nullptr;
     struct prng prng = prng_of((uintptr_t)&reader, 0);
-    bool is_ok = pyr_kv_reader_open(fixture->kv, &reader, NULL) == PYR_OK;
+    bool is_ok = pyr_kv_reader_open(fixture->kv, &reader, nullptr) == PYR_OK;
     while (is_ok && !atomic_load(&fixture->is_stopping)) {
         char key[KEY_BYTES + 1];
         struct pyr_kv_entry entry;
@@ -254,7 +254,7 @@ static void *read_randomly(void *arg)
         }
     }
     pyr_kv_reader_close(reader);
-    return is_ok ? NULL : arg;
+    return is_ok ? nullptr : arg;
 }
 
 SLOW_TEST(kv_values, serves_readers_during_writes_and_snapshots)
@@ -264,7 +264,7 @@ SLOW_TEST(kv_values, serves_readers_during_writes_and_snapshots)
     open_table(&fixture);
     write_round(&fixture, 0);
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, read_randomly, &fixture), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, read_randomly, &fixture), 0);
     }
     for (int round = 1; round < 4; round++) {
         write_round(&fixture, round);
@@ -273,7 +273,7 @@ SLOW_TEST(kv_values, serves_readers_during_writes_and_snapshots)
     await_compaction(&fixture, 2 * (int64_t)KEYS);
     atomic_store(&fixture.is_stopping, true);
     for (int index = 0; index < 2; index++) {
-        void *result = NULL;
+        void *result = nullptr;
         CHECK_INT(pthread_join(threads[index], &result), 0);
         CHECK(!result);
     }

@@ -12,7 +12,7 @@ static double value_of(const char *text, const char *series)
     char line[128];
     int bytes = snprintf(line, sizeof line, "\n%s ", series);
     const char *found = strstr(text, line);
-    return found ? strtod(found + bytes, NULL) : -1;
+    return found ? strtod(found + bytes, nullptr) : -1;
 }
 
 TEST(embed_metrics, describe_the_store)
@@ -20,12 +20,12 @@ TEST(embed_metrics, describe_the_store)
     char record[4000] = "";
     struct pyr_store_options store_options;
     struct pyr_log_options options;
-    struct pyr_store *store = NULL;
-    struct pyr_log *log = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_log *log = nullptr;
     struct pyr_error error = {0};
     struct pyr_log_stat stat;
     struct statvfs disk;
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     const char *dir = embed_path(case_dir(), "data");
     memset(record, 'a', sizeof record - 1);
@@ -61,7 +61,7 @@ TEST(embed_metrics, describe_the_store)
 
     out = fopen("/dev/full", "we");
     assert_non_null(out);
-    CHECK_INT(pyr_store_write_metrics(store, out, NULL), PYR_ERR_IO);
+    CHECK_INT(pyr_store_write_metrics(store, out, nullptr), PYR_ERR_IO);
     (void)fclose(out);
     pyr_log_close(log);
     pyr_store_close(store);
@@ -71,7 +71,7 @@ TEST(embed_metrics, describe_the_store)
 static char *slow_log_of(struct pyr_store *store)
 {
     struct pyr_error error = {0};
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&text, &bytes);
     CHECK_OK(pyr_store_write_slow_log(store, out, &error), error);
@@ -85,16 +85,16 @@ TEST(embed_metrics, slow_log_lists_appends_above_the_threshold)
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
     for (uint32_t threshold_ms = 0; threshold_ms < 2; threshold_ms++) {
         struct pyr_store_options options;
-        struct pyr_store *store = NULL;
-        struct pyr_log *log = NULL;
+        struct pyr_store *store = nullptr;
+        struct pyr_log *log = nullptr;
         struct pyr_error error = {0};
         pyr_store_options_init(&options);
         options.slow_request_ms = threshold_ms;
         CHECK_OK(pyr_store_open(embed_path(case_dir(), "slow"), &options, &store, &error), error);
-        CHECK_OK(pyr_store_log(store, "orders", 3, NULL, &log, &error), error);
+        CHECK_OK(pyr_store_log(store, "orders", 3, nullptr, &log, &error), error);
         bool is_listed = false;
         for (int tries = 0; tries < (threshold_ms > 0 ? 200 : 3) && !is_listed; tries++) {
-            CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+            CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
             char *text = slow_log_of(store);
             is_listed = strstr(text, "\"operation\":\"append\",\"partition\":\"orders-3\"") &&
                         strstr(text, "fsync");

@@ -19,13 +19,13 @@ TEST(open, creates_a_store_readable_only_by_its_owner)
     const char *dir = embed_path(case_dir(), "data");
     mode_t before = umask(0);
 
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     (void)umask(before);
 
     struct stat info;
     CHECK_INT(stat(dir, &info), 0);
     CHECK_INT(info.st_mode & 0777, 0700);
-    CHECK(pyr_log_store(log) != NULL);
+    CHECK(pyr_log_store(log) != nullptr);
     CHECK(strlen(pyr_store_describe(pyr_log_store(log))) > 0);
     pyr_log_close(log);
 }
@@ -58,7 +58,7 @@ TEST(open, a_store_fails_once_its_directory_is_lost)
                        losses[index / 2]);
         CHECK_INT(system(command), 0);
 
-        CHECK_ERR(pyr_log_append(log, &record, NULL, &error), PYR_ERR_FAILED, error);
+        CHECK_ERR(pyr_log_append(log, &record, nullptr, &error), PYR_ERR_FAILED, error);
         CHECK(strstr(error.message, "was deleted, emptied, moved, replaced or unmounted"));
         CHECK_ERR(pyr_log_sync(log, &error), PYR_ERR_FAILED, error);
         pyr_log_close(log);
@@ -90,11 +90,11 @@ TEST(open, keeps_a_lightly_used_store_small)
 TEST(open, recovers_everything_after_a_clean_close)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_numbered(log, 0, 100);
     pyr_log_close(log);
 
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
 
     struct pyr_recovery recovery;
     pyr_store_recovery(pyr_log_store(log), &recovery);
@@ -114,13 +114,13 @@ TEST(open, keeps_records_across_many_restarts)
     const char *dir = embed_path(case_dir(), "data");
 
     for (int64_t start = 0; start < 10; start++) {
-        struct pyr_log *log = embed_open(dir, NULL);
+        struct pyr_log *log = embed_open(dir, nullptr);
         embed_expect_numbered(log, 0, start * 7);
         embed_append_numbered(log, start * 7, 7);
         pyr_log_close(log);
     }
 
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     embed_expect_numbered(log, 0, 70);
     pyr_log_close(log);
 }
@@ -132,13 +132,13 @@ TEST(open, creates_nothing_with_must_exist)
     struct pyr_store_options options;
     embed_store_options(&options);
     options.must_exist = true;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error;
 
     CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_NOT_FOUND, error);
 
-    CHECK(store == NULL);
-    CHECK(strstr(error.message, dir) != NULL);
+    CHECK(store == nullptr);
+    CHECK(strstr(error.message, dir) != nullptr);
     struct stat info;
     CHECK_INT(stat(dir, &info), -1);
 }
@@ -151,12 +151,12 @@ TEST(open, rejects_a_dir_with_unrelated_files)
     (void)close(fd);
     struct pyr_store_options options;
     embed_store_options(&options);
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error;
 
     CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_FOREIGN, error);
 
-    CHECK(strstr(error.message, dir) != NULL);
+    CHECK(strstr(error.message, dir) != nullptr);
     CHECK_INT(unlink(embed_path(dir, "photo.jpg")), 0);
     CHECK_INT(rmdir(dir), 0); /* Succeeds only if the open created nothing. */
 }
@@ -164,17 +164,18 @@ TEST(open, rejects_a_dir_with_unrelated_files)
 TEST(open, reports_an_invalid_path)
 {
     struct pyr_error error;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
 
-    enum pyr_err err = pyr_log_open("/dev/null/data", NULL, &log, &error);
+    enum pyr_err err = pyr_log_open("/dev/null/data", nullptr, &log, &error);
 
     CHECK(err != PYR_OK);
     CHECK_INT(error.code, err);
-    CHECK(strstr(error.message, "/dev/null/data") != NULL);
-    CHECK(log == NULL);
-    CHECK(pyr_log_open("", NULL, &log, &error) != PYR_OK);
-    CHECK_ERR(pyr_log_open(NULL, NULL, &log, &error), PYR_ERR_INVALID, error);
-    CHECK_INT(pyr_log_open("/dev/null/data", NULL, &log, NULL), err); /* reterr may be NULL. */
+    CHECK(strstr(error.message, "/dev/null/data") != nullptr);
+    CHECK(log == nullptr);
+    CHECK(pyr_log_open("", nullptr, &log, &error) != PYR_OK);
+    CHECK_ERR(pyr_log_open(nullptr, nullptr, &log, &error), PYR_ERR_INVALID, error);
+    CHECK_INT(pyr_log_open("/dev/null/data", nullptr, &log, nullptr),
+              err); /* reterr may be NULL. */
 }
 
 /* -- Locking -- */
@@ -182,25 +183,25 @@ TEST(open, reports_an_invalid_path)
 TEST(open, refuses_a_second_handle_in_this_process)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     struct pyr_error error;
-    struct pyr_log *second = NULL;
+    struct pyr_log *second = nullptr;
 
-    CHECK_ERR(pyr_log_open(dir, NULL, &second, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_log_open(dir, nullptr, &second, &error), PYR_ERR_LOCKED, error);
 
     char pid[32];
     (void)snprintf(pid, sizeof pid, "%ld", (long)getpid());
-    CHECK(strstr(error.message, pid) != NULL);
-    CHECK(second == NULL);
+    CHECK(strstr(error.message, pid) != nullptr);
+    CHECK(second == nullptr);
     embed_append_numbered(log, 0, 1); /* The first handle is unaffected. */
     pyr_log_close(log);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     pyr_log_close(log);
 }
 
 static void open_and_wait(void *ctx)
 {
-    struct pyr_log *log = embed_open(ctx, NULL);
+    struct pyr_log *log = embed_open(ctx, nullptr);
     (void)printf("open\n");
     (void)fflush(stdout);
     (void)pause();
@@ -213,20 +214,20 @@ TEST(open, refuses_a_second_process_and_names_the_first)
     pid_t child = 0;
     FILE *stream = embed_child(open_and_wait, unconst_text(dir), &child);
     char line[64] = "";
-    CHECK(fgets(line, sizeof line, stream) != NULL);
+    CHECK(fgets(line, sizeof line, stream) != nullptr);
     CHECK_TEXT(line, "open\n");
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
 
-    CHECK_ERR(pyr_log_open(dir, NULL, &log, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_log_open(dir, nullptr, &log, &error), PYR_ERR_LOCKED, error);
 
     char pid[32];
     (void)snprintf(pid, sizeof pid, "%ld", (long)child);
-    CHECK(strstr(error.message, pid) != NULL);
+    CHECK(strstr(error.message, pid) != nullptr);
     CHECK_INT(kill(child, SIGKILL), 0);
     (void)embed_reap(child);
     (void)fclose(stream);
-    log = embed_open(dir, NULL); /* The lock ends with the process. */
+    log = embed_open(dir, nullptr); /* The lock ends with the process. */
     pyr_log_close(log);
 }
 
@@ -241,8 +242,9 @@ TEST(open, keeps_the_logs_of_a_store_separate)
     const char *topics[] = {"orders", "orders", "Payments_2.x"};
     const uint32_t partitions[] = {0, 7, 0};
     for (int index = 0; index < 3; index++) {
-        CHECK_OK(pyr_store_log(store, topics[index], partitions[index], NULL, &logs[index], &error),
-                 error);
+        CHECK_OK(
+            pyr_store_log(store, topics[index], partitions[index], nullptr, &logs[index], &error),
+            error);
         embed_append_numbered(logs[index], 0, 5 + index);
     }
     for (int index = 0; index < 3; index++) {
@@ -256,8 +258,9 @@ TEST(open, keeps_the_logs_of_a_store_separate)
     pyr_store_recovery(store, &recovery);
     CHECK_INT(recovery.partitions, 3);
     for (int index = 0; index < 3; index++) {
-        CHECK_OK(pyr_store_log(store, topics[index], partitions[index], NULL, &logs[index], &error),
-                 error);
+        CHECK_OK(
+            pyr_store_log(store, topics[index], partitions[index], nullptr, &logs[index], &error),
+            error);
         embed_expect_numbered(logs[index], 0, 5 + index);
         pyr_log_close(logs[index]);
     }
@@ -268,15 +271,15 @@ TEST(open, refuses_a_log_that_is_open_already)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_error error;
-    struct pyr_log *log = NULL;
-    struct pyr_log *second = NULL;
-    CHECK_OK(pyr_store_log(store, "orders", 0, NULL, &log, &error), error);
+    struct pyr_log *log = nullptr;
+    struct pyr_log *second = nullptr;
+    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &log, &error), error);
 
-    CHECK_ERR(pyr_store_log(store, "orders", 0, NULL, &second, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_store_log(store, "orders", 0, nullptr, &second, &error), PYR_ERR_LOCKED, error);
 
-    CHECK(strstr(error.message, "orders-0") != NULL);
+    CHECK(strstr(error.message, "orders-0") != nullptr);
     pyr_log_close(log);
-    CHECK_OK(pyr_store_log(store, "orders", 0, NULL, &second, &error), error);
+    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &second, &error), error);
     pyr_log_close(second);
     pyr_store_close(store);
 }
@@ -288,14 +291,15 @@ TEST(open, rejects_invalid_topic_names)
     char too_long[300];
     memset(too_long, 'a', sizeof too_long - 1);
     too_long[sizeof too_long - 1] = '\0';
-    const char *option[] = {"", ".", "..", "a/b", "../x", "a b", "\xc3\xa4", "a\n", too_long, NULL};
+    const char *option[] = {"",    ".",        "..",  "a/b",    "../x",
+                            "a b", "\xc3\xa4", "a\n", too_long, nullptr};
 
     for (size_t index = 0; index < sizeof option / sizeof option[0]; index++) {
         struct pyr_error error;
-        struct pyr_log *log = NULL;
-        CHECK_ERR(pyr_store_log(store, option[index], 0, NULL, &log, &error), PYR_ERR_INVALID,
+        struct pyr_log *log = nullptr;
+        CHECK_ERR(pyr_store_log(store, option[index], 0, nullptr, &log, &error), PYR_ERR_INVALID,
                   error);
-        CHECK(log == NULL);
+        CHECK(log == nullptr);
     }
 
     pyr_store_close(store);
@@ -309,9 +313,9 @@ TEST(open, accepts_the_longest_topic_name)
     memset(name, 'n', sizeof name - 1);
     name[sizeof name - 1] = '\0';
     struct pyr_error error;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
 
-    enum pyr_err err = pyr_store_log(store, name, 7, NULL, &log, &error);
+    enum pyr_err err = pyr_store_log(store, name, 7, nullptr, &log, &error);
 
     /* A directory name is limited to 255 bytes: "-7" still fits, but ten digits would not. */
     CHECK_OK(err, error);
@@ -381,7 +385,7 @@ TEST(open, reports_which_store_option_is_invalid)
         struct pyr_store_options options;
         embed_store_options(&options);
         rows[index].spoil(&options);
-        struct pyr_store *store = NULL;
+        struct pyr_store *store = nullptr;
         struct pyr_error error;
         CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
         check_mentions(&error, rows[index].option);
@@ -443,7 +447,7 @@ TEST(open, reports_which_log_option_is_invalid)
         struct pyr_log_options options;
         pyr_log_options_init(&options);
         rows[index].spoil(&options);
-        struct pyr_log *log = NULL;
+        struct pyr_log *log = nullptr;
         struct pyr_error error;
         CHECK_ERR(pyr_store_log(store, "orders", 0, &options, &log, &error), PYR_ERR_INVALID,
                   error);
@@ -496,7 +500,7 @@ enum { ACKS_BEFORE_KILL = 50 };
 /* Append forever, and print each acknowledged offset. */
 static void append_and_print(void *ctx)
 {
-    struct pyr_log *log = embed_open(ctx, NULL);
+    struct pyr_log *log = embed_open(ctx, nullptr);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     for (int64_t number = stat.offset_end;; number++) {
@@ -516,17 +520,17 @@ TEST(open, recovers_all_acknowledged_records_after_kill_9)
         FILE *stream = embed_child(append_and_print, unconst_text(dir), &child);
         char line[64];
         for (int count = 0; count < ACKS_BEFORE_KILL; count++) {
-            CHECK(fgets(line, sizeof line, stream) != NULL);
-            acknowledged = strtoll(line, NULL, 10);
+            CHECK(fgets(line, sizeof line, stream) != nullptr);
+            acknowledged = strtoll(line, nullptr, 10);
         }
         CHECK_INT(kill(child, SIGKILL), 0);
         (void)embed_reap(child);
         while (fgets(line, sizeof line, stream)) {
-            acknowledged = strtoll(line, NULL, 10);
+            acknowledged = strtoll(line, nullptr, 10);
         }
         (void)fclose(stream);
 
-        struct pyr_log *log = embed_open(dir, NULL);
+        struct pyr_log *log = embed_open(dir, nullptr);
         struct pyr_log_stat stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.offset_end == acknowledged + 1 || stat.offset_end == acknowledged + 2);
@@ -540,7 +544,7 @@ TEST(open, recovers_all_acknowledged_records_after_kill_9)
 
 TEST(open, closing_null_does_nothing)
 {
-    pyr_log_close(NULL);
-    pyr_store_close(NULL);
-    pyr_reader_close(NULL);
+    pyr_log_close(nullptr);
+    pyr_store_close(nullptr);
+    pyr_reader_close(nullptr);
 }

@@ -33,8 +33,8 @@ static void open_table(struct fixture *fixture, bool is_cache)
     options.is_cache = is_cache;
     options.memory_max_size = is_cache ? 2 << 20 : 1 << 30;
     fixture->store = embed_open_store(embed_path(case_dir(), "data"));
-    CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_reader_open(fixture->kv, &fixture->reader, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_reader_open(fixture->kv, &fixture->reader, nullptr), PYR_OK);
 }
 
 static void close_all(struct fixture *fixture)
@@ -77,7 +77,7 @@ static int64_t cell(const struct fixture *fixture,
                     const char *second,
                     const char *key)
 {
-    const cJSON *row = NULL;
+    const cJSON *row = nullptr;
     CHECK(cJSON_HasObjectItem(fixture->json, table));
     cJSON_ArrayForEach(row, cJSON_GetObjectItem(fixture->json, table))
     {
@@ -94,8 +94,8 @@ static int64_t cell(const struct fixture *fixture,
 static struct pyr_kv_txn *begin_large_transaction(struct fixture *fixture)
 {
     static const char value[LEAK_BYTES];
-    struct pyr_kv_txn *txn = NULL;
-    CHECK_INT(pyr_kv_txn_begin(fixture->kv, &txn, NULL), PYR_OK);
+    struct pyr_kv_txn *txn = nullptr;
+    CHECK_INT(pyr_kv_txn_begin(fixture->kv, &txn, nullptr), PYR_OK);
     pyr_kv_txn_put(txn, "key", 3, value, sizeof value);
     return txn;
 }
@@ -131,25 +131,26 @@ TEST(store_profile, names_a_planted_leak_and_nothing_else)
     struct fixture fixture = {0};
     open_table(&fixture, false);
     profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_JSON, allocate_and_free);
-    CHECK_INT(cell(&fixture, "growth", "table", NULL, "bytes_per_second"), 0);
-    CHECK(cell(&fixture, "subsystems", "table", NULL, "allocated_bytes_per_second") > 0);
-    int64_t before = cell(&fixture, "subsystems", "table", NULL, "bytes");
-    CHECK(cell(&fixture, "subsystems", "table", NULL, "peak_bytes") >= before + LEAK_BYTES);
+    CHECK_INT(cell(&fixture, "growth", "table", nullptr, "bytes_per_second"), 0);
+    CHECK(cell(&fixture, "subsystems", "table", nullptr, "allocated_bytes_per_second") > 0);
+    int64_t before = cell(&fixture, "subsystems", "table", nullptr, "bytes");
+    CHECK(cell(&fixture, "subsystems", "table", nullptr, "peak_bytes") >= before + LEAK_BYTES);
 
     const char *text = profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_JSON, planted_leak);
-    CHECK(cell(&fixture, "growth", "table", NULL, "bytes_per_second") > 0);
-    CHECK(cell(&fixture, "subsystems", "table", NULL, "bytes") >= before + 4 * (int64_t)LEAK_BYTES);
-    CHECK_INT(cell(&fixture, "growth", "wal", NULL, "bytes_per_second"), 0);
+    CHECK(cell(&fixture, "growth", "table", nullptr, "bytes_per_second") > 0);
+    CHECK(cell(&fixture, "subsystems", "table", nullptr, "bytes") >=
+          before + 4 * (int64_t)LEAK_BYTES);
+    CHECK_INT(cell(&fixture, "growth", "wal", nullptr, "bytes_per_second"), 0);
     CHECK(strstr(text, "< planted_leak"));
-    CHECK(
-        strstr(profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_COLLAPSED, NULL), ";planted_leak;"));
+    CHECK(strstr(profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_COLLAPSED, nullptr),
+                 ";planted_leak;"));
 
     for (size_t index = 0; index < LEAKS_MAX; index++) {
         pyr_kv_txn_abort(fixture.leaks[index]);
-        fixture.leaks[index] = NULL;
+        fixture.leaks[index] = nullptr;
     }
-    CHECK(
-        !strstr(profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_COLLAPSED, NULL), "planted_leak"));
+    CHECK(!strstr(profile(&fixture, PYR_PROFILE_HEAP, PYR_PROFILE_COLLAPSED, nullptr),
+                  "planted_leak"));
     close_all(&fixture);
 }
 
@@ -159,7 +160,7 @@ static void *planted_waiter(void *kv)
 {
     struct pyr_kv_stat stat;
     pyr_kv_stat(kv, &stat);
-    return NULL;
+    return nullptr;
 }
 
 static bool lock_and_pause(void *ctx, uint32_t ms)
@@ -174,28 +175,28 @@ TEST(store_profile, shows_a_planted_lock_wait)
     struct fixture fixture = {0};
     pthread_t thread;
     open_table(&fixture, false);
-    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, NULL);
+    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, nullptr);
     CHECK_INT(cell(&fixture, "sites", "table", "lock", "waits"), 0);
 
     io_mutex_lock_as(&fixture.kv->lock, "planted_holder");
-    CHECK_INT(pthread_create(&thread, NULL, planted_waiter, fixture.kv), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, planted_waiter, fixture.kv), 0);
     while (usage_of(fixture.store->io)->shared.sites[USAGE_SITE_TABLE].started == 0) {
         (void)usleep(1000);
     }
     kv_unlock(fixture.kv);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
 
-    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, NULL);
+    profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_JSON, nullptr);
     CHECK_INT(cell(&fixture, "sites", "table", "lock", "waits"), 1);
     CHECK(cell(&fixture, "sites", "table", "lock", "max_ns") > 0);
     CHECK_INT(cell(&fixture, "sites", "table", "lock", "max_ns"),
               cell(&fixture, "sites", "table", "lock", "mean_ns"));
-    CHECK(strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_DOT, NULL),
+    CHECK(strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_DOT, nullptr),
                  "\"pyr_kv_stat\" -> \"planted_holder\" [label=\"table lock\\n1 wait,"));
-    CHECK(strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_COLLAPSED, NULL),
+    CHECK(strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_COLLAPSED, nullptr),
                  ";planted_waiter;pyr_kv_stat"));
     const char *row =
-        strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_SVG, NULL), "table lock");
+        strstr(profile(&fixture, PYR_PROFILE_LOCKS, PYR_PROFILE_SVG, nullptr), "table lock");
     CHECK(row && strstr(row, ">1</text>") &&
           strstr(row, ">1</text>") < strstr(row, "transport lock"));
 
@@ -212,11 +213,11 @@ static bool look_up_keys(void *ctx, uint32_t ms)
 {
     struct fixture *fixture = ctx;
     if (fixture->steps == 0) {
-        CHECK(pyr_kv_get(fixture->reader, "kept", 4, NULL, NULL) == PYR_OK);
-        CHECK(pyr_kv_get(fixture->reader, "never", 5, NULL, NULL) == PYR_ERR_NOT_FOUND);
-        CHECK_INT(
-            pyr_store_profile(fixture->store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 1, stdout, NULL),
-            PYR_ERR_BUSY);
+        CHECK(pyr_kv_get(fixture->reader, "kept", 4, nullptr, nullptr) == PYR_OK);
+        CHECK(pyr_kv_get(fixture->reader, "never", 5, nullptr, nullptr) == PYR_ERR_NOT_FOUND);
+        CHECK_INT(pyr_store_profile(fixture->store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 1, stdout,
+                                    nullptr),
+                  PYR_ERR_BUSY);
     }
     return pause_briefly(ctx, ms);
 }
@@ -227,22 +228,23 @@ TEST(store_profile, explains_the_misses_of_a_table)
     struct fixture fixture = {0};
     open_table(&fixture, true);
     for (int key = 0; key < 1000; key++) {
-        CHECK_INT(pyr_kv_put(fixture.kv, &key, sizeof key, value, sizeof value, NULL), PYR_OK);
+        CHECK_INT(pyr_kv_put(fixture.kv, &key, sizeof key, value, sizeof value, nullptr), PYR_OK);
     }
     int64_t missed = 0;
     for (int key = 0; key < 1000; key++) {
-        missed += pyr_kv_get(fixture.reader, &key, sizeof key, NULL, NULL) == PYR_ERR_NOT_FOUND;
+        missed +=
+            pyr_kv_get(fixture.reader, &key, sizeof key, nullptr, nullptr) == PYR_ERR_NOT_FOUND;
     }
     pyr_kv_release(fixture.reader);
-    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, NULL);
-    CHECK_INT(cell(&fixture, "caches", "table", NULL, "misses"), missed);
-    CHECK(cell(&fixture, "caches", "table", NULL, "evictions") >= missed);
+    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, nullptr);
+    CHECK_INT(cell(&fixture, "caches", "table", nullptr, "misses"), missed);
+    CHECK(cell(&fixture, "caches", "table", nullptr, "evictions") >= missed);
     CHECK(cell(&fixture, "misses", "table", "evicted", "count") > missed * 8 / 10);
 
     const struct pyr_kv_write write = {"brief", 5, "v", 1, .ttl_ms = 1};
-    CHECK_INT(pyr_kv_write(fixture.kv, &write, 1, NULL, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_put(fixture.kv, "kept", 4, "value", 5, NULL), PYR_OK);
-    while (pyr_kv_get(fixture.reader, "brief", 5, NULL, NULL) == PYR_OK) {
+    CHECK_INT(pyr_kv_write(fixture.kv, &write, 1, nullptr, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_put(fixture.kv, "kept", 4, "value", 5, nullptr), PYR_OK);
+    while (pyr_kv_get(fixture.reader, "brief", 5, nullptr, nullptr) == PYR_OK) {
         (void)usleep(1000);
     }
     const char *trace = profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, look_up_keys);
@@ -253,19 +255,19 @@ TEST(store_profile, explains_the_misses_of_a_table)
     /* The counts outlive the table. */
     pyr_kv_reader_close(fixture.reader);
     pyr_kv_close(fixture.kv);
-    fixture.reader = NULL;
-    fixture.kv = NULL;
-    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, NULL);
+    fixture.reader = nullptr;
+    fixture.kv = nullptr;
+    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, nullptr);
     CHECK_INT(cell(&fixture, "misses", "table", "expired", "count"), 1);
     close_all(&fixture);
 }
 
 static void read_one(struct pyr_log *log, int64_t offset)
 {
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
-    CHECK_INT(pyr_reader_open(log, offset, &reader, NULL), PYR_OK);
-    CHECK_INT(pyr_reader_next(reader, 0, &record, NULL), PYR_OK);
+    CHECK_INT(pyr_reader_open(log, offset, &reader, nullptr), PYR_OK);
+    CHECK_INT(pyr_reader_next(reader, 0, &record, nullptr), PYR_OK);
     pyr_reader_close(reader);
 }
 
@@ -276,28 +278,28 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     const char *dir = embed_path(case_dir(), "data");
     struct fixture fixture = {0};
     struct pyr_store_options options;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     pyr_store_options_init(&options);
     options.cache_max_size = 1 << 20;
     for (int opening = 0; opening < 2; opening++) {
         pyr_log_close(log);
         pyr_store_close(fixture.store);
-        CHECK_INT(pyr_store_open(dir, &options, &fixture.store, NULL), PYR_OK);
-        CHECK_INT(pyr_store_log(fixture.store, "events", 0, NULL, &log, NULL), PYR_OK);
-        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_store_open(dir, &options, &fixture.store, nullptr), PYR_OK);
+        CHECK_INT(pyr_store_log(fixture.store, "events", 0, nullptr, &log, nullptr), PYR_OK);
+        CHECK_INT(pyr_log_append(log, &record, nullptr, nullptr), PYR_OK);
     }
     for (int index = 0; index < 30; index++) {
-        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_log_append(log, &record, nullptr, nullptr), PYR_OK);
     }
     read_one(log, 31);
     read_one(log, 2);
     read_one(log, 0);
-    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, NULL);
-    CHECK_INT(cell(&fixture, "caches", "write", NULL, "hits"), 1);
+    profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, nullptr);
+    CHECK_INT(cell(&fixture, "caches", "write", nullptr, "hits"), 1);
     CHECK_INT(cell(&fixture, "misses", "write", "evicted", "count"), 1);
     CHECK_INT(cell(&fixture, "misses", "write", "cold", "count"), 1);
 
-    profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_JSON, NULL);
+    profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_JSON, nullptr);
     CHECK(cell(&fixture, "io", "wal", "write_sync", "count") +
               cell(&fixture, "io", "wal", "sync", "count") >=
           31);
@@ -306,10 +308,11 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     CHECK(cell(&fixture, "io", "segment", "read", "p99_ns") >=
           cell(&fixture, "io", "segment", "read", "mean_ns"));
 
-    CHECK_INT(pyr_store_profile(fixture.store, PYR_PROFILE_IO, PYR_PROFILE_SVG, 0, stdout, NULL),
+    CHECK_INT(pyr_store_profile(fixture.store, PYR_PROFILE_IO, PYR_PROFILE_SVG, 0, stdout, nullptr),
               PYR_ERR_INVALID);
-    CHECK_INT(pyr_store_profile(fixture.store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 0, stdout, NULL),
-              PYR_ERR_INVALID);
+    CHECK_INT(
+        pyr_store_profile(fixture.store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 0, stdout, nullptr),
+        PYR_ERR_INVALID);
     pyr_log_close(log);
     close_all(&fixture);
 }
@@ -323,7 +326,7 @@ TEST(store_profile, says_that_there_was_no_io)
 {
     struct fixture fixture = {0};
     open_table(&fixture, false);
-    CHECK(!strstr(profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_TEXT, NULL), "no file I/O"));
+    CHECK(!strstr(profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_TEXT, nullptr), "no file I/O"));
     while (strstr(profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_TEXT, skip_wait), "OPERATION")) {
         /* The new store is still writing. */
     }

@@ -28,7 +28,7 @@ TEST(reader, starts_at_any_offset)
             pyr_reader_close(reader);
         }
         pyr_log_close(log);
-        log = embed_open(dir, NULL);
+        log = embed_open(dir, nullptr);
     }
 
     pyr_log_close(log);
@@ -38,7 +38,7 @@ TEST(reader, starts_at_any_offset)
 TEST(reader, starts_inside_a_batch)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     struct pyr_record records[10];
     char texts[10][16];
     for (int index = 0; index < 10; index++) {
@@ -46,14 +46,14 @@ TEST(reader, starts_inside_a_batch)
         records[index] = embed_record(texts[index]);
     }
     struct pyr_error error;
-    CHECK_OK(pyr_log_append_batch(log, records, 10, NULL, &error), error);
+    CHECK_OK(pyr_log_append_batch(log, records, 10, nullptr, &error), error);
 
     for (int start = 0; start < 2; start++) {
         for (int64_t offset = 0; offset < 10; offset++) {
             embed_expect_numbered(log, offset, 10);
         }
         pyr_log_close(log);
-        log = embed_open(dir, NULL);
+        log = embed_open(dir, nullptr);
     }
 
     pyr_log_close(log);
@@ -79,7 +79,7 @@ TEST(reader, starts_at_read_first_and_read_end)
 
 TEST(reader, waits_at_the_end_of_an_empty_log)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct pyr_record record;
     struct pyr_error error;
     const int64_t offsets[] = {PYR_READ_FIRST, PYR_READ_END, 0};
@@ -101,11 +101,11 @@ TEST(reader, rejects_offsets_outside_the_log)
     struct pyr_reader *kept = embed_reader(log, 2);
 
     for (size_t index = 0; index < sizeof offsets / sizeof offsets[0]; index++) {
-        struct pyr_reader *reader = NULL;
+        struct pyr_reader *reader = nullptr;
         struct pyr_error error;
         CHECK_ERR(pyr_reader_open(log, offsets[index], &reader, &error), PYR_ERR_OUT_OF_RANGE,
                   error);
-        CHECK(reader == NULL);
+        CHECK(reader == nullptr);
         CHECK_ERR(pyr_reader_seek(kept, offsets[index], &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 
@@ -139,9 +139,9 @@ TEST(reader, fails_on_a_deleted_segment_file)
 {
     const char *dir = embed_path(case_dir(), "data");
     pyr_log_close(embed_open_numbered(dir, 40));
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     glob_t found;
-    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, nullptr, &found), 0);
     CHECK(found.gl_pathc > 0);
     CHECK_INT(unlink(found.gl_pathv[0]), 0);
     globfree(&found);
@@ -160,10 +160,10 @@ TEST(reader, fails_on_a_deleted_segment_file)
 static void corrupt_segment_file(const char *dir)
 {
     glob_t found;
-    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, nullptr, &found), 0);
     CHECK_INT(found.gl_pathc, 1);
     FILE *file = fopen(found.gl_pathv[0], "r+");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK_INT(fseek(file, 0, SEEK_END), 0);
     long left = ftell(file);
     CHECK_INT(fseek(file, 0, SEEK_SET), 0);
@@ -178,11 +178,11 @@ static void corrupt_segment_file(const char *dir)
 TEST(reader, seeks_within_the_current_run_without_io)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_large(log, 20);
     pyr_log_close(log);
     case_forget_wal(dir);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     struct pyr_reader *reader = embed_reader(log, 7);
     struct pyr_record record;
     struct pyr_error error;
@@ -203,15 +203,15 @@ TEST(reader, seeks_within_the_current_run_without_io)
 TEST(reader, reads_ahead_only_when_sequential)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_large(log, 400);
     pyr_log_close(log);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     struct pyr_reader *reader = embed_reader(log, 3);
     struct pyr_error error;
 
     for (int round = 0; round < 2; round++) {
-        const void *data = NULL;
+        const void *data = nullptr;
         size_t count = 0;
         CHECK_OK(pyr_reader_next_bytes(reader, 0, &data, &count, &error), error);
         CHECK(count > 10000 && count < 20000);
@@ -282,7 +282,7 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
     int64_t records = 0;
 
     while (records < 7) {
-        const void *data = NULL;
+        const void *data = nullptr;
         size_t count = 0;
         CHECK_OK(pyr_reader_next_bytes(reader, 0, &data, &count, &error), error);
         const uint8_t *bytes = data;
@@ -300,7 +300,7 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
     }
 
     CHECK_INT(records, 7);
-    const void *data = NULL;
+    const void *data = nullptr;
     size_t count = 0;
     CHECK_ERR(pyr_reader_next_bytes(reader, 0, &data, &count, &error), PYR_ERR_TIMEOUT, error);
     embed_append_numbered(log, 7, 1);
@@ -316,7 +316,7 @@ TEST(reader, switches_from_records_to_batches)
     struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
     CHECK_INT(embed_next_offset(reader), 0);
     CHECK_INT(embed_next_offset(reader), 1);
-    const void *data = NULL;
+    const void *data = nullptr;
     size_t count = 0;
     struct pyr_error error;
 
@@ -343,7 +343,7 @@ TEST(reader, decompresses_batches)
         records[index] = embed_record(texts[index]);
     }
     struct pyr_error error;
-    CHECK_OK(pyr_log_append_batch(log, records, COUNT, NULL, &error), error);
+    CHECK_OK(pyr_log_append_batch(log, records, COUNT, nullptr, &error), error);
 
     for (int start = 0; start < 2; start++) {
         struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
@@ -397,13 +397,13 @@ struct follower {
 static void *follow(void *ctx)
 {
     struct follower *follower = ctx;
-    struct pyr_reader *reader = NULL;
-    if (pyr_reader_open(follower->log, 0, &reader, NULL) != PYR_OK) {
-        return NULL;
+    struct pyr_reader *reader = nullptr;
+    if (pyr_reader_open(follower->log, 0, &reader, nullptr) != PYR_OK) {
+        return nullptr;
     }
     while (follower->seen < FOLLOWED) {
         struct pyr_record record;
-        if (pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, NULL) != PYR_OK) {
+        if (pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, nullptr) != PYR_OK) {
             break;
         }
         char text[32];
@@ -414,7 +414,7 @@ static void *follow(void *ctx)
         follower->seen++;
     }
     pyr_reader_close(reader);
-    return NULL;
+    return nullptr;
 }
 
 TEST(tail, wakes_all_waiting_readers)
@@ -426,13 +426,14 @@ TEST(tail, wakes_all_waiting_readers)
         struct follower followers[FOLLOWERS];
         for (size_t index = 0; index < FOLLOWERS; index++) {
             followers[index] = (struct follower){.log = log};
-            CHECK_INT(pthread_create(&followers[index].thread, NULL, follow, &followers[index]), 0);
+            CHECK_INT(pthread_create(&followers[index].thread, nullptr, follow, &followers[index]),
+                      0);
         }
 
         embed_append_numbered(log, 0, FOLLOWED);
 
         for (size_t index = 0; index < FOLLOWERS; index++) {
-            CHECK_INT(pthread_join(followers[index].thread, NULL), 0);
+            CHECK_INT(pthread_join(followers[index].thread, nullptr), 0);
             CHECK_INT(followers[index].seen, FOLLOWED);
             CHECK(!followers[index].is_wrong);
         }
@@ -444,8 +445,8 @@ static void *append_later(void *ctx)
 {
     (void)usleep(20000);
     struct pyr_record record = {.value = "late", .value_bytes = 4};
-    (void)!pyr_log_append_start(ctx, &record, 1, NULL, NULL);
-    return NULL;
+    (void)!pyr_log_append_start(ctx, &record, 1, nullptr, nullptr);
+    return nullptr;
 }
 
 /* No thread waits for the append itself, so the housekeeper must flush it. */
@@ -457,11 +458,11 @@ TEST(tail, wakes_for_an_asynchronous_append)
         struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
         struct pyr_reader *reader = embed_reader(log, PYR_READ_END);
         pthread_t thread;
-        CHECK_INT(pthread_create(&thread, NULL, append_later, log), 0);
+        CHECK_INT(pthread_create(&thread, nullptr, append_later, log), 0);
 
         embed_expect(reader, 0, "late");
 
-        CHECK_INT(pthread_join(thread, NULL), 0);
+        CHECK_INT(pthread_join(thread, nullptr), 0);
         pyr_reader_close(reader);
         pyr_log_close(log);
     }
@@ -518,7 +519,7 @@ TEST(reader, positions_relative_to_acknowledged_records)
     struct pyr_log *log = lazy_open(PYR_SYNC_BATCH);
     struct pyr_error error;
     struct pyr_record record;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     embed_append_numbered(log, 0, 3);
     CHECK_OK(pyr_reader_open(log, PYR_READ_END, &reader, &error), error);
     CHECK_INT(pyr_reader_position(reader).offset, 3);

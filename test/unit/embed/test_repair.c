@@ -25,7 +25,7 @@ static void zero_block(const char *dir, int index)
     static const uint8_t zeros[4096];
     glob_t found;
 
-    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, nullptr, &found), 0);
     size_t position = index < 0 ? found.gl_pathc - 1 : (size_t)index;
     int file = open(found.gl_pathv[position], O_RDWR | O_CLOEXEC);
     CHECK(file >= 0);
@@ -76,12 +76,12 @@ TEST(repair, damage_costs_only_its_own_records)
     lose_block(dir, 0);
     lose_block(dir, -1);
 
-    struct pyr_log *log = embed_open(dir, NULL);
+    struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_numbered(log, RECORDS, 10);
     const struct survey damaged = survey(log, RECORDS + 10);
     CHECK(damaged.failed_count > 0 && damaged.failed_count < 2 * (int64_t)BLOCK_RECORDS);
     CHECK_INT(damaged.skipped_count, 0);
-    CHECK_ERR(pyr_log_repair(log, NULL, NULL, &error), PYR_ERR_CORRUPT, error);
+    CHECK_ERR(pyr_log_repair(log, nullptr, nullptr, &error), PYR_ERR_CORRUPT, error);
 
     CHECK_OK(
         pyr_log_repair(log, &(struct pyr_repair_options){.accept_loss = true}, &repair, &error),
@@ -94,7 +94,7 @@ TEST(repair, damage_costs_only_its_own_records)
         CHECK_INT(dropped.failed_count, 0);
         CHECK_INT(dropped.skipped_count, damaged.failed_count);
         pyr_log_close(log);
-        log = embed_open(dir, NULL);
+        log = embed_open(dir, nullptr);
     }
     pyr_log_close(log);
 }
@@ -111,7 +111,7 @@ TEST(repair, a_backup_fills_the_gaps)
     embed_append_numbered(log, RECORDS / 2, RECORDS / 2);
     pyr_log_close(log);
     lose_block(dir, 0);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     const struct pyr_repair_options options = {.backup = backup};
 
     CHECK_OK(pyr_log_repair(log, &options, &repair, &error), error);
@@ -122,7 +122,7 @@ TEST(repair, a_backup_fills_the_gaps)
     /* The last segment is newer than the backup. */
     pyr_log_close(log);
     lose_block(dir, -1);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     CHECK_ERR(pyr_log_repair(log, &options, &repair, &error), PYR_ERR_CORRUPT, error);
     CHECK_INT(survey(log, RECORDS).skipped_count, 0);
     pyr_log_close(log);
@@ -139,11 +139,11 @@ TEST(repair, the_backup_of_another_log_is_refused)
     pyr_log_close(embed_open_numbered(dir, RECORDS));
     lose_block(dir, 0);
 
-    log = embed_open(dir, NULL);
-    CHECK_ERR(pyr_log_repair(log, &(struct pyr_repair_options){.backup = backup}, NULL, &error),
+    log = embed_open(dir, nullptr);
+    CHECK_ERR(pyr_log_repair(log, &(struct pyr_repair_options){.backup = backup}, nullptr, &error),
               PYR_ERR_FOREIGN, error);
     const struct pyr_repair_options no_backup = {.backup = embed_path(case_dir(), "other")};
-    CHECK_ERR(pyr_log_repair(log, &no_backup, NULL, &error), PYR_ERR_FOREIGN, error);
+    CHECK_ERR(pyr_log_repair(log, &no_backup, nullptr, &error), PYR_ERR_FOREIGN, error);
     CHECK(access(embed_path(no_backup.backup, "__backup_sources-0"), F_OK) != 0);
     pyr_log_close(log);
 }
@@ -153,7 +153,7 @@ TEST(repair, a_reader_restores_recent_records_from_the_wal)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_store_options store;
     struct pyr_log_options options;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
     embed_store_options(&store);
     store.cache_max_size = 1 << 20;
@@ -168,7 +168,7 @@ TEST(repair, a_reader_restores_recent_records_from_the_wal)
 
     CHECK_INT(survey(log, 200).failed_count, 0);
     pyr_log_close(log);
-    log = embed_open(dir, NULL);
+    log = embed_open(dir, nullptr);
     CHECK_INT(survey(log, 200).failed_count, 0);
     pyr_log_close(log);
 }
@@ -178,26 +178,26 @@ TEST(repair, a_damaged_table_opens_only_after_the_loss_is_accepted)
     const char *dir = embed_path(case_dir(), "data");
     const struct pyr_repair_options accept = {.accept_loss = true};
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv *kv = NULL;
-    struct pyr_log *log = NULL;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open(store, "users", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
     for (int key = 0; key < 300; key++) {
         CHECK_OK(pyr_kv_put(kv, &key, sizeof key, "value", 5, &error), error);
     }
-    CHECK_ERR(pyr_log_repair(pyr_kv_log(kv), &accept, NULL, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_log_repair(pyr_kv_log(kv), &accept, nullptr, &error), PYR_ERR_LOCKED, error);
     pyr_kv_close(kv);
     pyr_store_close(store);
     (void)unlink(embed_path(dir, "users-0/table"));
     lose_block(dir, 0);
 
     store = embed_open_store(dir);
-    CHECK_ERR(pyr_kv_open(store, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);
-    CHECK_OK(pyr_store_log(store, "users", 0, NULL, &log, &error), error);
-    CHECK_OK(pyr_log_repair(log, &accept, NULL, &error), error);
+    CHECK_ERR(pyr_kv_open(store, "users", nullptr, &kv, &error), PYR_ERR_CORRUPT, error);
+    CHECK_OK(pyr_store_log(store, "users", 0, nullptr, &log, &error), error);
+    CHECK_OK(pyr_log_repair(log, &accept, nullptr, &error), error);
     pyr_log_close(log);
 
-    CHECK_OK(pyr_kv_open(store, "users", NULL, &kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
     pyr_kv_close(kv);
     pyr_store_close(store);
 }

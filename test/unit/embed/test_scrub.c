@@ -12,7 +12,7 @@
 static struct pyr_store *open_scrubbing_store(const char *dir)
 {
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error;
     embed_store_options(&options);
     options.scrub_bytes_per_s = UINT64_C(1) << 30;
@@ -39,7 +39,7 @@ static struct pyr_store_stat wait_for_passes(struct pyr_store *store, uint64_t c
 static void corrupt_segment_file(const char *dir)
 {
     glob_t found;
-    CHECK_INT(glob(embed_path(dir, "events-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "events-0/*.log"), 0, nullptr, &found), 0);
     CHECK(found.gl_pathc > 2);
     int file = open(found.gl_pathv[1], O_RDWR | O_CLOEXEC);
     CHECK(file >= 0);
@@ -58,7 +58,7 @@ TEST(scrub, reports_corrupt_segments)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_store *store = open_scrubbing_store(dir);
     struct pyr_log_options options;
-    struct pyr_log *log = NULL;
+    struct pyr_log *log = nullptr;
     struct pyr_error error;
     embed_log_options(&options, PYR_SYNC_OS);
     options.segment_bytes = 32 << 10;
@@ -89,7 +89,7 @@ TEST(scrub, reports_corrupt_segments)
     CHECK(log_stat.scrub_corruptions >= 1);
     CHECK(log_stat.corrupt_segment > 0);
     CHECK(log_stat.corrupt_offset >= log_stat.corrupt_segment);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_reader_open(log, log_stat.corrupt_offset, &reader, &error), error);
     CHECK_ERR(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), PYR_ERR_CORRUPT, error);
@@ -102,7 +102,7 @@ TEST(scrub, reports_corrupt_segments)
 TEST(scrub, rejects_an_invalid_rate_or_interval)
 {
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error error;
     embed_store_options(&options);
     options.scrub_bytes_per_s = 1;

@@ -15,7 +15,7 @@ enum { LOGS = 12, WRITERS = 4, ROUNDS = 40, RECORDS = 50 };
 static struct pyr_store *store_open(const char *dir, uint32_t shards, struct pyr_error *error)
 {
     struct pyr_store_options options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_error local = {0};
     embed_store_options(&options);
     options.shards = shards;
@@ -53,14 +53,14 @@ static void logs_close(struct pyr_log **logs)
 /* EMB-1 to EMB-3 also hold with several WALs, because the driver steps all shards. */
 TEST(shards, serve_many_threads_from_one_loop)
 {
-    struct pyr_store *store = store_open(embed_path(case_dir(), "data"), 3, NULL);
+    struct pyr_store *store = store_open(embed_path(case_dir(), "data"), 3, nullptr);
     struct pyr_log *logs[LOGS];
     struct pyr_error error = {0};
     logs_open(store, logs);
     embed_append_concurrently(logs, LOGS, WRITERS, ROUNDS);
 
     CHECK_INT(shards_of(store), 3);
-    CHECK(strstr(pyr_store_describe(store), ", 3 shards") != NULL);
+    CHECK(strstr(pyr_store_describe(store), ", 3 shards") != nullptr);
     for (int index = 0; index < LOGS; index++) {
         struct pyr_log_stat stat;
         CHECK_OK(pyr_log_sync(logs[index], &error), error);
@@ -78,7 +78,7 @@ TEST(shards, reshard_from_1_to_3_to_2_without_loss)
     struct pyr_log *logs[LOGS];
 
     for (size_t at = 0; at < sizeof numbers / sizeof *numbers; at++) {
-        struct pyr_store *store = store_open(dir, numbers[at], NULL);
+        struct pyr_store *store = store_open(dir, numbers[at], nullptr);
         struct pyr_recovery recovery;
         int64_t before = (int64_t)at * RECORDS;
         CHECK_INT(shards_of(store), numbers[at]);
@@ -94,7 +94,7 @@ TEST(shards, reshard_from_1_to_3_to_2_without_loss)
         pyr_store_close(store);
     }
 
-    struct pyr_store *store = store_open(dir, 0, NULL);
+    struct pyr_store *store = store_open(dir, 0, nullptr);
     CHECK_INT(shards_of(store), 2); /* The stored number of shards overrides the default. */
     logs_open(store, logs);
     for (int index = 0; index < LOGS; index++) {
@@ -111,7 +111,7 @@ struct victim {
 static void append_and_wait(void *ctx)
 {
     const struct victim *victim = ctx;
-    struct pyr_store *store = store_open(victim->dir, 2, NULL);
+    struct pyr_store *store = store_open(victim->dir, 2, nullptr);
     struct pyr_log *logs[LOGS];
     logs_open(store, logs);
     for (int index = 0; index < LOGS; index++) {
@@ -132,12 +132,12 @@ TEST(shards, reshard_after_a_kill_and_report_the_replay)
     pid_t child = -1;
     char line[16];
     FILE *out = embed_child(append_and_wait, &victim, &child);
-    CHECK(fgets(line, sizeof line, out) != NULL);
+    CHECK(fgets(line, sizeof line, out) != nullptr);
     CHECK_INT(kill(child, SIGKILL), 0);
     (void)fclose(out);
     (void)embed_reap(child);
 
-    struct pyr_store *store = store_open(victim.dir, 3, NULL);
+    struct pyr_store *store = store_open(victim.dir, 3, nullptr);
 
     struct pyr_recovery recovery;
     struct pyr_log *logs[LOGS];
@@ -162,6 +162,6 @@ TEST(shards, above_the_limit_are_refused)
 
     CHECK(!store);
     CHECK_INT(error.code, PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "shards: 65 is above the maximum of 64") != NULL);
+    CHECK(strstr(error.message, "shards: 65 is above the maximum of 64") != nullptr);
     CHECK(access(dir, F_OK) != 0);
 }

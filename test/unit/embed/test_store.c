@@ -77,7 +77,7 @@ static enum pyr_err wait_in_slices(struct pyr_log *log, int64_t offset_end, int6
 {
     enum pyr_err err = PYR_ERR_TIMEOUT;
     while (err == PYR_ERR_TIMEOUT) {
-        err = pyr_log_wait(log, offset_end, slice_ms, NULL);
+        err = pyr_log_wait(log, offset_end, slice_ms, nullptr);
     }
     return err;
 }
@@ -89,38 +89,38 @@ static void *append_impatiently(void *ctx)
     for (int index = 0; index < 100 && impatient->err == PYR_OK; index++) {
         struct pyr_receipt receipt = {0};
         const struct pyr_record record = {.value = "x", .value_bytes = 1};
-        enum pyr_err err = pyr_log_append_start(impatient->log, &record, 1, &receipt, NULL);
+        enum pyr_err err = pyr_log_append_start(impatient->log, &record, 1, &receipt, nullptr);
         if (err == PYR_OK || err == PYR_ERR_TIMEOUT) {
             err = wait_in_slices(impatient->log, receipt.offset_end, index % 2);
         }
         impatient->err = err;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void *read_impatiently(void *ctx)
 {
     struct impatient *impatient = ctx;
-    struct pyr_reader *reader = NULL;
-    impatient->err = pyr_reader_open(impatient->log, PYR_READ_FIRST, &reader, NULL);
+    struct pyr_reader *reader = nullptr;
+    impatient->err = pyr_reader_open(impatient->log, PYR_READ_FIRST, &reader, nullptr);
     while (impatient->err == PYR_OK && !atomic_load(impatient->should_stop)) {
         struct pyr_record record;
-        enum pyr_err err = pyr_reader_next(reader, 1, &record, NULL);
+        enum pyr_err err = pyr_reader_next(reader, 1, &record, nullptr);
         impatient->err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
     }
     pyr_reader_close(reader);
-    return NULL;
+    return nullptr;
 }
 
 /* A timeout that races with the completion must not lose a wakeup or hang (EMB-3). */
 TEST(store, survives_waiters_that_time_out)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     atomic_bool should_stop = false;
     struct impatient threads[8];
     for (size_t index = 0; index < 8; index++) {
         threads[index] = (struct impatient){.log = log, .should_stop = &should_stop};
-        CHECK_INT(pthread_create(&threads[index].thread, NULL,
+        CHECK_INT(pthread_create(&threads[index].thread, nullptr,
                                  index < 5 ? append_impatiently : read_impatiently,
                                  &threads[index]),
                   0);
@@ -130,7 +130,7 @@ TEST(store, survives_waiters_that_time_out)
         if (index == 5) {
             atomic_store(&should_stop, true);
         }
-        CHECK_INT(pthread_join(threads[index].thread, NULL), 0);
+        CHECK_INT(pthread_join(threads[index].thread, nullptr), 0);
         CHECK_INT(threads[index].err, PYR_OK);
     }
 
@@ -142,7 +142,7 @@ TEST(store, survives_waiters_that_time_out)
 
 TEST(store, reports_log_statistics)
 {
-    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 0);
@@ -165,8 +165,8 @@ TEST(store, reports_log_statistics)
 
 TEST(store, is_independent_of_other_stores)
 {
-    struct pyr_log *one = embed_open(embed_path(case_dir(), "data"), NULL);
-    struct pyr_log *two = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *one = embed_open(embed_path(case_dir(), "data"), nullptr);
+    struct pyr_log *two = embed_open(embed_path(case_dir(), "data"), nullptr);
 
     embed_append_numbered(one, 0, 5);
     embed_append_numbered(two, 0, 3);
@@ -183,7 +183,7 @@ TEST(store, is_independent_of_other_stores)
 static int64_t bytes_of_files(const char *dir, const char *pattern)
 {
     glob_t found;
-    int error = glob(embed_path(dir, pattern), 0, NULL, &found);
+    int error = glob(embed_path(dir, pattern), 0, nullptr, &found);
     CHECK(error == 0 || error == GLOB_NOMATCH);
     int64_t bytes = 0;
     for (size_t index = 0; error == 0 && index < found.gl_pathc; index++) {
@@ -203,7 +203,7 @@ static void append_many(struct pyr_log *log, int count)
     record.key = "k";
     record.key_bytes = 1;
     for (int number = 0; number < count; number++) {
-        CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
+        CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
     }
     CHECK_OK(pyr_log_sync(log, &error), error);
 }
@@ -212,7 +212,7 @@ static void append_many(struct pyr_log *log, int count)
 static struct pyr_kv *put_many(struct pyr_store *store, int count)
 {
     struct pyr_kv_options options;
-    struct pyr_kv *kv = NULL;
+    struct pyr_kv *kv = nullptr;
     struct pyr_error error;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
@@ -230,15 +230,15 @@ static struct pyr_kv *put_many(struct pyr_store *store, int count)
  * read from disk, not from the write cache), an earlier version must fail. */
 static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
 {
-    struct pyr_kv *view = NULL;
+    struct pyr_kv *view = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open_as_of(kv, version, NULL, &view, &error), error);
+    CHECK_OK(pyr_kv_open_as_of(kv, version, nullptr, &view, &error), error);
     struct pyr_kv_stat stat;
     pyr_kv_stat(view, &stat);
     CHECK_INT(stat.keys, 1);
     pyr_kv_close(view);
     if (is_from_disk) {
-        CHECK_ERR(pyr_kv_open_as_of(kv, 100, NULL, &view, &error), PYR_ERR_OUT_OF_RANGE, error);
+        CHECK_ERR(pyr_kv_open_as_of(kv, 100, nullptr, &view, &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 }
 
@@ -256,7 +256,7 @@ TEST(store, applies_a_size_limit_with_the_default_segment_size)
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
     for (int count = 0; count < 64; count++) {
-        CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
+        CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
     }
     CHECK_OK(pyr_log_sync(log, &error), error);
     struct pyr_log_stat stat = {0};
@@ -273,13 +273,13 @@ TEST(store, runs_retention_and_compaction_while_idle)
     char dir[256];
     (void)snprintf(dir, sizeof dir, "%s/data", case_dir());
     struct pyr_store_options store_options;
-    struct pyr_store *store = NULL;
+    struct pyr_store *store = nullptr;
     struct pyr_log_options options;
     struct pyr_error error;
     embed_store_options(&store_options);
     store_options.max_buffer_time_ms = 20;
     CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
-    struct pyr_log *old = NULL;
+    struct pyr_log *old = nullptr;
     embed_log_options(&options, PYR_SYNC_OS);
     options.segment_bytes = 32 << 10;
     options.segment_ms = 200;

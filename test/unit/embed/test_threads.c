@@ -30,7 +30,7 @@ static void append_to_each(struct pyr_log **logs, uint32_t count)
 static void expect_number(struct pyr_log *log, uint32_t number, int count)
 {
     struct pyr_error error;
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record record;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     for (int index = 0; index < count; index++) {
@@ -56,14 +56,14 @@ static void read_segments(const char *dir)
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
     struct pyr_error error;
     for (int number = 0; number < SEGMENTS; number++) {
-        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+        CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
     }
     pyr_log_close(log);
     log = embed_open(dir, &options);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK(stat.segments >= SEGMENTS);
-    struct pyr_reader *reader = NULL;
+    struct pyr_reader *reader = nullptr;
     struct pyr_record read;
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     for (int64_t number = 0; number < stat.offset_end; number++) {
@@ -87,10 +87,10 @@ static void open_many(void *ctx)
     for (int start = 0; start < 2; start++) {
         struct pyr_store *store = embed_open_store(ctx);
         struct pyr_log **logs = calloc(MANY_LOGS, sizeof(struct pyr_log *));
-        CHECK(logs != NULL);
+        CHECK(logs != nullptr);
         struct pyr_error error;
         for (uint32_t index = 0; index < logs_count; index++) {
-            CHECK_OK(pyr_store_log(store, "many", index, NULL, &logs[index], &error), error);
+            CHECK_OK(pyr_store_log(store, "many", index, nullptr, &logs[index], &error), error);
         }
         for (int round = 0; round < 2; round++) {
             append_to_each(logs, logs_count);

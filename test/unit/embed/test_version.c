@@ -23,7 +23,7 @@ TEST(version, lists_commit_compiler_and_libraries)
         check_contains(details, parts[index]);
     }
     CHECK(strstr(details, "gcc ") || strstr(details, "clang "));
-    CHECK(strchr(details, '\n') == NULL);
+    CHECK(strchr(details, '\n') == nullptr);
 }
 
 /* Also for unknown codes. */

@@ -84,7 +84,7 @@ static void fixture_init(struct fixture *fixture)
 {
     *fixture = (struct fixture){.now_ns = 1000 * MS};
     fixture->io = case_io();
-    CHECK_INT(coordinator_create(fixture->io, 1, &fixture->coordinator, NULL), PYR_OK);
+    CHECK_INT(coordinator_create(fixture->io, 1, &fixture->coordinator, nullptr), PYR_OK);
 }
 
 static void fixture_destroy(struct fixture *fixture)
@@ -188,7 +188,7 @@ static void settle(struct fixture *fixture)
     while (is_moving) {
         (void)coordinator_step(fixture->coordinator, fixture->now_ns);
         struct group *group = coordinator_next_unsaved(fixture->coordinator);
-        is_moving = group != NULL;
+        is_moving = group != nullptr;
         if (group) {
             save(fixture, group);
         }
@@ -217,8 +217,9 @@ static void reload_group(struct fixture *fixture)
 {
     if (fixture->record_bytes > 0) {
         struct bytes record = {fixture->record, fixture->record_bytes};
-        CHECK_INT(coordinator_load(fixture->coordinator, GROUP, record, 0, fixture->now_ns, NULL),
-                  PYR_OK);
+        CHECK_INT(
+            coordinator_load(fixture->coordinator, GROUP, record, 0, fixture->now_ns, nullptr),
+            PYR_OK);
     }
 }
 
@@ -363,7 +364,7 @@ static void run_step(struct fixture *fixture, const char *word)
         break;
     default:
         CHECK(isdigit((unsigned char)word[0]));
-        fixture->now_ns += strtoul(word, NULL, 10) * MS;
+        fixture->now_ns += strtoul(word, nullptr, 10) * MS;
         break;
     }
     settle(fixture);
@@ -482,7 +483,7 @@ TEST(coordinator, accepts_commits_of_outsiders_only_without_members)
     CHECK_INT(commit_as(&fixture, "former", "", -1), GROUP_OK);
     CHECK_INT(commit_as(&fixture, "former", "", 1), GROUP_UNKNOWN_MEMBER);
     CHECK_INT(commit_as(&fixture, "", "", 1), GROUP_UNKNOWN_MEMBER);
-    run_steps(&fixture, (const char *[]){"+a", "3100", "=a", NULL});
+    run_steps(&fixture, (const char *[]){"+a", "3100", "=a", nullptr});
     CHECK_INT(commit_as(&fixture, "", "", -1), GROUP_NOT_EMPTY);
     CHECK_INT(commit_as(&fixture, "a0", "a", -1), GROUP_STALE_GENERATION);
     CHECK_INT(commit_as(&fixture, "a0", "a", 1), GROUP_OK);
@@ -496,7 +497,7 @@ TEST(coordinator, rejects_a_sync_for_another_protocol)
     static struct fixture fixture;
     struct group_wait wait;
     fixture_init(&fixture);
-    run_steps(&fixture, (const char *[]){"+A", "250", "=A", NULL});
+    run_steps(&fixture, (const char *[]){"+A", "250", "=A", nullptr});
     struct group_caller caller = caller_of(&fixture, &fixture.consumers['A']);
     static const char *const cases[][2] = {{"consumer", "sticky"},
                                            {"connect", "sticky"},
@@ -505,7 +506,7 @@ TEST(coordinator, rejects_a_sync_for_another_protocol)
     for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
         caller.type = bytes_of_text(cases[index][0]);
         caller.protocol = bytes_of_text(cases[index][1]);
-        CHECK(coordinator_sync(fixture.coordinator, &caller, NULL, 0, &wait));
+        CHECK(coordinator_sync(fixture.coordinator, &caller, nullptr, 0, &wait));
         CHECK_INT(wait.result, index == 0 ? GROUP_OK : GROUP_NO_COMMON_PROTOCOL);
     }
     fixture_destroy(&fixture);
@@ -542,7 +543,7 @@ TEST(coordinator, knows_hosts_and_topics_after_a_failover)
     static struct fixture fixture;
     struct group_member_view member;
     fixture_init(&fixture);
-    run_steps(&fixture, (const char *[]){"+A", "#B", "250", "=A", ">", NULL});
+    run_steps(&fixture, (const char *[]){"+A", "#B", "250", "=A", ">", nullptr});
     const struct group *group = coordinator_find(fixture.coordinator, GROUP);
 
     CHECK(group && group_member_find(group, bytes_of_text("A0"), &member));
@@ -564,10 +565,11 @@ TEST(coordinator, remembers_across_a_failover_that_a_group_keeps_its_offsets)
     struct group_record_head head;
     fixture_init(&fixture);
     fixture.keeps_offsets = true;
-    run_steps(&fixture, (const char *[]){"+A", "250", "=A", ">", "-A", NULL});
+    run_steps(&fixture, (const char *[]){"+A", "250", "=A", ">", "-A", nullptr});
 
-    CHECK_INT(group_record_head((struct bytes){fixture.record, fixture.record_bytes}, &head, NULL),
-              PYR_OK);
+    CHECK_INT(
+        group_record_head((struct bytes){fixture.record, fixture.record_bytes}, &head, nullptr),
+        PYR_OK);
     CHECK(head.members == 0 && head.keeps_offsets);
     fixture_destroy(&fixture);
 }
@@ -577,7 +579,7 @@ TEST(coordinator, drops_the_oldest_reserved_id)
 {
     static struct fixture fixture;
     fixture_init(&fixture);
-    run_steps(&fixture, (const char *[]){"@A", "@B", NULL});
+    run_steps(&fixture, (const char *[]){"@A", "@B", nullptr});
     const struct wire_group_protocol protocol = {.name = bytes_of_text("range")};
     for (uint32_t count = 2; count <= GROUP_MEMBERS_MAX; count++) {
         const struct group_join_request joining = {
@@ -596,7 +598,7 @@ TEST(coordinator, drops_the_oldest_reserved_id)
         CHECK_INT(wait.result, GROUP_ID_RESERVED);
     }
 
-    run_steps(&fixture, (const char *[]){"+A", "+B", "3100", NULL});
+    run_steps(&fixture, (const char *[]){"+A", "+B", "3100", nullptr});
     CHECK_TEXT(fixture.trace, " A?id B?id A?unknown B:1*");
     fixture_destroy(&fixture);
 }
@@ -654,10 +656,10 @@ TEST(coordinator, never_assigns_a_partition_twice)
 /* Save all pending group records and return the result of @wait. */
 static enum group_result save_all(struct fixture *fixture, const struct group_wait *wait)
 {
-    struct group *group = NULL;
+    struct group *group = nullptr;
     fixture->now_ns += 250 * MS;
     (void)coordinator_step(fixture->coordinator, fixture->now_ns);
-    while ((group = coordinator_next_unsaved(fixture->coordinator)) != NULL) {
+    while ((group = coordinator_next_unsaved(fixture->coordinator)) != nullptr) {
         coordinator_saved(fixture->coordinator, group, fixture->now_ns);
     }
     return wait->result;
@@ -799,7 +801,7 @@ TEST(group_record, survives_bit_flips_and_truncation)
         struct bytes record = {fixture.record, fixture.record_bytes};
         coordinator_clear(fixture.coordinator);
         fixture.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
-        if (coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL) ==
+        if (coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, nullptr) ==
             PYR_OK) {
             const struct group *group = coordinator_find(fixture.coordinator, GROUP);
             CHECK_INT(group_record_bytes(group), record.count);
@@ -813,7 +815,7 @@ TEST(group_record, survives_bit_flips_and_truncation)
     coordinator_clear(fixture.coordinator);
     for (size_t count = 0; count < fixture.record_bytes; count++) {
         struct bytes record = {fixture.record, count};
-        CHECK_INT(coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL),
+        CHECK_INT(coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, nullptr),
                   PYR_ERR_CORRUPT);
     }
     CHECK_INT(coordinator_group_count(fixture.coordinator), 0);
@@ -830,7 +832,7 @@ TEST(group_record, is_loaded_whole_or_not_at_all)
     for (uint64_t nth = 1; err != PYR_OK; nth++) {
         coordinator_clear(fixture.coordinator);
         io_testing_fail_allocation(fixture.io, nth);
-        err = coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL);
+        err = coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, nullptr);
         io_testing_fail_allocation(fixture.io, 0);
         CHECK(err == PYR_OK || err == PYR_ERR_NO_MEMORY);
         CHECK_INT(coordinator_group_count(fixture.coordinator), err == PYR_OK);

@@ -66,7 +66,7 @@ static struct client *start(enum group_kind kind, uint32_t topic_count, uint32_t
     memset(&world, 0, sizeof world);
     world.all = (struct memberships){case_io(), .batch_bytes_max = GROUP_BYTES_MAX};
     kv_map_init(&world.all.names, world.all.io, 1, UINT64_MAX);
-    CHECK_INT(offsets_create(world.all.io, 1, &world.offsets, NULL), PYR_OK);
+    CHECK_INT(offsets_create(world.all.io, 1, &world.offsets, nullptr), PYR_OK);
     world.topic_count = topic_count;
     world.partition_count = partition_count;
     for (uint32_t index = 0; index < CLIENTS; index++) {
@@ -88,7 +88,8 @@ static uint8_t batch_space[OFFSETS_BATCH_BYTES_MAX];
 static void apply(struct bytes_mut batch)
 {
     batch_set_offset_and_epoch(batch, offsets_end(world.offsets), 1);
-    CHECK_INT(offsets_apply(world.offsets, (struct bytes){batch.data, batch.count}, NULL), PYR_OK);
+    CHECK_INT(offsets_apply(world.offsets, (struct bytes){batch.data, batch.count}, nullptr),
+              PYR_OK);
 }
 
 static void pass(int64_t duration_ms)
@@ -114,7 +115,7 @@ static uint32_t mask_of(struct bytes set)
     uint32_t mask = 0;
     for (uint32_t bit = 0; bit < BITS; bit++) {
         const struct member_partition partition = partition_at(bit);
-        mask |= (uint32_t)(member_set_find(set, &partition) != NULL) << bit;
+        mask |= (uint32_t)(member_set_find(set, &partition) != nullptr) << bit;
     }
     return mask;
 }
@@ -152,7 +153,7 @@ static enum group_result beat_as(struct client *client, bool is_full)
         .interval_ms = INTERVAL_MS,
         .bounds = {.members_max = GROUP_MEMBERS_MAX, .assignment_ms = world.assignment_ms},
         .now_ns = world.now_ns};
-    struct membership_member *member = NULL;
+    struct membership_member *member = nullptr;
     struct member_response response = {0};
     bool is_classic = client->call != MEMBER_HEARTBEAT;
     enum group_result result =
@@ -427,7 +428,8 @@ TEST(membership, expires_an_empty_group_of_either_kind)
         CHECK_INT(beat(start(kind, 1, 1)), GROUP_OK);
         leave(world.clients, MEMBER_EPOCH_LEAVE);
         CHECK_INT(offsets_expire(world.offsets, GROUP, 9,
-                                 (struct bytes_mut){batch_space, sizeof batch_space}, &batch, NULL),
+                                 (struct bytes_mut){batch_space, sizeof batch_space}, &batch,
+                                 nullptr),
                   PYR_OK);
         apply(batch.batch);
         CHECK(!offsets_has_group(world.offsets, GROUP));
@@ -600,17 +602,17 @@ TEST(member_record, rejects_damage)
     struct member_record record = {.target = member_set_of(twice, 2)};
     size_t bytes = member_record_put(&record, batch_space);
 
-    CHECK_INT(member_record_get((struct bytes){batch_space, bytes}, &record, NULL),
+    CHECK_INT(member_record_get((struct bytes){batch_space, bytes}, &record, nullptr),
               PYR_ERR_CORRUPT);
     record.target = member_set_of(twice, 1);
     record.protocols = PROTOCOLS(PROTOCOL("x"));
     bytes = member_record_put(&record, batch_space);
     for (size_t count = 0; count <= bytes + 1; count++) {
-        CHECK_INT(member_record_get((struct bytes){batch_space, count}, &record, NULL),
+        CHECK_INT(member_record_get((struct bytes){batch_space, count}, &record, nullptr),
                   count == bytes ? PYR_OK : PYR_ERR_CORRUPT);
     }
     batch_space[0]++;
-    CHECK_INT(member_record_get((struct bytes){batch_space, bytes}, &record, NULL),
+    CHECK_INT(member_record_get((struct bytes){batch_space, bytes}, &record, nullptr),
               PYR_ERR_VERSION);
 }
 
@@ -618,12 +620,12 @@ TEST(member_record, rejects_damage)
 static int match(struct io *io, const char *pattern, const char *name)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
-    struct topic_regex *regex = NULL;
+    struct topic_regex *regex = nullptr;
     bool matches = false;
-    enum pyr_err err = topic_regex_compile(bytes_of_text(pattern), &region, &regex, NULL);
+    enum pyr_err err = topic_regex_compile(bytes_of_text(pattern), &region, &regex, nullptr);
 
     if (err == PYR_OK && name) {
-        err = topic_regex_match(regex, bytes_of_text(name), &matches, NULL);
+        err = topic_regex_match(regex, bytes_of_text(name), &matches, nullptr);
     }
     region_clear(&region);
     return err == PYR_OK ? matches : -1;
@@ -653,7 +655,7 @@ TEST(topic_regex, matches_whole_names_in_the_syntax_of_re2)
     for (size_t index = 0; index < COUNT_OF(refused); index++) {
         CHECK_INT(match(io, matching[index % COUNT_OF(matching)], "orders-12"), 1);
         CHECK_INT(match(io, others[index % COUNT_OF(others)], "orders-12"), 0);
-        CHECK_INT(match(io, refused[index], NULL), -1);
+        CHECK_INT(match(io, refused[index], nullptr), -1);
     }
     io_destroy(io);
 }

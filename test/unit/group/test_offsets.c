@@ -33,7 +33,7 @@ static void fixture_init(struct fixture *fixture)
 {
     *fixture = (struct fixture){.now_ms = 1000};
     fixture->io = case_io();
-    CHECK_INT(offsets_create(fixture->io, 1, &fixture->offsets, NULL), PYR_OK);
+    CHECK_INT(offsets_create(fixture->io, 1, &fixture->offsets, nullptr), PYR_OK);
     fixture->memory = malloc(OFFSETS_BATCH_BYTES_MAX);
     fixture->log = malloc(LOG_BYTES);
 }
@@ -60,7 +60,7 @@ static bool append(struct fixture *fixture, const struct offsets_batch *batch)
     memcpy(place, batch->batch.data, batch->batch.count);
     batch_set_offset_and_epoch((struct bytes_mut){place, batch->batch.count}, fixture->log_end, 1);
     fixture->log_bytes += batch->batch.count;
-    CHECK_INT(offsets_apply(fixture->offsets, (struct bytes){place, batch->batch.count}, NULL),
+    CHECK_INT(offsets_apply(fixture->offsets, (struct bytes){place, batch->batch.count}, nullptr),
               PYR_OK);
     fixture->log_end = offsets_end(fixture->offsets);
     return true;
@@ -85,7 +85,7 @@ static void commit(struct fixture *fixture, const char *group, int32_t partition
     struct offsets_batch batch;
     CHECK_INT(offsets_commit(fixture->offsets, &wanted,
                              (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
-                             NULL),
+                             nullptr),
               PYR_OK);
     CHECK(append(fixture, &batch));
 }
@@ -97,7 +97,7 @@ static struct offsets_batch expire(struct fixture *fixture, int64_t idle_ms)
     struct offsets_batch batch = {0};
     struct bytes group;
     if (offsets_find_idle(fixture->offsets, fixture->now_ms, idle_ms, &group)) {
-        CHECK_INT(offsets_expire(fixture->offsets, group, fixture->now_ms, memory, &batch, NULL),
+        CHECK_INT(offsets_expire(fixture->offsets, group, fixture->now_ms, memory, &batch, nullptr),
                   PYR_OK);
     }
     return batch;
@@ -126,7 +126,8 @@ static enum pyr_err commit_pending(struct fixture *fixture,
                                         .producer_id = producer_id};
     struct offsets_batch batch;
     TRY(offsets_commit(fixture->offsets, &wanted,
-                       (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL));
+                       (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
+                       nullptr));
     struct batch_header header =
         batch_header_of((struct bytes){batch.batch.data, batch.batch.count});
     header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
@@ -193,12 +194,12 @@ TEST(offsets_delete, removes_only_the_named_partitions)
                                         .row_count = 2};
     const struct bytes_mut memory = {fixture.memory, OFFSETS_BATCH_BYTES_MAX};
 
-    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, NULL), PYR_OK);
+    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, nullptr), PYR_OK);
     CHECK(append(&fixture, &batch));
 
     CHECK_INT(offset_of(fixture.offsets, "app", 1), -1);
     CHECK_INT(offset_of(fixture.offsets, "app", 2), 20);
-    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, NULL), PYR_OK);
+    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.batch.count, 0);
     fixture_destroy(&fixture);
 }
@@ -299,9 +300,9 @@ static enum pyr_err commit_many(struct fixture *fixture,
                                         .owner = 1,
                                         .now_ms = 1};
     struct offsets_batch batch;
-    enum pyr_err err =
-        offsets_commit(fixture->offsets, &wanted,
-                       (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
+    enum pyr_err err = offsets_commit(fixture->offsets, &wanted,
+                                      (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX},
+                                      &batch, nullptr);
     if (err == PYR_OK) {
         fixture->log_bytes = 0; /* The log is not read again. */
         CHECK(append(fixture, &batch));
@@ -359,8 +360,9 @@ TEST(offsets, expire_even_if_one_batch_is_too_small)
                                             .now_ms = 1};
         memory[number] =
             (struct bytes_mut){malloc(OFFSETS_BATCH_BYTES_MAX), OFFSETS_BATCH_BYTES_MAX};
-        CHECK_INT(offsets_commit(fixture.offsets, &wanted, memory[number], &batches[number], NULL),
-                  PYR_OK);
+        CHECK_INT(
+            offsets_commit(fixture.offsets, &wanted, memory[number], &batches[number], nullptr),
+            PYR_OK);
     }
     for (int32_t number = 0; number < COMMITS; number++) {
         fixture.log_bytes = 0;
@@ -434,7 +436,7 @@ TEST(offsets, are_identical_on_every_replica)
         if (prng_chance(&prng, 1, 5)) {
             struct offsets_batch batch = expire(&fixture, 5000);
             bool is_due = model_expire(&model, fixture.now_ms);
-            CHECK_INT(batch.batch.data != NULL, is_due);
+            CHECK_INT(batch.batch.data != nullptr, is_due);
             CHECK(append(&fixture, &batch));
             expired += is_due;
         } else {
@@ -443,10 +445,10 @@ TEST(offsets, are_identical_on_every_replica)
             model.time_ms[group] = fixture.now_ms;
         }
     }
-    struct offsets *late = NULL;
-    CHECK_INT(offsets_create(fixture.io, 2, &late, NULL), PYR_OK);
+    struct offsets *late = nullptr;
+    CHECK_INT(offsets_create(fixture.io, 2, &late, nullptr), PYR_OK);
 
-    CHECK_INT(offsets_apply(late, (struct bytes){fixture.log, fixture.log_bytes}, NULL), PYR_OK);
+    CHECK_INT(offsets_apply(late, (struct bytes){fixture.log, fixture.log_bytes}, nullptr), PYR_OK);
 
     check_matches_model(fixture.offsets, &model);
     check_matches_model(late, &model);
@@ -464,13 +466,13 @@ TEST(offsets_apply, fails_permanently_after_a_bad_record)
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){fixture.memory, 4096});
     struct record record = {.key = bytes_of_text("\001short"), .value = bytes_of_text("x")};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     batch_set_offset_and_epoch(batch, 0, 1);
     struct bytes data = {batch.data, batch.count};
 
-    enum pyr_err bad = offsets_apply(fixture.offsets, data, NULL);
-    enum pyr_err next = offsets_apply(fixture.offsets, data, NULL);
+    enum pyr_err bad = offsets_apply(fixture.offsets, data, nullptr);
+    enum pyr_err next = offsets_apply(fixture.offsets, data, nullptr);
 
     CHECK_INT(bad, PYR_ERR_CORRUPT);
     CHECK_INT(next, PYR_ERR_FAILED);
@@ -488,7 +490,7 @@ static void store_members(struct fixture *fixture, const char *group, uint32_t m
     const struct group_commit wanted = {.group = bytes_of_text(group), .now_ms = fixture->now_ms};
     CHECK_INT(offsets_store_members(&wanted, (struct bytes){record, sizeof record},
                                     (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX},
-                                    &batch, NULL),
+                                    &batch, nullptr),
               PYR_OK);
     CHECK(append(fixture, &batch));
 }

@@ -22,7 +22,7 @@ const char *backend_path(const char *dir, const char *name)
 
 struct io_loop *backend_loop(struct io *io, const struct backend_options *options)
 {
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     struct io_loop_options loop_options = {.ops_max = 8,
                                            .helps_while_waiting = options->helps_while_waiting};
 
@@ -62,7 +62,7 @@ void file_case_destroy(struct file_case *fixture)
 
 struct io *backend_create_real(enum io_backend backend, const struct backend_options *options)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct pyr_error error = {0};
     struct io_options io_options = {.backend = backend,
                                     .job_threads = 2,

@@ -21,7 +21,7 @@
 
 static struct io_file *open_new(struct io *io, const char *path)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(io, path, RW | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &file), 0);
     return file;
 }
@@ -46,7 +46,7 @@ TEST(io_open, creates_a_file_only_once_when_exclusive)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     const char *dir = backend_dir(io);
-    struct io_file *again = NULL;
+    struct io_file *again = nullptr;
 
     struct io_file *file = open_new(io, backend_path(dir, "a"));
     int error =
@@ -77,7 +77,7 @@ TEST(io_open, rejects_missing_paths_and_directories)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     const char *dir = backend_dir(io);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     CHECK_INT(io_open(io, backend_path(dir, "none"), IO_OPEN_READ, &file), ENOENT);
     CHECK_INT(io_open(io, backend_path(dir, "none/deeper"), RW | IO_OPEN_CREATE, &file), ENOENT);
@@ -91,7 +91,7 @@ TEST(io_open, creates_no_file_if_direct_io_is_unsupported)
 {
     struct io *io = backend_create(&(struct backend_options){.without_direct = true});
     const char *path = backend_path(backend_dir(io), "a");
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     struct io_stat stat;
 
     CHECK_INT(io_open(io, path, RW | IO_OPEN_CREATE | IO_OPEN_DIRECT, &file), EINVAL);
@@ -166,7 +166,7 @@ TEST(io_write_at, writes_direct_and_durable_with_and_without_the_flag)
     for (int without = 0; without < 2; without++) {
         struct io *io = backend_create(&(struct backend_options){.without_dsync = without == 1});
         const char *path = backend_path(backend_dir(io), "a");
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         if (io_open(io, path, RW | IO_OPEN_CREATE | IO_OPEN_DIRECT, &file) == EINVAL) {
             io_destroy(io);
             case_skip("the file system below $TMPDIR has no direct I/O");
@@ -236,7 +236,7 @@ TEST(io_map, shows_the_files_bytes)
     struct io *io = backend_create(&(struct backend_options){0});
     struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     CHECK_INT(io_write_whole(io, file, text("mapped"), 0, false), 0);
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
 
     CHECK_INT(io_map(io, file, 6, &data), 0);
 
@@ -309,7 +309,7 @@ TEST(io_rename, replaces_and_keeps_open_files_alive)
     CHECK_INT(io_rename(io, backend_path(dir, "a"), backend_path(dir, "b")), 0);
     CHECK_INT(io_sync_dir(io, dir), 0);
 
-    struct io_file *named = NULL;
+    struct io_file *named = nullptr;
     CHECK_INT(io_open(io, backend_path(dir, "b"), IO_OPEN_READ, &named), 0);
     CHECK(holds(io, named, 0, "new"));
     CHECK(holds(io, old, 0, "old"));
@@ -386,8 +386,8 @@ TEST(io_lock, keeps_a_second_handle_out_and_names_the_holder)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     const char *path = backend_path(backend_dir(io), "lock");
-    struct io_file *lock = NULL;
-    struct io_file *second = NULL;
+    struct io_file *lock = nullptr;
+    struct io_file *second = nullptr;
     int64_t holder = -1;
 
     CHECK_INT(io_lock(io, path, &holder, &lock), 0);
@@ -451,7 +451,7 @@ TEST(io_open, reports_no_memory_and_leaks_nothing)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     const char *path = backend_path(backend_dir(io), "a");
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     io_testing_fail_allocation(io, 1);
     CHECK_INT(io_open(io, path, RW | IO_OPEN_CREATE, &file), ENOMEM);
@@ -484,9 +484,10 @@ TEST(io_path_load, returns_the_replaced_file_up_to_a_limit)
     (void)snprintf(path, sizeof path, "%s", backend_path(dir, "a"));
     CHECK_INT(io_path_load(io, path, 3, &data), ENOENT);
 
-    CHECK_INT(io_path_replace(io, path, backend_path(dir, "b"), text("new"), true, NULL), PYR_OK);
+    CHECK_INT(io_path_replace(io, path, backend_path(dir, "b"), text("new"), true, nullptr),
+              PYR_OK);
 
-    CHECK_INT(io_dir_sync_parent(io, path, NULL), PYR_OK);
+    CHECK_INT(io_dir_sync_parent(io, path, nullptr), PYR_OK);
     CHECK_INT(io_dir_count(io, dir), 1);
     CHECK_INT(io_path_load(io, path, 2, &data), EFBIG);
     CHECK_INT(io_path_load(io, path, 3, &data), 0);
@@ -498,7 +499,7 @@ TEST(io_path_load, returns_the_replaced_file_up_to_a_limit)
 TEST(io_reserve, keeps_the_elements_and_doubles)
 {
     struct io *io = backend_create(&(struct backend_options){0});
-    int *rows = NULL;
+    int *rows = nullptr;
     size_t capacity = 0;
     CHECK(IO_RESERVE(io, &rows, &capacity, 3));
     rows[2] = 7;
@@ -517,8 +518,8 @@ TEST(io_file, is_last_reference_only_without_readers_and_mappings)
     struct io *io = backend_create(&(struct backend_options){0});
     const char *path = backend_path(backend_dir(io), "a");
     struct io_file *reader = open_new(io, path);
-    struct io_file *file = NULL;
-    const uint8_t *mapped = NULL;
+    struct io_file *file = nullptr;
+    const uint8_t *mapped = nullptr;
     CHECK_INT(io_write_whole(io, reader, text("kept"), 0, false), 0);
     CHECK_INT(io_open(io, path, IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_remove(io, path), 0);

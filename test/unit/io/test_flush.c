@@ -84,7 +84,7 @@ static const char *device_create(const char *dir, struct device *device)
         return cache[0] == 0 ? "no file system can be mounted here"
                              : "the loop device is write-through";
     }
-    return NULL;
+    return nullptr;
 }
 
 static long device_flushes(const struct device *device)
@@ -92,7 +92,7 @@ static long device_flushes(const struct device *device)
     char command[COMMAND_BYTES];
     (void)snprintf(command, sizeof command, "awk '{print $%d}' /sys/block/%s/stat", FLUSHES_FIELD,
                    device->name);
-    return strtol(run(command), NULL, 10);
+    return strtol(run(command), nullptr, 10);
 }
 
 /* -- The writes -- */
@@ -105,7 +105,7 @@ static void ignore_completion(struct io_op *)
  * the first error. */
 static int write_durably(struct io *io, struct io_loop *loop, const char *dir, bool by_loop)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_DIRECT;
     int error = io_open(io, backend_path(dir, "a"), flags, &file);
     if (error != 0) {
@@ -137,7 +137,7 @@ static int write_durably(struct io *io, struct io_loop *loop, const char *dir, b
 /* Fill the file, so that the measured writes change no file metadata. */
 static int fill_file(struct io *io, const char *dir)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int error = io_open(io, backend_path(dir, "a"), IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error != 0) {
         return error;

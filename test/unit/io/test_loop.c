@@ -119,7 +119,7 @@ TEST(io_submit, writes_and_syncs_in_the_background)
         struct io_op op = {.kind = kinds[index],
                            .is_background = true,
                            .file = fixture.file,
-                           .data = kinds[index] == IO_OP_WRITE ? fixture.data : NULL,
+                           .data = kinds[index] == IO_OP_WRITE ? fixture.data : nullptr,
                            .count = kinds[index] == IO_OP_SYNC ? 0 : BLOCK_BYTES,
                            .complete = count_completion,
                            .ctx = &count};
@@ -183,9 +183,9 @@ TEST(io_submit, leaves_background_operations_to_the_job_pool_without_a_ring)
 TEST(io_submit, reports_the_kernels_error_in_the_operation)
 {
     struct file_case fixture = file_case_create(&(struct backend_options){0});
-    struct io_file *read_only = NULL;
+    struct io_file *read_only = nullptr;
     const char *dir = backend_dir(fixture.io);
-    struct io_file *made = NULL;
+    struct io_file *made = nullptr;
     CHECK_INT(io_open(fixture.io, backend_path(dir, "b"), IO_OPEN_WRITE | IO_OPEN_CREATE, &made),
               0);
     CHECK_INT(io_open(fixture.io, backend_path(dir, "b"), IO_OPEN_READ, &read_only), 0);

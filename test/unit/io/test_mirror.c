@@ -24,7 +24,7 @@ static void write_text(struct sim_disk *disk, const char *text)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     const struct io_mirror mirror = {.io = sim_io(sim), .dir = "/", .name = "file"};
-    CHECK_INT(io_mirror_write(&mirror, bytes_of_text(text), NULL), PYR_OK);
+    CHECK_INT(io_mirror_write(&mirror, bytes_of_text(text), nullptr), PYR_OK);
     sim_destroy(sim);
 }
 
@@ -35,7 +35,7 @@ static enum pyr_err overwrite_text(struct sim_disk *disk, const char *text)
                                      .dir = "/",
                                      .name = "file",
                                      .may_overwrite = true};
-    enum pyr_err err = io_mirror_write(&mirror, bytes_of_text(text), NULL);
+    enum pyr_err err = io_mirror_write(&mirror, bytes_of_text(text), nullptr);
     sim_destroy(sim);
     return err;
 }
@@ -53,7 +53,7 @@ static uint8_t read_initial(struct sim_disk *disk, bool is_read_only)
                                      .check = check,
                                      .ctx = &initial};
     struct io_mirror_contents contents = {0};
-    enum pyr_err err = io_mirror_read(&mirror, &contents, NULL);
+    enum pyr_err err = io_mirror_read(&mirror, &contents, nullptr);
     io_free(mirror.io, contents.data.data);
     sim_destroy(sim);
     return err == PYR_OK ? initial : 0;

@@ -68,8 +68,8 @@ TEST(file_posix, makes_exact_modes_under_any_umask)
 
     for (size_t index = 0; index < 3; index++) {
         char name[32];
-        struct io_file *file = NULL;
-        struct io_file *lock = NULL;
+        struct io_file *file = nullptr;
+        struct io_file *lock = nullptr;
         int64_t holder = 0;
         struct stat info;
         mode_t before = umask(masks[index]);
@@ -121,7 +121,7 @@ TEST(file_posix, rejects_non_regular_files)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     const char *path = backend_path(backend_dir(io), "fifo");
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(mkfifo(path, 0600), 0);
 
     CHECK_INT(io_open(io, path, IO_OPEN_READ, &file), EINVAL);
@@ -136,7 +136,7 @@ struct mask_job {
 
 static void read_mask(struct io_job *job)
 {
-    (void)pthread_sigmask(SIG_BLOCK, NULL, &container_of(job, struct mask_job, job)->blocked);
+    (void)pthread_sigmask(SIG_BLOCK, nullptr, &container_of(job, struct mask_job, job)->blocked);
 }
 
 static void ignore_done(struct io_job *)
@@ -183,11 +183,11 @@ TEST(pool, keeps_a_thread_free_of_bulk_jobs)
 /* If all four threads took a background job, the urgent one would never run. */
 TEST(pool, keeps_a_thread_for_urgent_jobs)
 {
-    struct io *io = NULL;
-    struct io_loop *loop = NULL;
+    struct io *io = nullptr;
+    struct io_loop *loop = nullptr;
     atomic_int started = 0;
     struct io_job jobs[6];
-    CHECK_INT(io_create(&(struct io_options){.job_threads = 4}, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 4}, &io, nullptr), PYR_OK);
     CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 4}, &loop), 0);
 
     for (size_t index = 0; index < 6; index++) {
@@ -212,9 +212,9 @@ TEST(pool, keeps_a_thread_for_urgent_jobs)
  * for its blocks to be freed. */
 TEST(pool, frees_disk_blocks_on_the_removal_thread)
 {
-    struct io *io = NULL;
-    struct io_loop *loop = NULL;
-    struct io_file *file = NULL;
+    struct io *io = nullptr;
+    struct io_loop *loop = nullptr;
+    struct io_file *file = nullptr;
     struct io_turn turn;
     atomic_int started = 0;
     struct io_job removal = {.run = wait_for_release,
@@ -222,7 +222,7 @@ TEST(pool, frees_disk_blocks_on_the_removal_thread)
                              .ctx = &started,
                              .is_removal = true};
     struct io_job flush = {.run = release_waiters, .done = ignore_done, .ctx = &started};
-    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, nullptr), PYR_OK);
     CHECK_INT(io_loop_create(
                   io, &(struct io_loop_options){.ops_max = 4, .has_removal_thread = true}, &loop),
               0);
@@ -234,7 +234,7 @@ TEST(pool, frees_disk_blocks_on_the_removal_thread)
 
     io_turn_begin(&turn, loop);
     io_close(io, file);
-    (void)io_turn_swap(NULL);
+    (void)io_turn_swap(nullptr);
     CHECK(fcntl(fd, F_GETFD) >= 0);
     io_job_start(loop, &flush);
     backend_drain(loop);
@@ -257,16 +257,16 @@ TEST(turn, counts_blocking_calls_but_not_those_of_tasks)
     struct io_task task = {.job.ctx = &fixture, .run = sync_file};
     struct io_turn turn;
     io_task_start(fixture.loop, &task);
-    CHECK_INT(io_task_result(&task, NULL), PYR_OK);
+    CHECK_INT(io_task_result(&task, nullptr), PYR_OK);
 
     io_turn_begin(&turn, fixture.loop);
     io_task_start(fixture.loop, &task);
-    CHECK_INT(io_task_result(&task, NULL), PYR_ERR_BUSY);
+    CHECK_INT(io_task_result(&task, nullptr), PYR_ERR_BUSY);
     CHECK_INT(io_remove(fixture.io, "/no/such/file"), ENOENT);
-    (void)io_turn_swap(NULL);
+    (void)io_turn_swap(nullptr);
     io_task_wait(&task);
 
-    CHECK_INT(io_task_result(&task, NULL), PYR_OK);
+    CHECK_INT(io_task_result(&task, nullptr), PYR_OK);
     CHECK_INT(turn.blocking_count, 1);
     CHECK(strcmp(turn.blocking_call, "io_remove(/no/such/file)") == 0);
     file_case_destroy(&fixture);
@@ -275,11 +275,11 @@ TEST(turn, counts_blocking_calls_but_not_those_of_tasks)
 /* With one pool of one thread, the second job would never run. */
 TEST(pool, belongs_to_one_loop)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct io_loop *loops[2];
     struct io_job jobs[2];
     atomic_int started = 0;
-    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, nullptr), PYR_OK);
 
     for (size_t index = 0; index < 2; index++) {
         CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 4}, &loops[index]), 0);
@@ -372,7 +372,7 @@ TEST(io_lock, is_held_across_processes)
     pid_t child = fork();
     if (child == 0) {
         struct io *own = backend_create(&(struct backend_options){0});
-        struct io_file *lock = NULL;
+        struct io_file *lock = nullptr;
         int64_t holder = 0;
         char byte = io_lock(own, path, &holder, &lock) == 0 ? 'y' : 'n';
         (void)!write(ready[1], &byte, 1);
@@ -380,14 +380,14 @@ TEST(io_lock, is_held_across_processes)
         _exit(0);
     }
     char byte = 0;
-    struct io_file *lock = NULL;
+    struct io_file *lock = nullptr;
     int64_t holder = 0;
     (void)close(ready[1]);
     CHECK_INT(read(ready[0], &byte, 1), 1);
 
     int error = io_lock(io, path, &holder, &lock);
     CHECK_INT(kill(child, SIGKILL), 0);
-    CHECK_INT(waitpid(child, NULL, 0), child);
+    CHECK_INT(waitpid(child, nullptr, 0), child);
     int later = EWOULDBLOCK;
     for (int round = 0; round < 1000 && later == EWOULDBLOCK; round++) {
         int64_t ignored = 0;
@@ -425,7 +425,7 @@ static void *wake_again_and_again(void *ctx)
             io_loop_wake(waker->loop);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A wake-up is never lost, whether it arrives before or during the sleep. IO-5 */
@@ -435,7 +435,7 @@ TEST(io_loop_wake, is_never_lost)
         struct file_case fixture = fixture_create(helps);
         struct waker waker = {.loop = fixture.loop};
         pthread_t thread;
-        CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
+        CHECK_INT(pthread_create(&thread, nullptr, wake_again_and_again, &waker), 0);
 
         bool is_lost = false;
         for (int round = 0; round < 3000 && !is_lost; round++) {
@@ -446,7 +446,7 @@ TEST(io_loop_wake, is_never_lost)
             is_lost = io_now_mono_ns(fixture.io) >= end_ns;
         }
         atomic_store(&waker.is_over, true);
-        CHECK_INT(pthread_join(thread, NULL), 0);
+        CHECK_INT(pthread_join(thread, nullptr), 0);
 
         CHECK(!is_lost);
         file_case_destroy(&fixture);
@@ -489,7 +489,7 @@ static void *post_all(void *ctx)
             (void)sched_yield();
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Many senders and one sleeping loop: each item arrives once, in its sender's order. IO-5, IO-7,
@@ -507,7 +507,7 @@ TEST(io_mailbox, delivers_every_item_from_many_threads)
             msgs[index][number] = (struct msg){index, number};
         }
         posters[index] = (struct poster){&box, msgs[index]};
-        CHECK_INT(pthread_create(&threads[index], NULL, post_all, &posters[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], nullptr, post_all, &posters[index]), 0);
     }
 
     uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
@@ -517,7 +517,7 @@ TEST(io_mailbox, delivers_every_item_from_many_threads)
     }
     int count = box.count;
     for (int index = 0; index < POSTERS; index++) {
-        CHECK_INT(pthread_join(threads[index], NULL), 0);
+        CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
 
     CHECK_INT(count, POSTERS * MSGS);
@@ -544,7 +544,7 @@ static void *drive(void *ctx)
         (void)io_loop_dispatch(shared->fixture->loop);
         (void)pthread_mutex_unlock(&shared->lock);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Submit one round's operation. Return the number completed, or `round` on timeout. */
@@ -571,9 +571,9 @@ TEST(io_submit, is_picked_up_while_another_thread_waits)
     for (int helps = 0; helps < 2; helps++) {
         struct file_case fixture = fixture_create(helps);
         struct shared shared = {.fixture = &fixture};
-        CHECK_INT(pthread_mutex_init(&shared.lock, NULL), 0);
+        CHECK_INT(pthread_mutex_init(&shared.lock, nullptr), 0);
         pthread_t thread;
-        CHECK_INT(pthread_create(&thread, NULL, drive, &shared), 0);
+        CHECK_INT(pthread_create(&thread, nullptr, drive, &shared), 0);
         uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
         int done = 0;
@@ -582,7 +582,7 @@ TEST(io_submit, is_picked_up_while_another_thread_waits)
         }
         atomic_store(&shared.is_over, true);
         io_loop_wake(fixture.loop);
-        CHECK_INT(pthread_join(thread, NULL), 0);
+        CHECK_INT(pthread_join(thread, nullptr), 0);
 
         CHECK_INT(done, 200);
         (void)pthread_mutex_destroy(&shared.lock);
@@ -606,7 +606,7 @@ static void *start_timer(void *ctx)
     (void)pthread_mutex_lock(starter->lock);
     io_timer_start(starter->fixture->loop, &starter->timer, io_now_mono_ns(starter->fixture->io));
     (void)pthread_mutex_unlock(starter->lock);
-    return NULL;
+    return nullptr;
 }
 
 /* A new earliest timer shortens a sleep that is in progress. IO-5 */
@@ -617,7 +617,7 @@ TEST(io_timer, ends_the_sleep_of_another_thread)
     struct starter starter = {.fixture = &fixture, .timer = {.fire = ignore_fire}, .lock = &lock};
     uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
     pthread_t thread;
-    CHECK_INT(pthread_create(&thread, NULL, start_timer, &starter), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, start_timer, &starter), 0);
 
     size_t delivered = 0;
     while (delivered == 0 && io_now_mono_ns(fixture.io) < end_ns) {
@@ -626,7 +626,7 @@ TEST(io_timer, ends_the_sleep_of_another_thread)
         delivered = io_loop_dispatch(fixture.loop);
         (void)pthread_mutex_unlock(&lock);
     }
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
 
     CHECK_INT(delivered, 1);
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
@@ -653,7 +653,7 @@ static void *submit_and_leave(void *ctx)
         io_submit(leaver->fixture->loop, &leaver->ops[index]);
     }
     io_loop_flush(leaver->fixture->loop);
-    return NULL;
+    return nullptr;
 }
 
 /* A thread may exit with writes in flight. The kernel cancels them (ECANCELED), and the backend
@@ -665,8 +665,8 @@ TEST(io_submit, survives_the_end_of_the_submitting_thread)
         struct leaver leaver = {.fixture = &fixture};
         pthread_t thread;
         memset(fixture.data, 'x', (size_t)LEFT_BEHIND * BLOCK_BYTES);
-        CHECK_INT(pthread_create(&thread, NULL, submit_and_leave, &leaver), 0);
-        CHECK_INT(pthread_join(thread, NULL), 0);
+        CHECK_INT(pthread_create(&thread, nullptr, submit_and_leave, &leaver), 0);
+        CHECK_INT(pthread_join(thread, nullptr), 0);
 
         backend_drain(fixture.loop);
 
@@ -684,11 +684,11 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
     struct file_case fixture = fixture_create(true);
     struct leaver leaver = {.fixture = &fixture};
     pthread_t thread;
-    CHECK_INT(pthread_create(&thread, NULL, submit_and_leave, &leaver), 0);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, submit_and_leave, &leaver), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     backend_drain(fixture.loop);
     struct waker waker = {.loop = fixture.loop};
-    CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, wake_again_and_again, &waker), 0);
     uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
     for (int round = 0; round < 100; round++) {
@@ -697,7 +697,7 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
     }
     bool was_in_time = io_now_mono_ns(fixture.io) < end_ns;
     atomic_store(&waker.is_over, true);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
 
     CHECK(was_in_time);
     file_case_destroy(&fixture);
@@ -726,14 +726,14 @@ TEST(io_loop_wake, may_be_called_in_a_signal_handler)
     CHECK_INT(sigaction(SIGALRM, &action, &before), 0);
     uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
-    CHECK_INT(setitimer(ITIMER_REAL, &soon, NULL), 0);
+    CHECK_INT(setitimer(ITIMER_REAL, &soon, nullptr), 0);
     while (errno_after_wake == 0 && io_now_mono_ns(fixture.io) < end_ns) {
         io_loop_wait(fixture.loop, end_ns);
     }
 
     CHECK_INT(errno_after_wake, 77);
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
-    CHECK_INT(sigaction(SIGALRM, &before, NULL), 0);
+    CHECK_INT(sigaction(SIGALRM, &before, nullptr), 0);
     file_case_destroy(&fixture);
 }
 
@@ -754,7 +754,7 @@ static void *feed(void *ctx)
         }
         CHECK_INT(write(feeder->fd, "a", 1), 1);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* An epoll set with one edge-triggered pipe, whose events a loop collects. */
@@ -821,20 +821,20 @@ TEST(io_loop_collect, delivers_each_edge_once_and_none_that_was_forgotten)
 
         io_loop_wait(loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
         CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
-        io_loop_collect(loop, index, NULL);
+        io_loop_collect(loop, index, nullptr);
         CHECK_INT(collected_take(set, loop, index), 1);
 
         io_loop_collect(loop, index, &set->batch);
         CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
         io_loop_wait(loop, end_ns);
-        CHECK_INT(epoll_ctl(set->epoll, EPOLL_CTL_DEL, set->pipe_fds[0], NULL), 0);
+        CHECK_INT(epoll_ctl(set->epoll, EPOLL_CTL_DEL, set->pipe_fds[0], nullptr), 0);
         epoll_batch_forget(&set->batch, set);
         CHECK_INT(collected_take(set, loop, index), 0);
     }
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
 
     for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
-        io_loop_collect(loop, index, NULL);
+        io_loop_collect(loop, index, nullptr);
     }
     file_case_destroy(&fixture);
     for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
@@ -859,7 +859,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
     memset(fixture.data, 'x', BLOCK_BYTES);
     CHECK_INT(io_loop_watch(fixture.loop, 1, pipe_fds[0]), 0);
 
-    CHECK_INT(pthread_create(&thread, NULL, feed, &feeder), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, feed, &feeder), 0);
     while (feeder.taken < case_scale(5000) && io_now_mono_ns(fixture.io) < end_ns) {
         struct io_op op = write_op(&fixture, 0, &written);
         bool must_write = feeder.taken % 100 == 0;
@@ -872,7 +872,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
             backend_drain(fixture.loop);
         }
     }
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK_INT(feeder.taken, case_scale(5000));
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
 
@@ -910,8 +910,8 @@ TEST(io_alloc, survives_any_allocation_failure)
     uint64_t nth = 0;
 
     while (error == ENOMEM) {
-        struct io_file *file = NULL;
-        struct io_loop *loop = NULL;
+        struct io_file *file = nullptr;
+        struct io_loop *loop = nullptr;
         struct io_entries entries = {0};
         io_testing_fail_allocation(io, ++nth);
         error = io_open(io, path, RW, &file);
@@ -938,7 +938,7 @@ struct pinning {
 static void *read_affinity(void *cores)
 {
     (void)sched_getaffinity(0, sizeof(cpu_set_t), cores);
-    return NULL;
+    return nullptr;
 }
 
 static void *pin_and_start_child(void *ctx)
@@ -947,9 +947,9 @@ static void *pin_and_start_child(void *ctx)
     struct affinity_place place;
     pthread_t child;
     if (sched_setaffinity(0, sizeof pinning->allowed, &pinning->allowed) == 0 &&
-        affinity_pin(pinning->index, &place, NULL) == PYR_OK &&
+        affinity_pin(pinning->index, &place, nullptr) == PYR_OK &&
         kernel_thread_start(&child, "child", read_affinity, &pinning->child) == 0) {
-        (void)pthread_join(child, NULL);
+        (void)pthread_join(child, nullptr);
     }
     return read_affinity(&pinning->pinned);
 }
@@ -959,7 +959,7 @@ static cpu_set_t pinned_within(const cpu_set_t *allowed, int index)
     struct pinning pinning = {.index = (uint32_t)index, .allowed = *allowed};
     pthread_t thread;
     CHECK_INT(kernel_thread_start(&thread, "pinned", pin_and_start_child, &pinning), 0);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK_INT(CPU_COUNT(&pinning.pinned), 1);
     CHECK(CPU_EQUAL(&pinning.child, allowed));
     return pinning.pinned;

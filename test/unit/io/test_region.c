@@ -17,7 +17,7 @@ TEST(region, keeps_allocations_apart_and_within_its_limit)
     size_t count = 0;
 
     CHECK(region_alloc(&region, 0, BYTES));
-    while ((parts[count] = region_alloc(&region, BYTES, 1)) != NULL) {
+    while ((parts[count] = region_alloc(&region, BYTES, 1)) != nullptr) {
         CHECK((uintptr_t)parts[count] % alignof(max_align_t) == 0 && parts[count][0] == 0);
         memset(parts[count], (int)count, BYTES);
         count++;

@@ -10,7 +10,7 @@ enum { TIMERS = 60, STEPS = 20000 };
 /* Return the earliest timer by linear search. */
 static struct io_timer *first_of(struct io_timer *timers)
 {
-    struct io_timer *first = NULL;
+    struct io_timer *first = nullptr;
     for (int index = 0; index < TIMERS; index++) {
         struct io_timer *timer = &timers[index];
         bool is_earlier =
@@ -26,7 +26,7 @@ static struct io_timer *first_of(struct io_timer *timers)
 TEST(timers, always_have_the_earliest_first)
 {
     static struct io_timer timers[TIMERS];
-    struct io_timer *root = NULL;
+    struct io_timer *root = nullptr;
     uint64_t number = 12345;
 
     for (uint64_t step = 0; step < STEPS; step++) {

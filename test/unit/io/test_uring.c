@@ -350,7 +350,7 @@ TEST(uring, fails_every_operation_when_the_ring_dies)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     struct io_loop *loop = backend_loop(io, &(struct backend_options){0});
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
     CHECK_INT(io_open(io, backend_path(backend_dir(io), "a"), flags, &file), 0);
     uint8_t data[512] = {0};
@@ -429,7 +429,7 @@ static bool refuse_io_uring(int refusal)
 /* Return 0 if `auto` falls back to posix with a reason, and `uring` fails. */
 static int open_refused(int refusal, const char *description)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct pyr_error error = {0};
     if (!refuse_io_uring(refusal)) {
         return 77;

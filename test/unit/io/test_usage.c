@@ -13,8 +13,8 @@ static struct usage usage;
 
 static struct io *create(void)
 {
-    struct io *io = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     return io;
 }
 
@@ -53,7 +53,7 @@ TEST(usage, adds_up_the_counters_of_all_cores)
 {
     struct io *io = create();
     cpu_set_t allowed;
-    void *memory = NULL;
+    void *memory = nullptr;
     uint64_t count = 0;
     CHECK_INT(sched_getaffinity(0, sizeof allowed, &allowed), 0);
     for (size_t core = 0; core < USAGE_CORES_MAX; core++) {
@@ -78,7 +78,7 @@ static void *wait_for_lock(void *mutex)
 {
     io_mutex_lock(mutex);
     io_mutex_unlock(mutex);
-    return NULL;
+    return nullptr;
 }
 
 TEST(usage, times_only_contended_acquisitions)
@@ -90,12 +90,12 @@ TEST(usage, times_only_contended_acquisitions)
     wait_for_lock(&mutex);
 
     io_mutex_lock_as(&mutex, "holder");
-    CHECK_INT(pthread_create(&thread, NULL, wait_for_lock, &mutex), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, wait_for_lock, &mutex), 0);
     while (usage_of(io)->shared.sites[USAGE_SITE_TABLE].started == 0) {
         (void)sched_yield();
     }
     io_mutex_unlock(&mutex);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
 
     const struct usage_waits *site = &usage.sites[USAGE_SITE_TABLE];
     usage_read(io, &usage);
@@ -122,10 +122,10 @@ static void receive(struct io_mailbox *, void *)
 TEST(usage, times_the_oldest_item_of_a_mailbox)
 {
     struct io *io = create();
-    struct io_loop *loop = NULL;
+    struct io_loop *loop = nullptr;
     struct io_mailbox mailbox;
     CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 1}, &loop), 0);
-    CHECK_INT(io_mailbox_init(&mailbox, loop, 8, receive, NULL), 0);
+    CHECK_INT(io_mailbox_init(&mailbox, loop, 8, receive, nullptr), 0);
     CHECK(io_mailbox_post(&mailbox, io));
     uint64_t until_ns = io_now_mono_ns(io) + 1000000;
     while (io_now_mono_ns(io) < until_ns) {
@@ -145,7 +145,7 @@ TEST(usage, times_the_oldest_item_of_a_mailbox)
 TEST(usage, counts_io_by_kind_of_file_and_operation)
 {
     struct io *io = create();
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     char path[1024];
     uint8_t data[16];
     size_t count = 0;

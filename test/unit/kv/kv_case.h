@@ -36,7 +36,7 @@ static inline enum pyr_err kv_map_replay(struct kv_map *map,
             err = kv_map_put(map, record.key, record.value, record.offset, reterr);
         }
     }
-    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
+    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : nullptr);
     return err == PYR_OK ? end_err : err;
 }
 

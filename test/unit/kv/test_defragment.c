@@ -33,7 +33,7 @@ static void setup(struct fixture *fixture, struct kv_table_options options, size
     *fixture = (struct fixture){.io = case_io()};
     options.io = fixture->io;
     options.seed = case_seed(5);
-    CHECK_INT(kv_engine_init(&fixture->engine, &options, &index, index_count, NULL), PYR_OK);
+    CHECK_INT(kv_engine_init(&fixture->engine, &options, &index, index_count, nullptr), PYR_OK);
 }
 
 static void teardown(struct fixture *fixture)
@@ -61,7 +61,8 @@ static bool write_key(struct fixture *fixture, uint64_t number, size_t bytes)
                                      .is_deletion = bytes == 0};
     for (int attempt = 0; attempt < 2; attempt++) {
         kv_engine_prune(&fixture->engine);
-        if (kv_engine_apply_change(&fixture->engine, &change, fixture->version, NULL) == PYR_OK) {
+        if (kv_engine_apply_change(&fixture->engine, &change, fixture->version, nullptr) ==
+            PYR_OK) {
             kv_engine_publish(&fixture->engine, ++fixture->version);
             return true;
         }
@@ -133,7 +134,7 @@ static void *reader_main(void *ctx)
         }
     } while (!atomic_load(&fixture->should_stop));
     kv_table_remove_reader(table, slot);
-    return NULL;
+    return nullptr;
 }
 
 /* KV-20. The indexes take most of the memory here, so they must shrink too. */
@@ -210,7 +211,7 @@ TEST(kv_defragment, is_invisible_to_readers)
         CHECK(write_key(&fixture, number, 40));
     }
     pthread_t thread;
-    CHECK_INT(pthread_create(&thread, NULL, reader_main, &fixture), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, reader_main, &fixture), 0);
 
     for (uint64_t round = 0; round < case_scale(20); round++) {
         for (uint64_t number = 0; number < fixture.key_count && round > 0; number++) {
@@ -220,7 +221,7 @@ TEST(kv_defragment, is_invisible_to_readers)
     }
 
     atomic_store(&fixture.should_stop, true);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK(!fixture.error);
     teardown(&fixture);
 }

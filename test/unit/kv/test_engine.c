@@ -31,13 +31,13 @@ struct fixture {
 static void open_engine(struct fixture *fixture)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&io_options, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(io_create(&io_options, &fixture->io, nullptr), PYR_OK);
     const struct kv_table_options options = {.io = fixture->io,
                                              .bytes_max = 64 * MIB,
                                              .is_ordered = true,
                                              .can_discard = true};
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
-    CHECK_INT(kv_engine_init(&fixture->engine, &options, &index, 1, NULL), PYR_OK);
+    CHECK_INT(kv_engine_init(&fixture->engine, &options, &index, 1, nullptr), PYR_OK);
     fixture->slot = kv_table_add_reader(fixture->engine.table);
 }
 
@@ -51,7 +51,7 @@ static void close_engine(struct fixture *fixture)
 static void apply(struct fixture *fixture, struct bytes key, struct bytes value)
 {
     const struct record_view record = {.key = key, .value = value};
-    CHECK_INT(kv_engine_apply(&fixture->engine, &record, fixture->version_end++, NULL), PYR_OK);
+    CHECK_INT(kv_engine_apply(&fixture->engine, &record, fixture->version_end++, nullptr), PYR_OK);
 }
 
 static void publish(struct fixture *fixture)
@@ -78,7 +78,7 @@ static void change_key(struct fixture *fixture, struct model *model, struct prng
     bool is_deletion = prng_chance(prng, 1, 2);
     const struct pyr_kv_write change = {.key = &key,
                                         .key_bytes = 1,
-                                        .value = is_deletion ? NULL : &value,
+                                        .value = is_deletion ? nullptr : &value,
                                         .value_bytes = !is_deletion};
     model->value[key] = is_deletion ? ABSENT : value;
     model->version[key] = is_deletion ? ABSENT : fixture->version_end;
@@ -86,8 +86,8 @@ static void change_key(struct fixture *fixture, struct model *model, struct prng
         apply(fixture, (struct bytes){&key, 1}, (struct bytes){change.value, change.value_bytes});
         return;
     }
-    CHECK_INT(kv_engine_begin(&fixture->engine, 1, 1, NULL), PYR_OK);
-    CHECK_INT(kv_engine_stage(&fixture->engine, &change, NULL), PYR_OK);
+    CHECK_INT(kv_engine_begin(&fixture->engine, 1, 1, nullptr), PYR_OK);
+    CHECK_INT(kv_engine_stage(&fixture->engine, &change, nullptr), PYR_OK);
     kv_engine_confirm(&fixture->engine, fixture->version_end++);
 }
 
@@ -97,18 +97,18 @@ static void check_contents(struct fixture *fixture,
                            const struct model *newest)
 {
     struct kv_engine *engine = &fixture->engine;
-    CHECK_INT(kv_engine_begin(engine, 0, 1, NULL), PYR_OK);
+    CHECK_INT(kv_engine_begin(engine, 0, 1, nullptr), PYR_OK);
     for (int at = 0; at < KEYS; at++) {
         struct bytes key = {&(uint8_t){(uint8_t)at}, 1};
         const struct kv_entry *entry = kv_engine_get(engine, key);
         CHECK_INT(entry ? kv_entry_version(entry) : ABSENT, published->version[at]);
-        CHECK_INT(kv_engine_check_key(engine, key, newest->version[at], NULL), PYR_OK);
+        CHECK_INT(kv_engine_check_key(engine, key, newest->version[at], nullptr), PYR_OK);
     }
     kv_engine_rollback(engine);
 
     struct kv_scan scan = {0};
     const struct pyr_kv_range range = {.index = "first"};
-    CHECK_INT(kv_scan_begin(&scan, engine, fixture->slot, &range, NULL), PYR_OK);
+    CHECK_INT(kv_scan_begin(&scan, engine, fixture->slot, &range, nullptr), PYR_OK);
     for (int at = 0; at < FIELDS * KEYS; at++) {
         if (published->value[at % KEYS] == at / KEYS) {
             const struct kv_entry *entry = kv_scan_next(&scan);
@@ -138,7 +138,7 @@ static void discard_in_slices(struct kv_engine *engine, int64_t version)
 {
     for (int64_t work_left = 0; work_left == 0;) {
         work_left = 3;
-        CHECK_INT(kv_engine_discard(engine, version, &work_left, NULL), PYR_OK);
+        CHECK_INT(kv_engine_discard(engine, version, &work_left, nullptr), PYR_OK);
         kv_engine_prune_some(engine, &(int64_t){2});
     }
 }
@@ -191,7 +191,11 @@ TEST(kv_engine, accepts_a_read_range_only_if_it_is_unchanged)
     for (int round = 0; round < 2000; round++) {
         uint8_t first = (uint8_t)prng_below(&prng, KEYS);
         uint8_t end = (uint8_t)(first + 1 + prng_below(&prng, KEYS - first));
-        struct kv_seen_range seen = {{&first, 1}, {&end, end < KEYS}, 0, fixture.version_end, NULL};
+        struct kv_seen_range seen = {{&first, 1},
+                                     {&end, end < KEYS},
+                                     0,
+                                     fixture.version_end,
+                                     nullptr};
         const struct model before = model;
         for (int count = 0; count < 3; count++) {
             change_key(&fixture, &model, &prng);
@@ -202,8 +206,8 @@ TEST(kv_engine, accepts_a_read_range_only_if_it_is_unchanged)
             seen.key_count += before.version[key] != ABSENT;
             is_same = is_same && before.version[key] == model.version[key];
         }
-        CHECK_INT(kv_engine_begin(&fixture.engine, 0, 1, NULL), PYR_OK);
-        CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, NULL),
+        CHECK_INT(kv_engine_begin(&fixture.engine, 0, 1, nullptr), PYR_OK);
+        CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, nullptr),
                   is_same ? PYR_OK : PYR_ERR_CONDITION);
         kv_engine_rollback(&fixture.engine);
         conflicts += !is_same;
@@ -220,14 +224,14 @@ TEST(kv_engine, visits_a_limited_number_of_dead_keys_in_a_read_range)
     open_engine(&fixture);
     for (uint8_t key = 0; key < (uint8_t)KEYS; key++) {
         apply(&fixture, (struct bytes){&key, 1}, bytes_of_text("1"));
-        apply(&fixture, (struct bytes){&key, 1}, (struct bytes){NULL, 0});
+        apply(&fixture, (struct bytes){&key, 1}, (struct bytes){nullptr, 0});
     }
     uint64_t skips_left = (2 * KEYS) - 1;
     const struct kv_seen_range seen = {.version_end = fixture.version_end,
                                        .skips_left = &skips_left};
-    CHECK_INT(kv_engine_begin(&fixture.engine, 0, 1, NULL), PYR_OK);
-    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, NULL), PYR_OK);
-    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(kv_engine_begin(&fixture.engine, 0, 1, nullptr), PYR_OK);
+    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, nullptr), PYR_OK);
+    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, nullptr), PYR_ERR_CONDITION);
     kv_engine_rollback(&fixture.engine);
     close_engine(&fixture);
 }
@@ -240,12 +244,12 @@ TEST(kv_engine, reports_the_uncommitted_change_that_an_outcome_depends_on)
     apply(&fixture, bytes_of_text("a"), bytes_of_text("1"));
     apply(&fixture, bytes_of_text("b"), bytes_of_text("1"));
     publish(&fixture);
-    apply(&fixture, bytes_of_text("a"), (struct bytes){NULL, 0});
+    apply(&fixture, bytes_of_text("a"), (struct bytes){nullptr, 0});
     struct pyr_kv_write deletion = {.key = "a", .key_bytes = 1};
     for (int is_conditional = 0; is_conditional < 2; is_conditional++) {
         deletion.condition = is_conditional ? PYR_KV_IF_PRESENT : PYR_KV_ALWAYS;
-        CHECK_INT(kv_engine_begin(engine, 1, 1, NULL), PYR_OK);
-        CHECK_INT(kv_engine_stage(engine, &deletion, NULL),
+        CHECK_INT(kv_engine_begin(engine, 1, 1, nullptr), PYR_OK);
+        CHECK_INT(kv_engine_stage(engine, &deletion, nullptr),
                   is_conditional ? PYR_ERR_CONDITION : PYR_OK);
         CHECK_INT(engine->write.record_count, 0);
         CHECK_INT(engine->write.depends_on_end, 3);
@@ -262,10 +266,10 @@ TEST(kv_engine, gives_a_ttl_only_to_a_new_counter)
     int64_t now_ms = io_now_wall_ms(fixture.io);
     struct pyr_kv_write change = {.key = "n", .key_bytes = 1, .ttl_ms = 3600000};
     int64_t sum = 0;
-    CHECK_INT(kv_engine_begin(engine, 2, now_ms, NULL), PYR_OK);
-    CHECK_INT(kv_engine_stage_add(engine, &change, 5, &sum, NULL), PYR_OK);
+    CHECK_INT(kv_engine_begin(engine, 2, now_ms, nullptr), PYR_OK);
+    CHECK_INT(kv_engine_stage_add(engine, &change, 5, &sum, nullptr), PYR_OK);
     change.ttl_ms *= 2;
-    CHECK_INT(kv_engine_stage_add(engine, &change, -7, &sum, NULL), PYR_OK);
+    CHECK_INT(kv_engine_stage_add(engine, &change, -7, &sum, nullptr), PYR_OK);
     CHECK_INT(sum, -2);
     CHECK_INT(get_be64(engine->write.records[0].value), 5);
     CHECK_BYTES(engine->write.records[1].headers[0].value, "3600000", 7);
@@ -294,9 +298,9 @@ TEST(kv_engine, ignores_the_expiry_time_of_another_log)
     struct kv_change change;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct bytes batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
-    CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+    CHECK_INT(batch_read_verified(batch, &header, nullptr), PYR_OK);
     record_iter_init(&iter, &header, bytes_after(batch, BATCH_HEADER_BYTES));
     CHECK(record_iter_next(&iter, &view));
 
@@ -325,7 +329,7 @@ static uint64_t estimate(struct fixture *fixture, const char *prefix, const char
 {
     struct kv_scan scan = {0};
     const struct pyr_kv_range range = {.prefix = {prefix, strlen(prefix)}, .index = index};
-    CHECK_INT(kv_scan_begin(&scan, &fixture->engine, fixture->slot, &range, NULL), PYR_OK);
+    CHECK_INT(kv_scan_begin(&scan, &fixture->engine, fixture->slot, &range, nullptr), PYR_OK);
     uint64_t count = kv_scan_estimate(&scan);
     kv_scan_end(&scan);
     return count;
@@ -345,11 +349,11 @@ TEST(kv_engine, estimates_a_range_within_a_factor_of_two)
             apply(&fixture, bytes_of_text(key), bytes_of_text(key + 4));
         }
         publish(&fixture);
-        CHECK_INT(estimate(&fixture, "", NULL), COUNT);
-        CHECK_INT(estimate(&fixture, "2", NULL), 0);
-        CHECK_INT(estimate(&fixture, "123", NULL), 100);
-        assert_in_range(estimate(&fixture, "1", NULL), 5000, 20000);
-        assert_in_range(estimate(&fixture, "07", NULL), 500, 2000);
+        CHECK_INT(estimate(&fixture, "", nullptr), COUNT);
+        CHECK_INT(estimate(&fixture, "2", nullptr), 0);
+        CHECK_INT(estimate(&fixture, "123", nullptr), 100);
+        assert_in_range(estimate(&fixture, "1", nullptr), 5000, 20000);
+        assert_in_range(estimate(&fixture, "07", nullptr), 500, 2000);
         assert_in_range(estimate(&fixture, "3", "first"), 1000, 4000);
         close_engine(&fixture);
     }

@@ -28,7 +28,7 @@ static void expect(enum pyr_kv_index_kind kind,
     size_t bytes = kv_field_extract(&field, bytes_of(json), found);
     if (given) {
         CHECK_INT(
-            kv_field_encode_bound(&field, bytes_of(given), false, wanted, &wanted_bytes, NULL),
+            kv_field_encode_bound(&field, bytes_of(given), false, wanted, &wanted_bytes, nullptr),
             PYR_OK);
     }
     CHECK_INT(bytes, wanted_bytes);
@@ -71,11 +71,11 @@ TEST(kv_field, is_found_in_json)
         "\"a\": 1",
     };
     for (size_t index = 0; index < sizeof without / sizeof without[0]; index++) {
-        expect(PYR_KV_INDEX_TEXT, "a", without[index], NULL);
-        expect(PYR_KV_INDEX_NUMBER, "a", without[index], NULL);
+        expect(PYR_KV_INDEX_TEXT, "a", without[index], nullptr);
+        expect(PYR_KV_INDEX_NUMBER, "a", without[index], nullptr);
     }
-    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": 1}", NULL);
-    expect(PYR_KV_INDEX_NUMBER, "a", "{\"a\": \"1\"}", NULL);
+    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": 1}", nullptr);
+    expect(PYR_KV_INDEX_NUMBER, "a", "{\"a\": \"1\"}", nullptr);
 }
 
 /* Check that the encodings of @given ascend, whatever byte is appended to them. */
@@ -88,7 +88,7 @@ static void expect_ascending(enum pyr_kv_index_kind kind, const struct bytes *gi
     for (size_t index = 0; index + 1 < count; index++) {
         for (size_t side = 0; side < 2; side++) {
             CHECK_INT(kv_field_encode_bound(&field, given[index + side], false, keys[side],
-                                            &bytes[side], NULL),
+                                            &bytes[side], nullptr),
                       PYR_OK);
         }
         for (size_t pair = 0; pair < 16; pair++) {
@@ -133,16 +133,17 @@ TEST(kv_field, rejects_bad_numbers_and_truncates_long_text)
     uint8_t out[KV_FIELD_BYTES_MAX];
     size_t bytes = 0;
     for (size_t index = 0; index < sizeof invalid / sizeof invalid[0]; index++) {
-        CHECK_INT(kv_field_encode_bound(&field, bytes_of(invalid[index]), false, out, &bytes, NULL),
-                  PYR_ERR_INVALID);
+        CHECK_INT(
+            kv_field_encode_bound(&field, bytes_of(invalid[index]), false, out, &bytes, nullptr),
+            PYR_ERR_INVALID);
     }
-    CHECK_INT(kv_field_encode_bound(&field, bytes_of("1"), true, out, &bytes, NULL),
+    CHECK_INT(kv_field_encode_bound(&field, bytes_of("1"), true, out, &bytes, nullptr),
               PYR_ERR_INVALID);
 
     static uint8_t zeros[2 * KV_TEXT_BYTES_MAX];
     field.kind = PYR_KV_INDEX_TEXT;
     CHECK_INT(kv_field_encode_bound(&field, (struct bytes){zeros, sizeof zeros}, false, out, &bytes,
-                                    NULL),
+                                    nullptr),
               PYR_OK);
     CHECK_INT(bytes, KV_FIELD_BYTES_MAX);
     field = (struct kv_field){.kind = PYR_KV_INDEX_BYTES, .first = 3, .bytes = 2};

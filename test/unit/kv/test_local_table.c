@@ -30,7 +30,7 @@ static bool change_both(struct kv_local_table *rows,
                         uint64_t nth)
 {
     io_testing_fail_allocation(map->io, nth);
-    enum pyr_err err = kv_local_table_apply(rows, change, version, NULL);
+    enum pyr_err err = kv_local_table_apply(rows, change, version, nullptr);
     io_testing_fail_allocation(map->io, 0);
     if (err != PYR_OK) {
         CHECK_INT(err, PYR_ERR_NO_MEMORY);
@@ -38,7 +38,7 @@ static bool change_both(struct kv_local_table *rows,
         (void)kv_map_delete(map, change->key);
         CHECK(!kv_local_table_get(rows, change->key));
     } else {
-        CHECK_INT(kv_map_put(map, change->key, change->value, version, NULL), PYR_OK);
+        CHECK_INT(kv_map_put(map, change->key, change->value, version, nullptr), PYR_OK);
     }
     return err == PYR_OK;
 }
@@ -50,8 +50,8 @@ TEST(kv_local_table, matches_the_map_model)
     enum { KEYS = 40, STEPS = 30000 };
 
     static const uint8_t value[2048] = {1, 2, 3};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     struct prng prng = prng_of(case_seed(1), 0);
     struct kv_local_table rows;
     struct kv_map map;

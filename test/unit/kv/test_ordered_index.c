@@ -18,8 +18,8 @@ static struct kv_table *make_table(struct io *io)
                                              .seed = 7,
                                              .bytes_max = (uint64_t)64 << 20,
                                              .is_ordered = true};
-    struct kv_table *table = NULL;
-    CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
     return table;
 }
 
@@ -41,8 +41,8 @@ static void change(struct kv_table *table, int64_t number, bool is_deletion, int
 {
     uint8_t data[12];
     const struct kv_change change = {.key = key_of(number, data), .is_deletion = is_deletion};
-    struct kv_entry *entry = NULL;
-    CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+    struct kv_entry *entry = nullptr;
+    CHECK_INT(kv_table_stage(table, &change, &entry, nullptr), PYR_OK);
     kv_table_confirm(table, entry, version);
     kv_table_publish(table, version + 1);
     kv_table_prune(table);

@@ -70,16 +70,16 @@ static void check_contents(struct fixture *fixture)
         CHECK_INT(entry ? kv_entry_offset(entry) : ABSENT,
                   version_at(fixture, key, fixture->published));
         CHECK(!entry || kv_entry_value(entry).data[0] == kv_entry_offset(entry));
-        CHECK_INT(
-            kv_engine_check_key(engine, key_of(key), version_at(fixture, key, fixture->end), NULL),
-            PYR_OK);
+        CHECK_INT(kv_engine_check_key(engine, key_of(key), version_at(fixture, key, fixture->end),
+                                      nullptr),
+                  PYR_OK);
         CHECK_INT(kv_pending_has_key(engine, key_of(key)),
                   last_record(fixture, key, fixture->end, ITEM_PUT) != ABSENT);
-        live_count += entry != NULL;
+        live_count += entry != nullptr;
     }
     struct kv_scan scan = {0};
     const struct pyr_kv_range range = {.index = "first"};
-    CHECK_INT(kv_scan_begin(&scan, engine, fixture->slot, &range, NULL), PYR_OK);
+    CHECK_INT(kv_scan_begin(&scan, engine, fixture->slot, &range, nullptr), PYR_OK);
     for (int64_t previous = ABSENT; live_count > 0; live_count--) {
         const struct kv_entry *entry = kv_scan_next(&scan);
         CHECK(entry && kv_entry_offset(entry) > previous);
@@ -116,14 +116,14 @@ static void append(struct fixture *fixture, struct item item)
 
     fixture->log[offset] = item;
     if (item.producer == PLAIN) {
-        CHECK_INT(kv_engine_apply(&fixture->engine, &record, offset, NULL), PYR_OK);
+        CHECK_INT(kv_engine_apply(&fixture->engine, &record, offset, nullptr), PYR_OK);
     } else if (item.kind < ITEM_COMMIT) {
         const struct table_position start = {offset, offset};
-        CHECK_INT(kv_pending_add(&fixture->engine, item.producer, start, &record, offset, NULL),
+        CHECK_INT(kv_pending_add(&fixture->engine, item.producer, start, &record, offset, nullptr),
                   PYR_OK);
     }
     while (item.kind >= ITEM_COMMIT && !marker.is_done) {
-        CHECK_INT(kv_pending_resolve_next(&fixture->engine, &marker, NULL), PYR_OK);
+        CHECK_INT(kv_pending_resolve_next(&fixture->engine, &marker, nullptr), PYR_OK);
         prune_a_little(fixture);
     }
 }
@@ -133,7 +133,7 @@ static void truncate_to(struct fixture *fixture, int end)
     fixture->end = end;
     for (int64_t work_left = 0; work_left <= 0;) {
         work_left = 2;
-        CHECK_INT(kv_engine_discard(&fixture->engine, end, &work_left, NULL), PYR_OK);
+        CHECK_INT(kv_engine_discard(&fixture->engine, end, &work_left, nullptr), PYR_OK);
     }
 }
 
@@ -161,9 +161,9 @@ static void step(struct fixture *fixture)
 
 TEST(kv_pending, table_equals_the_committed_records)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&io_options, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&io_options, &io, nullptr), PYR_OK);
     const struct kv_table_options options = {.io = io,
                                              .bytes_max = 64 * MIB,
                                              .is_ordered = true,
@@ -172,7 +172,7 @@ TEST(kv_pending, table_equals_the_committed_records)
 
     for (uint64_t seed = 0; seed < LOGS; seed++) {
         struct fixture fixture = {.prng = prng_of(case_seed(seed), 0)};
-        CHECK_INT(kv_engine_init(&fixture.engine, &options, &index, 1, NULL), PYR_OK);
+        CHECK_INT(kv_engine_init(&fixture.engine, &options, &index, 1, nullptr), PYR_OK);
         fixture.slot = kv_table_add_reader(fixture.engine.table);
         while (fixture.end < ITEMS) {
             step(&fixture);

@@ -111,7 +111,7 @@ static void *reader_main(void *ctx)
         }
         (void)atomic_fetch_add(&reader->shared->iterations, 1);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Put or delete a random key at @version. Every 16th change uses a new key, to grow the index. */
@@ -129,8 +129,8 @@ static void change_key(struct kv_table *table, struct prng *prng, int64_t versio
     const struct kv_change change = {.key = {name, sizeof name},
                                      .value = {(const uint8_t *)value, words * sizeof value[0]},
                                      .is_deletion = key >= KEYS / 2 && prng_chance(prng, 1, 2)};
-    struct kv_entry *entry = NULL;
-    CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+    struct kv_entry *entry = nullptr;
+    CHECK_INT(kv_table_stage(table, &change, &entry, nullptr), PYR_OK);
     kv_table_confirm(table, entry, version);
     if (version < KEYS || prng_chance(prng, 1, 3)) {
         kv_table_publish(table, version + 1);
@@ -147,7 +147,7 @@ TEST(kv_readers, see_intact_values_during_concurrent_writes)
                                                    .bytes_max = 64 << 20,
                                                    .is_ordered = true};
     struct shared shared = {.iterations = 0};
-    CHECK_INT(kv_table_create(&table_options, &shared.table, NULL), PYR_OK);
+    CHECK_INT(kv_table_create(&table_options, &shared.table, nullptr), PYR_OK);
     struct prng prng = prng_of(case_seed(9), 0);
     int64_t version = 0;
     for (; version < KEYS; version++) {
@@ -157,7 +157,7 @@ TEST(kv_readers, see_intact_values_during_concurrent_writes)
     for (int index = 0; index < READERS; index++) {
         readers[index].shared = &shared;
         readers[index].slot = kv_table_add_reader(shared.table);
-        CHECK_INT(pthread_create(&readers[index].thread, NULL, reader_main, &readers[index]), 0);
+        CHECK_INT(pthread_create(&readers[index].thread, nullptr, reader_main, &readers[index]), 0);
     }
 
     int64_t changes = (int64_t)case_scale(CHANGES);
@@ -167,7 +167,7 @@ TEST(kv_readers, see_intact_values_during_concurrent_writes)
     atomic_store(&shared.should_stop, true);
 
     for (int index = 0; index < READERS; index++) {
-        CHECK_INT(pthread_join(readers[index].thread, NULL), 0);
+        CHECK_INT(pthread_join(readers[index].thread, nullptr), 0);
         if (readers[index].error) {
             print_error("%s\n", readers[index].error);
         }
@@ -187,7 +187,7 @@ static const struct kv_entry *find_one(const struct reader *reader, int turn)
     static const uint8_t key[16] = {1};
     struct bytes wanted = {key, sizeof key};
     struct kv_cursor cursor;
-    const struct kv_entry *entry = NULL;
+    const struct kv_entry *entry = nullptr;
     if (turn == 0) {
         return kv_table_get(reader->shared->table, reader->slot, wanted);
     }
@@ -210,7 +210,7 @@ static void *single_key_reader_main(void *ctx)
         }
         (void)atomic_fetch_add(&reader->shared->iterations, 1);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A key that is put, deleted and put again in one batch must always be visible (KV-9, KV-10). */
@@ -222,7 +222,7 @@ TEST(kv_readers, never_see_part_of_a_batch)
                                                    .bytes_max = 64 << 20,
                                                    .is_ordered = true};
     struct shared shared = {.iterations = 0};
-    CHECK_INT(kv_table_create(&table_options, &shared.table, NULL), PYR_OK);
+    CHECK_INT(kv_table_create(&table_options, &shared.table, nullptr), PYR_OK);
     struct reader *readers = calloc(READERS, sizeof *readers);
     int64_t rounds = (int64_t)case_scale(CHANGES);
     for (int64_t round = 0; round < rounds || atomic_load(&shared.iterations) < 100; round++) {
@@ -230,7 +230,7 @@ TEST(kv_readers, never_see_part_of_a_batch)
         struct kv_entry *entries[3];
         for (int64_t index = 0; index < 3; index++) {
             const struct kv_change change = {.key = {key, sizeof key}, .is_deletion = index == 1};
-            CHECK_INT(kv_table_stage(shared.table, &change, &entries[index], NULL), PYR_OK);
+            CHECK_INT(kv_table_stage(shared.table, &change, &entries[index], nullptr), PYR_OK);
         }
         for (int64_t index = 0; index < 3; index++) {
             kv_table_confirm(shared.table, entries[index], 3 * round + index);
@@ -240,14 +240,14 @@ TEST(kv_readers, never_see_part_of_a_batch)
         for (int index = 0; index < READERS && round == 0; index++) {
             readers[index].shared = &shared;
             readers[index].slot = kv_table_add_reader(shared.table);
-            CHECK_INT(pthread_create(&readers[index].thread, NULL, single_key_reader_main,
+            CHECK_INT(pthread_create(&readers[index].thread, nullptr, single_key_reader_main,
                                      &readers[index]),
                       0);
         }
     }
     atomic_store(&shared.should_stop, true);
     for (int index = 0; index < READERS; index++) {
-        CHECK_INT(pthread_join(readers[index].thread, NULL), 0);
+        CHECK_INT(pthread_join(readers[index].thread, nullptr), 0);
         if (readers[index].error) {
             print_error("%s\n", readers[index].error);
         }
@@ -262,8 +262,8 @@ TEST(kv_readers, slots_are_limited_and_reusable)
 {
     struct io *io = case_io();
     const struct kv_table_options table_options = {.io = io, .seed = 3, .bytes_max = 1 << 20};
-    struct kv_table *table = NULL;
-    CHECK_INT(kv_table_create(&table_options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    CHECK_INT(kv_table_create(&table_options, &table, nullptr), PYR_OK);
     struct kv_reader_slot *slots[KV_READERS_MAX];
     for (int index = 0; index < KV_READERS_MAX; index++) {
         slots[index] = kv_table_add_reader(table);

@@ -60,7 +60,7 @@ static void add_record(struct builder *builder, const char *key, const char *val
     struct record record = {.timestamp = 5};
     record.key = key ? bytes_of_text(key) : (struct bytes){0};
     record.value = value ? bytes_of_text(value) : (struct bytes){0};
-    CHECK_INT(builder_add(builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(builder, &record, nullptr), PYR_OK);
 }
 
 static void add_one(struct tape *tape, const char *key, const char *value)
@@ -75,7 +75,7 @@ static void add_control(struct tape *tape)
 {
     struct builder builder;
     begin_batch(tape, &builder);
-    CHECK_INT(builder_add_control(&builder, 1, bytes_of_text("x"), 5, NULL), PYR_OK);
+    CHECK_INT(builder_add_control(&builder, 1, bytes_of_text("x"), 5, nullptr), PYR_OK);
     add_batch(tape, builder_seal(&builder, &BATCH_IDENTITY_NONE), 1);
 }
 
@@ -83,7 +83,7 @@ static void add_control(struct tape *tape)
 static void check_key(const struct kv_map *map, const char *key, const char *value, int64_t version)
 {
     struct kv_view view;
-    CHECK_INT(kv_map_get(map, bytes_of_text(key), &view), value != NULL);
+    CHECK_INT(kv_map_get(map, bytes_of_text(key), &view), value != nullptr);
     if (value) {
         CHECK(bytes_equal(view.value, bytes_of_text(value)));
         CHECK_INT(view.version, version);
@@ -100,20 +100,20 @@ TEST(kv_replay, applies_puts_and_tombstones)
     add_one(tape, "b", "1");
     add_control(tape);
     add_one(tape, "a", "2");
-    add_one(tape, "b", NULL);
-    add_one(tape, NULL, "of no key");
+    add_one(tape, "b", nullptr);
+    add_one(tape, nullptr, "of no key");
     add_one(tape, "c", "");
     add_control(tape);
 
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, nullptr), PYR_OK);
 
     CHECK_INT(end, 8);
     CHECK_INT(map.count, 2);
     check_key(&map, "a", "2", 3);
-    check_key(&map, "b", NULL, 0);
+    check_key(&map, "b", nullptr, 0);
     check_key(&map, "c", "", 6);
     kv_map_clear(&map);
     free_tape(tape);
@@ -132,7 +132,7 @@ TEST(kv_replay, is_independent_of_chunking)
         for (int32_t record = 0; record < count; record++) {
             char key[8];
             (void)snprintf(key, sizeof key, "%d", (int)prng_below(&prng, 50));
-            add_record(&builder, key, prng_chance(&prng, 1, 3) ? NULL : "some value");
+            add_record(&builder, key, prng_chance(&prng, 1, 3) ? nullptr : "some value");
         }
         add_batch(tape, builder_seal(&builder, &BATCH_IDENTITY_NONE), count);
         ends[batch] = tape->used;
@@ -144,14 +144,14 @@ TEST(kv_replay, is_independent_of_chunking)
     kv_map_init(&pieces, tape->io, 2, UINT64_MAX);
     int64_t end_at_once = 0;
     int64_t end_pieces = 0;
-    CHECK_INT(kv_map_replay(&at_once, tape_bytes(tape), &end_at_once, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&at_once, tape_bytes(tape), &end_at_once, nullptr), PYR_OK);
     for (int32_t first = 0; first < 300;) {
         int32_t last = first + (int32_t)prng_below(&prng, 20);
         last = last < 300 ? last : 299;
         /* Repeat the previous batch, as a read from the middle of a batch would. */
         size_t from = first < 2 ? 0 : ends[first - 2];
         struct bytes piece = {tape->data + from, ends[last] - from};
-        CHECK_INT(kv_map_replay(&pieces, piece, &end_pieces, NULL), PYR_OK);
+        CHECK_INT(kv_map_replay(&pieces, piece, &end_pieces, nullptr), PYR_OK);
         first = last + 1;
     }
 
@@ -180,7 +180,7 @@ TEST(kv_replay, builds_the_same_table_and_map)
     for (int32_t batch = 0; batch < 1500; batch++) {
         char key[8];
         (void)snprintf(key, sizeof key, "%d", (int)prng_below(&prng, 200));
-        add_one(tape, key, prng_chance(&prng, 1, 3) ? NULL : "some value");
+        add_one(tape, key, prng_chance(&prng, 1, 3) ? nullptr : "some value");
     }
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
@@ -188,14 +188,14 @@ TEST(kv_replay, builds_the_same_table_and_map)
                                              .seed = 2,
                                              .bytes_max = 8 << 20,
                                              .is_ordered = true};
-    struct kv_table *table = NULL;
-    CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
 
     int64_t map_end = 0;
     int64_t table_end = 0;
-    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &map_end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &map_end, nullptr), PYR_OK);
     struct kv_engine engine = {.table = table};
-    CHECK_INT(kv_engine_replay(&engine, tape_bytes(tape), INT64_MAX, &table_end, NULL), PYR_OK);
+    CHECK_INT(kv_engine_replay(&engine, tape_bytes(tape), INT64_MAX, &table_end, nullptr), PYR_OK);
 
     CHECK_INT(table_end, map_end);
     struct kv_reader_slot *seat = kv_table_add_reader(table);
@@ -240,7 +240,7 @@ TEST(kv_replay, decompresses_batches)
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, nullptr), PYR_OK);
 
     CHECK_INT(end, 2);
     check_key(&map, "a", value, 0);
@@ -267,7 +267,7 @@ TEST(kv_replay, stops_at_a_corrupt_batch)
     CHECK_INT(end, 1);
     CHECK(strstr(error.message, "replay failed at offset 1: ") == error.message);
     check_key(&map, "a", "1", 0);
-    check_key(&map, "b", NULL, 0);
+    check_key(&map, "b", nullptr, 0);
     kv_map_clear(&map);
     free_tape(tape);
 }
@@ -280,11 +280,11 @@ TEST(kv_replay, can_be_retried_after_the_map_was_full)
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, 60);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, nullptr), PYR_ERR_NO_MEMORY);
     int64_t end_full = end;
 
     map.bytes_max = UINT64_MAX;
-    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, nullptr), PYR_OK);
 
     CHECK(end_full < 2);
     CHECK_INT(end, 2);

@@ -14,7 +14,7 @@
 
 static void put_text(struct kv_map *map, const char *key, const char *value, int64_t version)
 {
-    CHECK_INT(kv_map_put(map, bytes_of_text(key), bytes_of_text(value), version, NULL), PYR_OK);
+    CHECK_INT(kv_map_put(map, bytes_of_text(key), bytes_of_text(value), version, nullptr), PYR_OK);
 }
 
 /* Keys are the numbers below MODEL_KEYS as text, so that key order differs from numeric order. */
@@ -104,7 +104,7 @@ static void change(struct kv_map *map, struct model *model, struct prng *prng, i
         return;
     }
     size_t bytes = prng_below(prng, sizeof value);
-    CHECK_INT(kv_map_put(map, key, (struct bytes){value, bytes}, version, NULL), PYR_OK);
+    CHECK_INT(kv_map_put(map, key, (struct bytes){value, bytes}, version, nullptr), PYR_OK);
     model->exists[number] = true;
     model->versions[number] = version;
     model->value_bytes[number] = bytes;
@@ -187,7 +187,7 @@ TEST(kv_map, is_unchanged_by_a_put_when_full)
     CHECK(!kv_map_get(&map, bytes_of_text(key), &view));
     static const uint8_t large[2048];
     CHECK_INT(
-        kv_map_put(&map, bytes_of_text("key 0"), (struct bytes){large, sizeof large}, 99, NULL),
+        kv_map_put(&map, bytes_of_text("key 0"), (struct bytes){large, sizeof large}, 99, nullptr),
         PYR_ERR_NO_MEMORY);
     CHECK(kv_map_get(&map, bytes_of_text("key 0"), &view));
     CHECK_INT(view.version, 1);
@@ -206,7 +206,7 @@ TEST(kv_map, refuses_a_key_that_is_too_long)
 
     struct pyr_error error = {0};
     enum pyr_err longest =
-        kv_map_put(&map, (struct bytes){key, KV_KEY_BYTES_MAX}, (struct bytes){0}, 1, NULL);
+        kv_map_put(&map, (struct bytes){key, KV_KEY_BYTES_MAX}, (struct bytes){0}, 1, nullptr);
     enum pyr_err longer =
         kv_map_put(&map, (struct bytes){key, KV_KEY_BYTES_MAX + 1}, (struct bytes){0}, 2, &error);
 
@@ -228,7 +228,7 @@ TEST(kv_map, survives_an_allocation_failure)
     uint64_t bytes = map.bytes;
 
     io_testing_fail_allocation(io, 1);
-    enum pyr_err err = kv_map_put(&map, bytes_of_text("one"), bytes_of_text("longer"), 2, NULL);
+    enum pyr_err err = kv_map_put(&map, bytes_of_text("one"), bytes_of_text("longer"), 2, nullptr);
 
     CHECK_INT(err, PYR_ERR_NO_MEMORY);
     CHECK_INT(map.bytes, bytes);

@@ -65,8 +65,8 @@ static struct kv_table *make_table(struct fixture *fixture, uint64_t seed, bool 
                                              .seed = seed,
                                              .bytes_max = TABLE_BYTES,
                                              .is_ordered = is_ordered};
-    struct kv_table *table = NULL;
-    CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
     return table;
 }
 
@@ -104,11 +104,11 @@ static void apply_record(struct fixture *fixture, struct kv_table *table, int64_
                                      .value = value_of(offset, value),
                                      .is_deletion = logged->is_deletion,
                                      .expiry_ms = offset % 5 == 0 ? INT64_MAX - offset : 0};
-    struct kv_entry *entry = NULL;
-    CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+    struct kv_entry *entry = nullptr;
+    CHECK_INT(kv_table_stage(table, &change, &entry, nullptr), PYR_OK);
     if (prng_below(&fixture->prng, 16) == 0) { /* Simulate an append that fails once. */
         kv_table_rollback(table, entry);
-        CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+        CHECK_INT(kv_table_stage(table, &change, &entry, nullptr), PYR_OK);
     }
     kv_table_confirm(table, entry, offset);
 }
@@ -171,7 +171,7 @@ static void expect_all(const struct fixture *fixture, struct kv_table *table)
         uint8_t value[VALUE_MAX];
         int64_t newest = fixture->newest[key];
         const struct kv_entry *entry = kv_table_get(table, slot, key_of(key, data));
-        CHECK_INT(entry != NULL, newest >= 0 && !fixture->log[newest].is_deletion);
+        CHECK_INT(entry != nullptr, newest >= 0 && !fixture->log[newest].is_deletion);
         if (entry) {
             CHECK_INT(kv_entry_version(entry), newest);
             CHECK(bytes_equal(kv_entry_value(entry), value_of(newest, value)));
@@ -244,9 +244,9 @@ TEST(kv_snapshot, is_replaced_atomically)
         struct kv_snapshot_reader reader;
         struct pyr_error error = {0};
         CHECK_INT(kv_snapshot_reader_open(&reader, sim_io(sim), FILE_PATH, &error), PYR_OK);
-        struct kv_table *table = NULL;
+        struct kv_table *table = nullptr;
         const struct kv_table_options options = {.io = sim_io(sim), .bytes_max = TABLE_BYTES};
-        CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+        CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
         CHECK_INT(kv_snapshot_reader_load(&reader, table, &error), PYR_OK);
         older += reader.header.position.offset == first;
         newer += reader.header.position.offset == second;
@@ -272,7 +272,7 @@ TEST(kv_snapshot, is_rejected_when_corrupt)
     write_changes(fixture, CHANGES, KEYS);
     (void)write_snapshot(fixture, 0, KEYS);
     struct kv_snapshot_reader reader;
-    CHECK_INT(kv_snapshot_reader_open(&reader, fixture->io, FILE_PATH, NULL), PYR_OK);
+    CHECK_INT(kv_snapshot_reader_open(&reader, fixture->io, FILE_PATH, nullptr), PYR_OK);
     int64_t bytes = reader.header.bytes;
     kv_snapshot_reader_close(&reader);
     for (int64_t position = 0; position <= bytes; position++) {
@@ -280,9 +280,9 @@ TEST(kv_snapshot, is_rejected_when_corrupt)
         CHECK(is_truncated ? sim_disk_truncate(disk, FILE_PATH, bytes - 1)
                            : sim_disk_flip(disk, FILE_PATH, position, (uint32_t)position % 8));
         struct kv_table *table = make_table(fixture, 1, true);
-        enum pyr_err err = kv_snapshot_reader_open(&reader, fixture->io, FILE_PATH, NULL);
+        enum pyr_err err = kv_snapshot_reader_open(&reader, fixture->io, FILE_PATH, nullptr);
         if (err == PYR_OK) {
-            err = kv_snapshot_reader_load(&reader, table, NULL);
+            err = kv_snapshot_reader_load(&reader, table, nullptr);
             kv_snapshot_reader_close(&reader);
         }
         CHECK(err == PYR_ERR_CORRUPT || err == PYR_ERR_VERSION);
@@ -310,13 +310,14 @@ TEST(kv_snapshot, cleans_up_after_an_io_error)
         sim_fault_add(fixture->sim, &fault);
         struct kv_snapshot_writer writer;
         struct kv_reader_slot *slot = kv_table_add_reader(fixture->table);
-        enum pyr_err err = kv_snapshot_writer_open(&writer, fixture->table, slot, FILE_PATH, NULL);
+        enum pyr_err err =
+            kv_snapshot_writer_open(&writer, fixture->table, slot, FILE_PATH, nullptr);
         for (bool is_done = false; err == PYR_OK && !is_done;) {
-            err = kv_snapshot_writer_step(&writer, &is_done, NULL);
+            err = kv_snapshot_writer_step(&writer, &is_done, nullptr);
         }
         const struct kv_snapshot_position position = position_of(fixture, &writer);
         if (err == PYR_OK) {
-            err = kv_snapshot_writer_finish(&writer, &position, NULL);
+            err = kv_snapshot_writer_finish(&writer, &position, nullptr);
         }
         CHECK_INT(err, PYR_ERR_IO);
         kv_snapshot_writer_close(&writer);

@@ -39,8 +39,8 @@ static struct kv_table *make(struct io *io, uint64_t bytes_max, bool is_cache)
                                              .bytes_max = bytes_max,
                                              .is_ordered = true,
                                              .is_cache = is_cache};
-    struct kv_table *table = NULL;
-    CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+    struct kv_table *table = nullptr;
+    CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
     return table;
 }
 
@@ -186,7 +186,7 @@ static void change(struct run *run, uint64_t seed, bool is_rolled_back)
         struct kv_change wanted = {.key = key_of(logged.key, data),
                                    .value = {value, logged.value_bytes},
                                    .is_deletion = logged.is_deletion};
-        err = kv_table_stage(run->table, &wanted, &entries[staged], NULL);
+        err = kv_table_stage(run->table, &wanted, &entries[staged], nullptr);
         run->logged[run->end + staged] = logged;
         staged += err == PYR_OK;
     }
@@ -215,8 +215,8 @@ static void evict(struct run *run, uint64_t seed)
         struct logged logged = {.is_deletion = true};
         memcpy(&logged.key, key.data + key.count - sizeof logged.key, sizeof logged.key);
         const struct kv_change wanted = {.key = key, .is_deletion = true};
-        struct kv_entry *entry = NULL;
-        if (kv_table_stage(run->table, &wanted, &entry, NULL) != PYR_OK) {
+        struct kv_entry *entry = nullptr;
+        if (kv_table_stage(run->table, &wanted, &entry, nullptr) != PYR_OK) {
             run->rejected++;
             return;
         }
@@ -378,8 +378,8 @@ static enum pyr_err put(struct kv_table *table, uint64_t key, size_t bytes, int6
     static const uint8_t value[100000];
     const struct kv_change change = {.key = {(const uint8_t *)&key, sizeof key},
                                      .value = {value, bytes}};
-    struct kv_entry *entry = NULL;
-    enum pyr_err err = kv_table_stage(table, &change, &entry, NULL);
+    struct kv_entry *entry = nullptr;
+    enum pyr_err err = kv_table_stage(table, &change, &entry, nullptr);
     if (err == PYR_OK) {
         kv_table_confirm(table, entry, version);
         kv_table_publish(table, version + 1);
@@ -432,8 +432,8 @@ TEST(kv_table, resists_crafted_hash_collisions)
         uint64_t key[2] = {number, number};
         key[number % 2] = words[number / 2 % 4];
         const struct kv_change change = {.key = {(const uint8_t *)key, sizeof key}};
-        struct kv_entry *entry = NULL;
-        CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+        struct kv_entry *entry = nullptr;
+        CHECK_INT(kv_table_stage(table, &change, &entry, nullptr), PYR_OK);
         kv_table_confirm(table, entry, (int64_t)number);
     }
 
@@ -461,8 +461,8 @@ TEST(kv_table, rejects_puts_but_allows_deletes_when_full)
     for (uint64_t key = 0; key < keys; key++) {
         const struct kv_change deletion = {.key = {(const uint8_t *)&key, sizeof key},
                                            .is_deletion = true};
-        struct kv_entry *entry = NULL;
-        CHECK_INT(kv_table_stage(table, &deletion, &entry, NULL), PYR_OK);
+        struct kv_entry *entry = nullptr;
+        CHECK_INT(kv_table_stage(table, &deletion, &entry, nullptr), PYR_OK);
         kv_table_confirm(table, entry, version++);
         kv_table_publish(table, version);
         kv_table_prune(table);
@@ -563,7 +563,7 @@ TEST(kv_table, names_the_snapshot_that_fills_it)
 
     static const uint8_t value[5000];
     const struct kv_change change = {.value = {value, sizeof value}};
-    struct kv_entry *entry = NULL;
+    struct kv_entry *entry = nullptr;
     struct pyr_error error;
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_ERR_NO_MEMORY);
     CHECK(strstr(error.message, "a snapshot at version 1 keeps"));
@@ -609,7 +609,7 @@ TEST(kv_table, hides_expired_values)
         const struct kv_change change = {.key = {(const uint8_t *)&number, sizeof number},
                                          .value = {(const uint8_t *)"value", 5},
                                          .expiry_ms = now_ms + (number == 0 ? -1 : 3600000)};
-        CHECK_INT(kv_table_stage(table, &change, &entries[number], NULL), PYR_OK);
+        CHECK_INT(kv_table_stage(table, &change, &entries[number], nullptr), PYR_OK);
         kv_table_confirm(table, entries[number], number);
     }
     kv_table_publish(table, 2);
@@ -629,7 +629,7 @@ TEST(kv_table, rejects_oversized_keys_and_values)
     struct kv_table *table = make_table(io, TABLE_BYTES);
     uint8_t *data = calloc(1, KV_KEY_BYTES_MAX + 1);
     struct kv_change change = {.key = {data, KV_KEY_BYTES_MAX + 1}};
-    struct kv_entry *entry = NULL;
+    struct kv_entry *entry = nullptr;
     struct pyr_error error = {0};
 
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_ERR_TOO_LARGE);
@@ -649,8 +649,8 @@ TEST(kv_table, rejects_oversized_keys_and_values)
 /* Stage, confirm and publish @change as the next version. */
 static void make_change(struct kv_table *table, int64_t *version, const struct kv_change *change)
 {
-    struct kv_entry *entry = NULL;
-    CHECK_INT(kv_table_stage(table, change, &entry, NULL), PYR_OK);
+    struct kv_entry *entry = nullptr;
+    CHECK_INT(kv_table_stage(table, change, &entry, nullptr), PYR_OK);
     kv_table_confirm(table, entry, (*version)++);
     kv_table_publish(table, *version);
 }

@@ -32,10 +32,10 @@ static void open_table(struct fixture *fixture, uint64_t limit, size_t field_byt
                                              .bytes_max = limit,
                                              .is_ordered = true,
                                              .is_larger_than_memory = true};
-    CHECK_INT(kv_table_create(&options, &fixture->table, NULL), PYR_OK);
+    CHECK_INT(kv_table_create(&options, &fixture->table, nullptr), PYR_OK);
     fixture->slot = kv_table_add_reader(fixture->table);
     fixture->index.field = (struct kv_field){.kind = PYR_KV_INDEX_BYTES, .bytes = field_bytes};
-    CHECK_INT(kv_secondary_init(&fixture->index, fixture->table, 1, NULL), PYR_OK);
+    CHECK_INT(kv_secondary_init(&fixture->index, fixture->table, 1, nullptr), PYR_OK);
 }
 
 static void close_table(struct fixture *fixture)
@@ -81,11 +81,12 @@ static void put(struct fixture *fixture, uint32_t number, size_t bytes)
     int64_t version = fixture->offset_end++;
     const struct kv_change change = {.key = key_of(fixture, number),
                                      .value = value_of(fixture, version, bytes)};
-    struct kv_entry *entry = NULL;
+    struct kv_entry *entry = nullptr;
     struct kv_secondary_staged staged;
-    CHECK_INT(kv_table_stage(fixture->table, &change, &entry, NULL), PYR_OK);
-    CHECK_INT(kv_secondary_stage(&fixture->index, kv_entry_previous(entry), &change, &staged, NULL),
-              PYR_OK);
+    CHECK_INT(kv_table_stage(fixture->table, &change, &entry, nullptr), PYR_OK);
+    CHECK_INT(
+        kv_secondary_stage(&fixture->index, kv_entry_previous(entry), &change, &staged, nullptr),
+        PYR_OK);
     kv_secondary_confirm(&fixture->index, &staged, version);
     kv_table_confirm(fixture->table, entry, version);
     fixture->versions[number] = version;
@@ -209,10 +210,11 @@ static enum pyr_err reopen(struct fixture *fixture, uint64_t limit, size_t field
     struct kv_snapshot_reader reader;
     close_table(fixture);
     open_table(fixture, limit, field_bytes);
-    CHECK_INT(kv_snapshot_reader_open(&reader, sim_io(fixture->sim), "/log/table", NULL), PYR_OK);
-    enum pyr_err err = kv_snapshot_reader_load(&reader, fixture->table, NULL);
+    CHECK_INT(kv_snapshot_reader_open(&reader, sim_io(fixture->sim), "/log/table", nullptr),
+              PYR_OK);
+    enum pyr_err err = kv_snapshot_reader_load(&reader, fixture->table, nullptr);
     kv_snapshot_reader_close(&reader);
-    return err == PYR_OK ? kv_secondary_build(&fixture->index, fixture->table, NULL) : err;
+    return err == PYR_OK ? kv_secondary_build(&fixture->index, fixture->table, nullptr) : err;
 }
 
 TEST(kv_values, is_prewarmed_by_a_snapshot)
@@ -221,13 +223,14 @@ TEST(kv_values, is_prewarmed_by_a_snapshot)
     put_all(fixture);
     (void)hit_percent(fixture, KEYS - HOT, KEYS, 8);
     struct kv_snapshot_writer writer;
-    CHECK_INT(kv_snapshot_writer_open(&writer, fixture->table, fixture->slot, "/log/table", NULL),
-              PYR_OK);
+    CHECK_INT(
+        kv_snapshot_writer_open(&writer, fixture->table, fixture->slot, "/log/table", nullptr),
+        PYR_OK);
     for (bool is_done = false; !is_done;) {
-        CHECK_INT(kv_snapshot_writer_step(&writer, &is_done, NULL), PYR_OK);
+        CHECK_INT(kv_snapshot_writer_step(&writer, &is_done, nullptr), PYR_OK);
     }
     const struct kv_snapshot_position position = {.offset = KEYS, .offset_end = KEYS};
-    CHECK_INT(kv_snapshot_writer_finish(&writer, &position, NULL), PYR_OK);
+    CHECK_INT(kv_snapshot_writer_finish(&writer, &position, nullptr), PYR_OK);
     CHECK(writer.bytes < LIMIT);
     kv_snapshot_writer_close(&writer);
 

@@ -29,12 +29,12 @@ static enum acks_verdict check_at(struct acks *acks, uint64_t sequence, int64_t 
 /* A pipe may split the lines anywhere. */
 TEST(acks_parse, accepts_split_lines)
 {
-    struct acks acks = {.rows = NULL};
+    struct acks acks = {.rows = nullptr};
     const char *lines = "pyralog-load acks 1\n1 0 0 10 100\n1 0 10 5 110\n1 1 0 2 115\n";
 
     for (size_t index = 0; lines[index]; index++) {
         struct bytes one = {(const uint8_t *)lines + index, 1};
-        CHECK_INT(acks_parse(&acks, one, NULL), PYR_OK);
+        CHECK_INT(acks_parse(&acks, one, nullptr), PYR_OK);
     }
 
     CHECK_INT(acks.acked, 17);
@@ -47,9 +47,9 @@ TEST(acks_parse, accepts_split_lines)
 /* A kill can leave a partial last line, which is not an error. */
 TEST(acks_parse, ignores_a_partial_last_line)
 {
-    struct acks acks = {.rows = NULL};
+    struct acks acks = {.rows = nullptr};
 
-    CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 10 5 11", NULL), PYR_OK);
+    CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 10 5 11", nullptr), PYR_OK);
 
     CHECK_INT(acks.acked, 10);
     acks_deinit(&acks);
@@ -64,7 +64,7 @@ TEST(acks_parse, rejects_invalid_lines)
         " 1 0 0 1 1\n", "1  0 0 1 1\n",  "1 0 0 1 1\r\n",
     };
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {
-        struct acks acks = {.rows = NULL};
+        struct acks acks = {.rows = nullptr};
         struct pyr_error error;
         CHECK_INT(feed(&acks, bad[index], &error), PYR_ERR_CORRUPT);
         CHECK(strncmp(error.message, "line 1: ", 8) == 0);
@@ -74,7 +74,7 @@ TEST(acks_parse, rejects_invalid_lines)
 
 TEST(acks_parse, rejects_a_sequence_gap)
 {
-    struct acks acks = {.rows = NULL};
+    struct acks acks = {.rows = nullptr};
     struct pyr_error error;
 
     CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 11 5 110\n", &error), PYR_ERR_CORRUPT);
@@ -88,13 +88,13 @@ TEST(acks_parse, rejects_a_sequence_gap)
 /* The hash table must not lose a stream when it grows. */
 TEST(acks_parse, keeps_thousands_of_streams_apart)
 {
-    struct acks acks = {.rows = NULL};
+    struct acks acks = {.rows = nullptr};
 
     enum { STREAMS = 5000 };
 
     for (uint32_t stream = 0; stream < STREAMS; stream++) {
         const struct ack ack = {.run = stream % 7, .stream = stream, .count = stream + 1};
-        CHECK_INT(acks_add(&acks, &ack, NULL), PYR_OK);
+        CHECK_INT(acks_add(&acks, &ack, nullptr), PYR_OK);
     }
 
     CHECK_INT(acks.row_count, STREAMS);
@@ -109,8 +109,8 @@ TEST(acks_parse, keeps_thousands_of_streams_apart)
 /* ACK-1: acknowledged records pass, and so do later ones that were still in flight. */
 TEST(acks_check, passes_records_in_sequence_at_their_offsets)
 {
-    struct acks acks = {.rows = NULL};
-    CHECK_INT(feed(&acks, "1 0 0 2 100\n1 0 2 1 105\n", NULL), PYR_OK);
+    struct acks acks = {.rows = nullptr};
+    CHECK_INT(feed(&acks, "1 0 0 2 100\n1 0 2 1 105\n", nullptr), PYR_OK);
 
     CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
     CHECK_INT(check_at(&acks, 1, 101), ACKS_OK);
@@ -124,8 +124,8 @@ TEST(acks_check, passes_records_in_sequence_at_their_offsets)
 /* ACK-1. */
 TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
 {
-    struct acks acks = {.rows = NULL};
-    CHECK_INT(feed(&acks, "1 0 0 4 100\n", NULL), PYR_OK);
+    struct acks acks = {.rows = nullptr};
+    CHECK_INT(feed(&acks, "1 0 0 4 100\n", nullptr), PYR_OK);
 
     CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
     CHECK_INT(check_at(&acks, 0, 101), ACKS_REPEATED);
@@ -138,8 +138,8 @@ TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
 /* ACK-1: a log that ends early has lost acknowledged records. */
 TEST(acks_missing, counts_unread_records)
 {
-    struct acks acks = {.rows = NULL};
-    CHECK_INT(feed(&acks, "1 0 0 10 100\n", NULL), PYR_OK);
+    struct acks acks = {.rows = nullptr};
+    CHECK_INT(feed(&acks, "1 0 0 10 100\n", nullptr), PYR_OK);
 
     CHECK_INT(acks_missing(&acks.rows[0], 0), 10);
     CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
@@ -150,8 +150,8 @@ TEST(acks_missing, counts_unread_records)
 /* Records that were deleted on purpose are not lost. */
 TEST(acks_missing, ignores_records_before_the_log_start)
 {
-    struct acks acks = {.rows = NULL};
-    CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 10 10 200\n", NULL), PYR_OK);
+    struct acks acks = {.rows = nullptr};
+    CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 10 10 200\n", nullptr), PYR_OK);
 
     CHECK_INT(acks_missing(&acks.rows[0], 104), 16);
     CHECK_INT(acks_missing(&acks.rows[0], 205), 5);

@@ -10,14 +10,14 @@
 
 static struct saved_result result_of(const char *name, double rate, int p50, int p99, int max)
 {
-    char *text = NULL;
+    char *text = nullptr;
     struct saved_result kept;
     CHECK(asprintf(&text,
                    "{\"program\":\"pyralog-load\",\"format\":1,\"options\":{\"threads\":%d},"
                    "\"append\":{\"records_per_second\":%g,\"latency_ns\":{\"p50\":%d,\"p99\":%d,"
                    "\"max\":%d}}}",
                    (int)rate, rate, p50, p99, max) > 0);
-    CHECK_INT(saved_result_parse(name, text, &kept, NULL), PYR_OK);
+    CHECK_INT(saved_result_parse(name, text, &kept, nullptr), PYR_OK);
     return kept;
 }
 
@@ -44,7 +44,7 @@ TEST(saved_result, shows_rates_below_one_per_second)
     char text[256] = "";
 
     CHECK_INT(saved_result_count_regressions(&before, &now, 10, text, sizeof text), 1);
-    CHECK(strstr(text, "append records/s 0.25, was 2.5 ") != NULL);
+    CHECK(strstr(text, "append records/s 0.25, was 2.5 ") != nullptr);
     saved_result_free(&before);
     saved_result_free(&now);
 }
@@ -54,20 +54,20 @@ TEST(saved_result, shows_differing_options)
 {
     struct saved_result before = result_of("before.json", 1000, 100, 200, 1000);
     struct saved_result now = result_of("now.json", 500, 100, 4000, 1000);
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *memory = open_memstream(&text, &bytes);
-    CHECK(memory != NULL);
+    CHECK(memory != nullptr);
 
     saved_result_compare(&before, &now, memory);
 
     CHECK_INT(fclose(memory), 0);
-    CHECK(strstr(text, "threads      1000 in A, 500 in B\n") != NULL);
+    CHECK(strstr(text, "threads      1000 in A, 500 in B\n") != nullptr);
     CHECK(strstr(text, "  records/s             1,000              500     -50.0%  worse\n") !=
-          NULL);
+          nullptr);
     CHECK(strstr(text, "  p99                  200 ns          4.00 us       x 20  worse\n") !=
-          NULL);
-    CHECK(strstr(text, "p50                  100 ns           100 ns      +0.0%\n") != NULL);
+          nullptr);
+    CHECK(strstr(text, "p50                  100 ns           100 ns      +0.0%\n") != nullptr);
     free(text);
     saved_result_free(&before);
     saved_result_free(&now);
@@ -89,7 +89,7 @@ TEST(saved_result, rejects_other_json)
         struct saved_result kept = {.name = "untouched"};
         struct pyr_error error;
         char *text = strdup(texts[index]);
-        CHECK(text != NULL);
+        CHECK(text != nullptr);
         CHECK_INT(saved_result_parse("x.json", text, &kept, &error), PYR_ERR_INVALID);
         CHECK_TEXT(error.message,
                    "'x.json' is not a pyralog-load result; save one with --report=FILE.json");

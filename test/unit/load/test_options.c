@@ -14,30 +14,30 @@ static enum pyr_err settle(const char *const *words,
     while (words[count]) {
         count++;
     }
-    *options = (struct load_options){.dir = NULL};
+    *options = (struct load_options){.dir = nullptr};
     enum pyr_err err = args_parse(&load_command, count, words, options, &found, reterr);
     return err == PYR_OK ? load_options_validate(options, &found, reterr) : err;
 }
 
-#define WORDS(...)        \
-    (const char *const[]) \
-    {                     \
-        __VA_ARGS__, NULL \
+#define WORDS(...)           \
+    (const char *const[])    \
+    {                        \
+        __VA_ARGS__, nullptr \
     }
 
 TEST(load_options, reads_every_policy)
 {
     struct load_options options;
 
-    CHECK_INT(settle(WORDS("--embedded=d"), &options, NULL), PYR_OK);
+    CHECK_INT(settle(WORDS("--embedded=d"), &options, nullptr), PYR_OK);
     CHECK_INT(load_log_options(&options).sync, PYR_SYNC_ALWAYS);
-    CHECK_INT(settle(WORDS("--embedded=d", "--sync=batch:7ms"), &options, NULL), PYR_OK);
+    CHECK_INT(settle(WORDS("--embedded=d", "--sync=batch:7ms"), &options, nullptr), PYR_OK);
     CHECK_INT(load_log_options(&options).sync, PYR_SYNC_BATCH);
     CHECK_INT(load_log_options(&options).sync_interval_ms, 7);
-    CHECK_INT(settle(WORDS("--embedded=d", "--sync=os"), &options, NULL), PYR_OK);
+    CHECK_INT(settle(WORDS("--embedded=d", "--sync=os"), &options, nullptr), PYR_OK);
     CHECK_INT(load_log_options(&options).sync, PYR_SYNC_OS);
     CHECK(!load_log_options(&options).write_through);
-    CHECK_INT(settle(WORDS("--embedded=d", "--sync=os-now"), &options, NULL), PYR_OK);
+    CHECK_INT(settle(WORDS("--embedded=d", "--sync=os-now"), &options, nullptr), PYR_OK);
     CHECK(load_log_options(&options).write_through);
 }
 

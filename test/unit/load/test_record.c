@@ -46,7 +46,7 @@ TEST(load_record, calls_other_values_foreign)
 {
     struct load_record record;
 
-    CHECK_INT(load_record_get((struct bytes){NULL, 0}, &record), LOAD_RECORD_FOREIGN);
+    CHECK_INT(load_record_get((struct bytes){nullptr, 0}, &record), LOAD_RECORD_FOREIGN);
     CHECK_INT(load_record_get(bytes_of_text("a text that is long enough to be a value"), &record),
               LOAD_RECORD_FOREIGN);
 }

@@ -12,7 +12,7 @@ TEST(load_sizes, samples_parts_by_weight)
     struct load_sizes sizes;
     struct prng prng = prng_of(case_seed(1), 1);
     int small = 0;
-    CHECK_INT(load_sizes_parse("100B:90,1KiB..64KiB:10", range, &sizes, NULL), PYR_OK);
+    CHECK_INT(load_sizes_parse("100B:90,1KiB..64KiB:10", range, &sizes, nullptr), PYR_OK);
     CHECK_INT(sizes.bytes_max, 65536);
 
     for (int count = 0; count < 10000; count++) {
@@ -29,7 +29,7 @@ TEST(load_sizes, accepts_a_fixed_size)
 {
     struct load_sizes sizes;
     struct prng prng = prng_of(case_seed(1), 1);
-    CHECK_INT(load_sizes_parse("100", range, &sizes, NULL), PYR_OK);
+    CHECK_INT(load_sizes_parse("100", range, &sizes, nullptr), PYR_OK);
     CHECK_INT(load_sizes_sample(&sizes, &prng), 100);
     CHECK_INT(sizes.bytes_max, 100);
 }
@@ -43,8 +43,9 @@ TEST(load_sizes, rejects_invalid_text)
                                         "a",          "100B:half", "100B,,1", "100B..1KiB..2KiB"};
     struct load_sizes sizes = {.count = 77};
     for (size_t index = 0; index < sizeof texts / sizeof *texts; index++) {
-        CHECK_INT(load_sizes_parse(texts[index], range, &sizes, NULL), PYR_ERR_INVALID);
+        CHECK_INT(load_sizes_parse(texts[index], range, &sizes, nullptr), PYR_ERR_INVALID);
     }
-    CHECK_INT(load_sizes_parse("40,41,42,43,44,45,46,47", range, &sizes, NULL), PYR_OK);
-    CHECK_INT(load_sizes_parse("40,41,42,43,44,45,46,47,48", range, &sizes, NULL), PYR_ERR_INVALID);
+    CHECK_INT(load_sizes_parse("40,41,42,43,44,45,46,47", range, &sizes, nullptr), PYR_OK);
+    CHECK_INT(load_sizes_parse("40,41,42,43,44,45,46,47,48", range, &sizes, nullptr),
+              PYR_ERR_INVALID);
 }

@@ -18,10 +18,11 @@ struct fixture {
 static struct fixture set_up(void)
 {
     struct fixture fixture = {.options = {.mode = LOAD_MODE_MIXED, .threads = 1, .readers = 1}};
-    CHECK_INT(load_stats_create(&fixture.options, &fixture.stats, NULL), PYR_OK);
+    CHECK_INT(load_stats_create(&fixture.options, &fixture.stats, nullptr), PYR_OK);
     fixture.result = calloc(1, sizeof *fixture.result);
-    CHECK(fixture.result != NULL);
-    ASSERT(fixture.stats != NULL); /* The linter does not know that a failed check ends a test. */
+    CHECK(fixture.result != nullptr);
+    ASSERT(fixture.stats !=
+           nullptr); /* The linter does not know that a failed check ends a test. */
     fixture.stats->start_ns = 100 * SECOND;
     return fixture;
 }

@@ -26,7 +26,7 @@ static void add_node(struct fixture *fixture, int32_t id, int32_t rack_count)
     }
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
     struct controller_result result;
-    CHECK_INT(cluster_node_register(&ctx, &node, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_node_register(&ctx, &node, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
 }
 
@@ -34,9 +34,10 @@ struct fixture *fixture_create(uint64_t seed, int32_t node_count, int32_t rack_c
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = seed};
-    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
-    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, seed, &fixture->meta, NULL),
-              PYR_OK);
+    CHECK_INT(io_create(&options, &fixture->io, nullptr), PYR_OK);
+    CHECK_INT(
+        metadata_image_create(fixture->io, (struct node_id){1}, seed, &fixture->meta, nullptr),
+        PYR_OK);
     fixture->prng = prng_of(case_seed(seed), 0);
     fixture->now_ms = 1000000;
     fixture->memory = malloc(CLUSTER_DECISION_BYTES_MAX);
@@ -98,7 +99,7 @@ void fixture_compact(struct fixture *cluster)
     int64_t offset_end = 0;
     kv_map_init(&records, cluster->io, 1, UINT64_MAX);
     CHECK_INT(kv_map_replay(&records, (struct bytes){cluster->log, cluster->log_bytes}, &offset_end,
-                            NULL),
+                            nullptr),
               PYR_OK);
     bool is_found = kv_map_before(&records, (struct bytes){(const uint8_t *)"\xff", 1}, &view);
     while (is_found) {
@@ -108,7 +109,7 @@ void fixture_compact(struct fixture *cluster)
         const struct record record = {.timestamp = result.time_ms,
                                       .key = view.key,
                                       .value = view.value};
-        CHECK_INT(builder_add(&result.builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&result.builder, &record, nullptr), PYR_OK);
         controller_result_finish(&result);
         CHECK(fixture_commit(cluster, &result));
         is_found = kv_map_before(&records, view.key, &view);
@@ -134,7 +135,7 @@ enum pyr_err fixture_create_topic(struct fixture *cluster,
                                               .name = name,
                                               .partition_count = partitions};
     struct controller_result result;
-    enum pyr_err err = cluster_topic_create(&ctx, &creation, &result, NULL);
+    enum pyr_err err = cluster_topic_create(&ctx, &creation, &result, nullptr);
     if (err == PYR_OK) {
         CHECK(fixture_commit(cluster, &result));
         *ret_topic = result.topic;

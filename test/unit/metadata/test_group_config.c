@@ -27,13 +27,13 @@ static enum pyr_err set(struct fixture *cluster,
     const struct wire_config_change change = topic_config_pair(name ? name : "", value);
     const struct group_alteration alteration = {
         .group = bytes_of_text(group),
-        .changes = {&change, name != NULL, !name},
+        .changes = {&change, name != nullptr, !name},
         .requester = {ACCOUNT, {"ann"}},
         .config = group_config_resolve((struct bytes){0}, &unset, &unset)};
     const struct request_id id = {0};
     struct controller_result result;
 
-    TRY(group_config_alter(&ctx, &id, &alteration, &result, NULL));
+    TRY(group_config_alter(&ctx, &id, &alteration, &result, nullptr));
     CHECK(fixture_commit(cluster, &result));
     return PYR_OK;
 }
@@ -59,10 +59,10 @@ TEST(group_config, changes_affect_one_setting_of_one_group)
     CHECK_INT(get(cluster, "g").lock_ms, 2000);
     CHECK_INT(get(cluster, "g").consumer_heartbeat_ms, 1500);
     CHECK_INT(get(cluster, "g2").lock_ms, 30000);
-    CHECK_INT(set(cluster, "g", LOCK, NULL), PYR_OK);
+    CHECK_INT(set(cluster, "g", LOCK, nullptr), PYR_OK);
     CHECK_INT(get(cluster, "g").lock_ms, 30000);
     CHECK_TEXT(get(cluster, "g").dead_letter_topic, "failed");
-    CHECK_INT(set(cluster, "g", NULL, NULL), PYR_OK);
+    CHECK_INT(set(cluster, "g", nullptr, nullptr), PYR_OK);
     CHECK_INT(metadata_image_counts(cluster->meta).group_configs, 0);
     fixture_destroy(cluster);
 }
@@ -109,7 +109,7 @@ TEST(group_config, a_view_copies_only_the_settings_that_have_changed)
     CHECK_INT(set(cluster, "g5-unchanged", LOCK, "2000"), PYR_OK);
     const struct bytes first = publish(cluster, &views)->group_configs[0]->overrides;
     for (int round = 0; round < 200; round++) {
-        static const char *const values[] = {NULL, "3000", "4000"};
+        static const char *const values[] = {nullptr, "3000", "4000"};
         const char group[] = {'g', (char)('0' + prng_below(&prng, 10)), '\0'};
         CHECK_INT(set(cluster, group, LOCK, values[prng_below(&prng, 3)]), PYR_OK);
         if (prng_chance(&prng, 1, 3)) {
@@ -182,7 +182,7 @@ TEST(group_config, a_full_account_can_only_change_and_unset)
     CHECK_INT(set(cluster, "old", RESET, "earliest"), PYR_ERR_TOO_LARGE);
     CHECK_INT(set(cluster, "old", LOCK, "2000"), PYR_OK);
     CHECK(budget_read(io).uses[MEMORY_SETTINGS] > 0);
-    CHECK_INT(set(cluster, "old", LOCK, NULL), PYR_OK);
+    CHECK_INT(set(cluster, "old", LOCK, nullptr), PYR_OK);
     budget_charge(io, ACCOUNT, MEMORY_GROUPS, -17 * (int64_t)MIB);
     CHECK_INT(budget_read_accounts(io, &(struct budget_account){0}, 1), 0);
     CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_OK);

@@ -108,15 +108,15 @@ static enum pyr_err run_operation(struct history *history,
     struct cluster_topic_selector choice = {.request = fixture_request_id(sent->id),
                                             .name = names[sent->name]};
     if (sent->action == CLUSTER_ACTION_DELETE) {
-        return cluster_topic_delete(&ctx, &choice, ret_decision, NULL);
+        return cluster_topic_delete(&ctx, &choice, ret_decision, nullptr);
     }
     if (sent->action == CLUSTER_ACTION_RESTORE) {
-        return cluster_topic_restore(&ctx, &choice, ret_decision, NULL);
+        return cluster_topic_restore(&ctx, &choice, ret_decision, nullptr);
     }
     struct cluster_create_request creation = {.request = choice.request,
                                               .name = choice.name,
                                               .partition_count = 1 + sent->name};
-    return cluster_topic_create(&ctx, &creation, ret_decision, NULL);
+    return cluster_topic_create(&ctx, &creation, ret_decision, nullptr);
 }
 
 /* Send a new request or retry a recent one. Sometimes the controller's batch is lost. */
@@ -154,7 +154,7 @@ static void purge_expired(struct history *history)
 {
     struct controller_ctx ctx = fixture_controller_ctx(history->fixture);
     struct controller_result result;
-    CHECK_INT(cluster_purge_expired_topics(&ctx, GRACE_MS, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_purge_expired_topics(&ctx, GRACE_MS, &result, nullptr), PYR_OK);
     if (!result.batch.data) {
         return;
     }

@@ -17,17 +17,17 @@ TEST(metadata_image, is_identical_on_every_node)
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 20, 1, &topic), PYR_OK);
     CHECK_INT(fixture_create_topic(fixture, "others", 5, 2, &topic), PYR_OK);
-    struct metadata_image *late = NULL;
-    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, NULL), PYR_OK);
+    struct metadata_image *late = nullptr;
+    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, nullptr), PYR_OK);
 
-    CHECK_INT(
-        metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes}, NULL),
-        PYR_OK);
+    CHECK_INT(metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes},
+                                           nullptr),
+              PYR_OK);
 
     CHECK_INT(metadata_image_end(late), metadata_image_end(fixture->meta));
     CHECK_INT(metadata_image_time_ms(late), metadata_image_time_ms(fixture->meta));
     CHECK_INT(metadata_image_counts(late).partitions, 25);
-    CHECK_INT(metadata_image_check(late, NULL), PYR_OK); /* META-2 */
+    CHECK_INT(metadata_image_check(late, nullptr), PYR_OK); /* META-2 */
     for (int32_t id = 1; id <= 5; id++) {
         struct cluster_partition mine = {0};
         struct cluster_partition theirs = {0};
@@ -66,16 +66,16 @@ TEST(metadata_image, reports_changes)
 TEST(metadata_image, fails_permanently_after_a_bad_record)
 {
     struct io *io = case_io();
-    struct metadata_image *meta = NULL;
-    CHECK_INT(metadata_image_create(io, (struct node_id){1}, 1, &meta, NULL), PYR_OK);
+    struct metadata_image *meta = nullptr;
+    CHECK_INT(metadata_image_create(io, (struct node_id){1}, 1, &meta, nullptr), PYR_OK);
     static const uint8_t key[] = {METADATA_RECORD_NODE, 0, 1};
     static const uint8_t value[] = {1, 2, 3};
     struct pyr_error error = {0};
 
     enum pyr_err bad = metadata_image_apply(meta, (struct bytes){key, sizeof key},
                                             (struct bytes){value, sizeof value}, 5, 1, &error);
-    enum pyr_err next =
-        metadata_image_apply(meta, (struct bytes){key, sizeof key}, (struct bytes){0}, 6, 1, NULL);
+    enum pyr_err next = metadata_image_apply(meta, (struct bytes){key, sizeof key},
+                                             (struct bytes){0}, 6, 1, nullptr);
 
     CHECK_INT(bad, PYR_ERR_CORRUPT);
     CHECK_TEXT(error.message,
@@ -127,13 +127,13 @@ TEST(metadata_image, recognizes_retries_after_a_clock_jump)
 TEST(metadata_image, is_rebuilt_from_a_compacted_log)
 {
     struct fixture *fixture = fixture_create(1, 3, 0);
-    struct metadata_image *late = NULL;
+    struct metadata_image *late = nullptr;
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 1, &topic), PYR_OK);
-    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, NULL), PYR_OK);
-    CHECK_INT(
-        metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes}, NULL),
-        PYR_OK);
+    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, nullptr), PYR_OK);
+    CHECK_INT(metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes},
+                                           nullptr),
+              PYR_OK);
     uint64_t seen = metadata_image_changes_end(late);
     size_t start = fixture->log_bytes;
     int64_t offset = fixture->log_end;
@@ -142,7 +142,7 @@ TEST(metadata_image, is_rebuilt_from_a_compacted_log)
     struct bytes compacted = {fixture->log + start, fixture->log_bytes - start};
 
     metadata_image_reset(late, offset);
-    CHECK_INT(metadata_image_apply_batches(late, compacted, NULL), PYR_OK);
+    CHECK_INT(metadata_image_apply_batches(late, compacted, nullptr), PYR_OK);
 
     CHECK(seen < metadata_image_changes_first(late)); /* Readers are forced to do a full scan. */
     /* An up-to-date image sees only that the topic has a new version. */
@@ -153,7 +153,7 @@ TEST(metadata_image, is_rebuilt_from_a_compacted_log)
     CHECK_INT(metadata_image_counts(late).nodes, 3);
     CHECK_INT(metadata_image_counts(late).requests, 1);
     CHECK_INT(metadata_image_node_load(late, (struct node_id){1}).replicas, 2);
-    CHECK_INT(metadata_image_check(late, NULL), PYR_OK);
+    CHECK_INT(metadata_image_check(late, nullptr), PYR_OK);
     metadata_image_destroy(late);
     fixture_destroy(fixture);
 }
@@ -169,13 +169,13 @@ TEST(metadata_image, fails_cleanly_when_out_of_memory)
     enum pyr_err err = PYR_ERR_NO_MEMORY;
     uint64_t nth = 1;
     for (; err != PYR_OK; nth++) {
-        struct metadata_image *meta = NULL;
+        struct metadata_image *meta = nullptr;
         io_testing_fail_allocation(fixture->io, nth);
-        err = metadata_image_create(fixture->io, (struct node_id){1}, 1, &meta, NULL);
+        err = metadata_image_create(fixture->io, (struct node_id){1}, 1, &meta, nullptr);
         if (err == PYR_OK) {
-            err = metadata_image_apply_batches(meta, log, NULL);
+            err = metadata_image_apply_batches(meta, log, nullptr);
             io_testing_fail_allocation(fixture->io, 0);
-            CHECK_INT(metadata_image_apply_batches(meta, log, NULL),
+            CHECK_INT(metadata_image_apply_batches(meta, log, nullptr),
                       err == PYR_OK ? PYR_OK : PYR_ERR_FAILED);
         }
         CHECK(err == PYR_OK || err == PYR_ERR_NO_MEMORY);

@@ -26,7 +26,7 @@ static void make_plan(struct plan *plan, int32_t nodes, int32_t racks, int32_t r
     CHECK(nodes < PLAN_NODES);
     *plan = (struct plan){.prng = prng_of(case_seed(3), 0), .replicas = replicas};
     plan->io = case_io();
-    CHECK_INT(placement_create(plan->io, replicas, 0, &plan->placement, NULL), PYR_OK);
+    CHECK_INT(placement_create(plan->io, replicas, 0, &plan->placement, nullptr), PYR_OK);
     for (int32_t id = 1; id <= nodes; id++) {
         char rack[16] = "";
         if (racks > 0) {
@@ -63,7 +63,7 @@ static void place(struct plan *plan, int32_t count, int32_t racks, int32_t rack_
 {
     for (int32_t partition = 0; partition < count; partition++) {
         struct node_id nodes[REPLICATION_FACTOR_MAX];
-        CHECK_INT(placement_choose(plan->placement, &plan->prng, nodes, NULL), PYR_OK);
+        CHECK_INT(placement_choose(plan->placement, &plan->prng, nodes, nullptr), PYR_OK);
         check_copyset(nodes, plan->replicas, racks, rack_most);
         for (int32_t index = 0; index < plan->replicas; index++) {
             plan->hosted[nodes[index].value]++;

@@ -32,10 +32,10 @@ static enum pyr_err reassign(const struct setup *setup, int32_t a, int32_t b, in
                                                 .nodes = {{a}, {b}, {c}}};
     struct controller_result result;
     enum pyr_err err = cluster_partition_reassign(
-        &ctx, &wanted, current_partition(setup).reassignments, &result, NULL);
+        &ctx, &wanted, current_partition(setup).reassignments, &result, nullptr);
     if (err == PYR_OK) {
         CHECK(fixture_commit(setup->fixture, &result));
-        CHECK_INT(metadata_image_check(setup->fixture->meta, NULL), PYR_OK);
+        CHECK_INT(metadata_image_check(setup->fixture->meta, nullptr), PYR_OK);
     }
     return err;
 }
@@ -46,7 +46,7 @@ static void complete(const struct setup *setup, uint32_t number)
     const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
     const struct cluster_reassignment_done arrival = {setup->log, number};
     struct controller_result result;
-    CHECK_INT(cluster_complete_reassignments(&ctx, &arrival, 1, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_complete_reassignments(&ctx, &arrival, 1, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(setup->fixture, &result));
 }
 

@@ -15,7 +15,7 @@ static struct bytes key_of(const struct metadata_encoded_record *record)
 
 static struct bytes value_of(const struct metadata_encoded_record *record)
 {
-    return (struct bytes){record->value_bytes > 0 ? record->value : NULL, record->value_bytes};
+    return (struct bytes){record->value_bytes > 0 ? record->value : nullptr, record->value_bytes};
 }
 
 static const char *hex_of(struct bytes data, char *text, size_t text_bytes)
@@ -157,7 +157,8 @@ TEST(metadata_records, match_the_documented_format)
         CHECK_TEXT(hex_of(key_of(&record), text, sizeof text), cases[index].key);
         CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), cases[index].value);
         struct metadata_record again;
-        CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, NULL), PYR_OK);
+        CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, nullptr),
+                  PYR_OK);
         struct metadata_encoded_record copy;
         metadata_record_encode(&again, &copy);
         CHECK(bytes_equal(key_of(&copy), key_of(&record)));
@@ -196,7 +197,7 @@ TEST(metadata_records, encode_the_reassignment_state)
                                                              "04000000"
                                                              "04000000000000000000000000000000");
     struct metadata_record again;
-    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, NULL), PYR_OK);
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, nullptr), PYR_OK);
     CHECK_INT(again.as.partition.reassignments, 258);
     CHECK_INT(again.as.partition.removed[0].node.value, 4);
 }
@@ -220,7 +221,7 @@ TEST(metadata_records, encode_the_kafka_address)
                                                              "01"
                                                              "0300633a33");
     struct metadata_record again;
-    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, NULL), PYR_OK);
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, nullptr), PYR_OK);
     CHECK_TEXT(again.as.node.kafka_address, "c:3");
     CHECK(again.as.node.is_decommissioning);
 }
@@ -241,12 +242,13 @@ TEST(metadata_records, encode_the_overrides)
         "000003343200"
         "01"
         "03020200");
-    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL), PYR_OK);
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, nullptr),
+              PYR_OK);
     CHECK_TEXT(decoded.as.topic.overrides.data + 3, "42");
     CHECK_INT(decoded.as.topic.initial_rules.voter_count, 3);
 
     record.value[record.value_bytes - 6] = '1'; /* The last text has no end. */
-    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL),
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, nullptr),
               PYR_ERR_CORRUPT);
 }
 
@@ -258,7 +260,7 @@ TEST(metadata_records, keep_their_key_in_a_tombstone)
     metadata_record_encode(&decoded, &record);
 
     struct metadata_record again;
-    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, NULL), PYR_OK);
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, nullptr), PYR_OK);
 
     CHECK(again.is_tombstone);
     CHECK_INT(again.as.partition.number, 5);
@@ -278,7 +280,7 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
         metadata_record_decode(key_of(&record), value_of(&record), &decoded, &error);
     record.key[0] = 77;
     enum pyr_err unknown =
-        metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL);
+        metadata_record_decode(key_of(&record), value_of(&record), &decoded, nullptr);
 
     CHECK_INT(newer, PYR_ERR_VERSION);
     CHECK_TEXT(error.message, "metadata record of kind 2 has version 2, but this build supports "
@@ -306,7 +308,7 @@ TEST(metadata_records, decode_corrupt_values_safely)
         memcpy(exact, record.value, record.value_bytes);
         struct bytes value = {exact, record.value_bytes};
 
-        if (metadata_record_decode(key_of(&record), value, &decoded, NULL) == PYR_OK) {
+        if (metadata_record_decode(key_of(&record), value, &decoded, nullptr) == PYR_OK) {
             struct metadata_encoded_record copy;
             metadata_record_encode(&decoded, &copy);
             CHECK_INT(copy.value_bytes, record.value_bytes);

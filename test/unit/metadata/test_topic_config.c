@@ -114,7 +114,7 @@ TEST(topic_config, accepts_the_values_that_it_reports)
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         CHECK_TEXT(topic_config_value(&test.topic, key).text, values[key].text);
-        CHECK_INT(topic_config_override(&test.topic, key) != NULL,
+        CHECK_INT(topic_config_override(&test.topic, key) != nullptr,
                   !topic_config_info(key)->is_internal);
     }
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
@@ -181,7 +181,7 @@ TEST(topic_config, validates_the_indexes_of_a_table)
     CHECK_INT(change(&test, set("pyralog.table.indexes", valid)), PYR_OK);
 
     const char *stored = topic_config_override(&test.topic, TOPIC_CONFIG_TABLE_INDEXES);
-    CHECK_INT(table_indexes_parse(bytes_of_text(stored), &indexes, NULL), PYR_OK);
+    CHECK_INT(table_indexes_parse(bytes_of_text(stored), &indexes, nullptr), PYR_OK);
     CHECK_INT(indexes.count, 3);
     CHECK_TEXT(indexes.items[0].name, "city");
     CHECK_TEXT(indexes.items[0].field, "customer.shipping_address.city");
@@ -311,8 +311,8 @@ TEST(topic_config, derives_the_write_quorum)
         {"min.insync.replicas", "1", 2},  {"min.insync.replicas", "3", 2},
         {"min.insync.replicas", "9", 2},  {"retention.ms", "5", 2},
         {"min.insync.replicas", "1", 2},  {"pyralog.write.quorum", "1", 1},
-        {"min.insync.replicas", "2", 0},  {"pyralog.write.quorum", NULL, 2},
-        {"pyralog.write.quorum", "3", 3}, {"min.insync.replicas", NULL, 3},
+        {"min.insync.replicas", "2", 0},  {"pyralog.write.quorum", nullptr, 2},
+        {"pyralog.write.quorum", "3", 3}, {"min.insync.replicas", nullptr, 3},
     };
     struct config_case test;
     case_begin(&test);
@@ -344,7 +344,7 @@ static enum pyr_err resize(struct config_case *test, int32_t count)
     struct cluster_partition partition = {0};
     struct controller_result result;
     CHECK(metadata_image_partition_by_log(test->fixture->meta, &move.log, &partition));
-    TRY(cluster_partition_reassign(&test->ctx, &move, partition.reassignments, &result, NULL));
+    TRY(cluster_partition_reassign(&test->ctx, &move, partition.reassignments, &result, nullptr));
     commit(test, &result);
     return PYR_OK;
 }
@@ -398,12 +398,12 @@ TEST(topic_config, attaches_a_topic_once_and_keeps_its_tombstone)
     CHECK_INT(change(&test, unset("pyralog.remote.source")), PYR_OK);
     CHECK(test.topic.id.value[0] == 0xab && topic_source(&test.topic).generation == 2);
 
-    CHECK_INT(cluster_topic_delete(&test.ctx, &selector, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_delete(&test.ctx, &selector, &result, nullptr), PYR_OK);
     for (int step = 0; step < 2; step++) {
         commit(&test, &result);
         CHECK_INT(create(&test, creation), PYR_ERR_EXISTS);
         test.ctx.now_ms += 2 * CLUSTER_TOMBSTONE_MS;
-        CHECK_INT(cluster_purge_expired_topics(&test.ctx, 0, &result, NULL), PYR_OK);
+        CHECK_INT(cluster_purge_expired_topics(&test.ctx, 0, &result, nullptr), PYR_OK);
     }
     CHECK(result.batch.count == 0 && topic_state(&test.topic) == CLUSTER_TOPIC_PURGING);
     fixture_destroy(test.fixture);
@@ -636,10 +636,10 @@ TEST(cluster_topic_name_check, allows_what_kafka_allows)
                                        "__meta2"};
     static const char *const bad[] = {".", "..", "__offsets", "__consumer_offsets"};
     for (size_t index = 0; index < sizeof good / sizeof *good; index++) {
-        CHECK_INT(cluster_topic_name_check(good[index], NULL), PYR_OK);
+        CHECK_INT(cluster_topic_name_check(good[index], nullptr), PYR_OK);
     }
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {
-        CHECK_INT(cluster_topic_name_check(bad[index], NULL), PYR_ERR_INVALID);
+        CHECK_INT(cluster_topic_name_check(bad[index], nullptr), PYR_ERR_INVALID);
     }
 }
 

@@ -65,7 +65,7 @@ TEST(cluster_topic_create, fails_on_a_stale_image)
     struct cluster_create_request creation = {.name = "orders"};
     struct controller_result stale;
     struct cluster_topic topic;
-    CHECK_INT(cluster_topic_create(&ctx, &creation, &stale, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_create(&ctx, &creation, &stale, nullptr), PYR_OK);
     CHECK_INT(fixture_create_topic(fixture, "orders", 1, 0, &topic), PYR_OK);
 
     CHECK(!fixture_commit(fixture, &stale));
@@ -127,7 +127,7 @@ TEST(cluster_topic_create, protects_internal_topics)
                                               .is_internal = true,
                                               .configs = {&relaxed, 1, false}};
     struct controller_result result;
-    CHECK_INT(cluster_topic_create(&ctx, &creation, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_create(&ctx, &creation, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
 
     struct cluster_topic_selector choice = {.name = "__offsets"};
@@ -178,7 +178,7 @@ TEST(cluster_topic_alter, applies_supported_changes)
         CHECK_TEXT(error.message, messages[index]);
     }
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
-    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
 
     CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
@@ -186,7 +186,7 @@ TEST(cluster_topic_alter, applies_supported_changes)
     CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SYNC), PARTITION_POLICY_BATCH);
     CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SYNC_INTERVAL_MS), SYNC_INTERVAL_MS_DEFAULT);
     CHECK(topic.version > good.version);
-    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, nullptr), PYR_ERR_CONDITION);
     fixture_destroy(fixture);
 }
 
@@ -219,11 +219,11 @@ TEST(cluster_topic_alter, adds_partitions)
                                                    .replication_factor = replicas};
 
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
-        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, nullptr), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         ctx = fixture_controller_ctx(fixture);
         alteration.partition_count = 7;
-        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, nullptr), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
 
         CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
@@ -250,7 +250,7 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     for (int32_t write = 3; write >= 2; write--) {
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         quorum = topic_config_pair("pyralog.write.quorum", write == 3 ? "3" : "2");
-        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, nullptr), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
         CHECK_INT(topic.rules.write_quorum, write);
@@ -276,8 +276,8 @@ static enum pyr_err run_action(struct fixture *fixture,
     struct cluster_topic_selector choice = {.request = fixture_request_id(request), .name = name};
     struct controller_result result;
     enum pyr_err err = action == CLUSTER_ACTION_DELETE
-                           ? cluster_topic_delete(&ctx, &choice, &result, NULL)
-                           : cluster_topic_restore(&ctx, &choice, &result, NULL);
+                           ? cluster_topic_delete(&ctx, &choice, &result, nullptr)
+                           : cluster_topic_restore(&ctx, &choice, &result, nullptr);
     if (err == PYR_OK) {
         CHECK(fixture_commit(fixture, &result));
     }
@@ -332,11 +332,11 @@ TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         ctx.leader_epoch = epoch_in_round;
         ctx.leaders = &steps[index].round;
-        CHECK_INT(cluster_topic_delete(&ctx, &orders, &result, NULL), PYR_OK);
+        CHECK_INT(cluster_topic_delete(&ctx, &orders, &result, nullptr), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         ctx.now_ms = metadata_image_time_ms(fixture->meta);
         for (int purge = 0; purge < steps[index].purges; purge++) {
-            CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, NULL), PYR_OK);
+            CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, nullptr), PYR_OK);
             CHECK(fixture_commit(fixture, &result));
         }
         CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &topic), PYR_OK);
@@ -359,7 +359,7 @@ TEST(cluster_topic_delete, gives_each_deletion_of_a_name_a_higher_floor)
     CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &second), PYR_OK);
     CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
     const struct cluster_topic_selector selector = {.topic = first.id, .name = "orders"};
-    CHECK_INT(cluster_topic_restore(&ctx, &selector, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_restore(&ctx, &selector, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
 
     CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 3), PYR_OK);
@@ -420,8 +420,8 @@ TEST(cluster_topic_restore, works_only_during_the_grace_period)
         fixture->now_ms += steps[index].wait_ms;
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         struct controller_result result;
-        CHECK_INT(cluster_purge_expired_topics(&ctx, 1000, &result, NULL), PYR_OK);
-        CHECK_INT(result.batch.data != NULL, steps[index].is_due);
+        CHECK_INT(cluster_purge_expired_topics(&ctx, 1000, &result, nullptr), PYR_OK);
+        CHECK_INT(result.batch.data != nullptr, steps[index].is_due);
         CHECK(fixture_commit(fixture, &result));
         CHECK_INT(metadata_image_counts(fixture->meta).partitions, steps[index].partitions);
         CHECK_INT(metadata_image_counts(fixture->meta).topics, steps[index].topics);
@@ -446,7 +446,7 @@ static enum pyr_err create_owned(struct fixture *fixture, struct cluster_create_
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
     struct controller_result result;
 
-    TRY(cluster_topic_create(&ctx, &creation, &result, NULL));
+    TRY(cluster_topic_create(&ctx, &creation, &result, nullptr));
     CHECK(fixture_commit(fixture, &result));
     return PYR_OK;
 }
@@ -479,7 +479,7 @@ TEST(topic_owner, pays_until_the_topic_is_purged)
                                                                     .owner = {ALICE, {"alice"}},
                                                                     .replication_factor = 1}),
               PYR_OK);
-    CHECK_INT(cluster_topic_alter(&ctx, &reset, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_topic_alter(&ctx, &reset, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
     uint32_t hosted = metadata_image_node_load(fixture->meta, (struct node_id){1}).hosted;
     const uint64_t open_bytes = closed_bytes + (hosted * REPLICA_MEMORY_BYTES);
@@ -500,7 +500,7 @@ TEST(topic_owner, pays_until_the_topic_is_purged)
 
     CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
     ctx.now_ms += 1000;
-    CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, nullptr), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
     CHECK_INT(charge_of(fixture, ALICE), 0);
     CHECK_INT(charge_of(fixture, shared), TOPIC_MEMORY_BYTES);

@@ -55,7 +55,7 @@ static struct log_id log_of(uint32_t number)
 static void lead(struct pair *pair, uint32_t number, int32_t epoch, int64_t committed)
 {
     struct wire_leadership led = {.log = log_of(number), .epoch = epoch, .committed = committed};
-    CHECK_INT(heartbeats_out_lead(&pair->out, &led, NULL), PYR_OK);
+    CHECK_INT(heartbeats_out_lead(&pair->out, &led, nullptr), PYR_OK);
 }
 
 static void send_heartbeat(struct pair *pair, struct msg *msg)
@@ -72,9 +72,9 @@ static void receive_heartbeat(struct pair *pair, struct msg *msg)
 {
     bool is_new = false;
     pair->now_ns += 10;
-    CHECK_INT(
-        heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->boot_id, pair->now_ns, &is_new, NULL),
-        PYR_OK);
+    CHECK_INT(heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->boot_id, pair->now_ns, &is_new,
+                                  nullptr),
+              PYR_OK);
     for (uint32_t index = 0; index < msg->heartbeat.led_count; index++) {
         heartbeats_in_follow(&pair->in, &msg->leds[index].log, msg->leds[index].epoch, true, 0);
     }
@@ -211,7 +211,7 @@ TEST(heartbeats, report_logs_that_are_not_followed)
     send_heartbeat(&pair, &msg);
     bool is_new = false;
     CHECK_INT(
-        heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, pair.now_ns, &is_new, NULL),
+        heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, pair.now_ns, &is_new, nullptr),
         PYR_OK);
     heartbeats_in_build_response(&pair.in, &msg.heartbeat, msg.exceptions, ROWS_MAX, &msg.response);
     CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
@@ -301,7 +301,7 @@ TEST(heartbeats, survive_allocations_that_fail)
         struct heartbeats_heard heard;
 
         io_testing_fail_allocation(pair.io, nth);
-        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, 5, &is_new, NULL),
+        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, 5, &is_new, nullptr),
                   PYR_ERR_NO_MEMORY);
         CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
 
@@ -373,7 +373,7 @@ static bool deliver_heartbeat(struct world *world, struct msg *msg)
     bool is_new = false;
     struct heartbeats_in *in = &world->pair.in;
     CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, world->pair.boot_id, ++world->pair.now_ns,
-                                  &is_new, NULL),
+                                  &is_new, nullptr),
               PYR_OK);
     uint32_t turn = 0;
     while (world->sent_ns[turn] != msg->heartbeat.sent_ns) {

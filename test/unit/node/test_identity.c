@@ -21,12 +21,12 @@ static void fixture_open(struct fixture *fixture)
     char path[512];
     *fixture = (struct fixture){0};
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 7};
-    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &fixture->io, nullptr), PYR_OK);
     CHECK_INT(io_loop_create(fixture->io, &(struct io_loop_options){.ops_max = 8}, &fixture->loop),
               0);
     (void)snprintf(path, sizeof path, "%s/data", case_dir());
     const struct dir_options dir_options = {.path = path, .shards = 1};
-    CHECK_INT(dir_open(fixture->loop, &dir_options, &fixture->dir, NULL), PYR_OK);
+    CHECK_INT(dir_open(fixture->loop, &dir_options, &fixture->dir, nullptr), PYR_OK);
 }
 
 static void fixture_close(struct fixture *fixture)
@@ -43,10 +43,10 @@ TEST(identity, counts_starts)
     struct identity identity;
     fixture_open(&fixture);
 
-    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, nullptr), PYR_OK);
     CHECK_INT(identity.incarnation, 1);
     CHECK_INT(identity.state, IDENTITY_BLANK);
-    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, nullptr), PYR_OK);
     CHECK_INT(identity.incarnation, 2);
 
     fixture_close(&fixture);
@@ -59,10 +59,10 @@ TEST(identity, remembers_having_had_peers)
     struct identity identity;
     fixture_open(&fixture);
 
-    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, nullptr), PYR_OK);
     CHECK(!identity.has_peers);
-    CHECK_INT(identity_start(&fixture.dir, self, 2, &identity, NULL), PYR_OK);
-    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 2, &identity, nullptr), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, nullptr), PYR_OK);
     CHECK(identity.has_peers);
 
     fixture_close(&fixture);
@@ -81,7 +81,7 @@ TEST(identity, fails_if_missing_while_metadata_exists)
 
     CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, &error), PYR_ERR_CORRUPT);
 
-    CHECK(strstr(error.message, "pyralog.node' is missing") != NULL);
+    CHECK(strstr(error.message, "pyralog.node' is missing") != nullptr);
     fixture_close(&fixture);
 }
 
@@ -99,8 +99,8 @@ TEST(identity, round_trips_all_fields)
     };
     fixture_open(&fixture);
 
-    CHECK_INT(identity_save(&fixture.dir, &kept, NULL), PYR_OK);
-    CHECK_INT(identity_load(&fixture.dir, &found, NULL), PYR_OK);
+    CHECK_INT(identity_save(&fixture.dir, &kept, nullptr), PYR_OK);
+    CHECK_INT(identity_load(&fixture.dir, &found, nullptr), PYR_OK);
     CHECK_INT(found.state, kept.state);
     CHECK_INT(found.incarnation, kept.incarnation);
     CHECK_INT(found.initial_voter_count, kept.initial_voter_count);
@@ -121,14 +121,14 @@ TEST(identity, uses_the_copy_but_refuses_every_flipped_byte_of_it)
     char path[PATH_BYTES_MAX];
     struct pyr_error error;
     fixture_open(&fixture);
-    CHECK_INT(identity_save(&fixture.dir, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_save(&fixture.dir, &identity, nullptr), PYR_OK);
     dir_path(&fixture.dir, "pyralog.node", path);
     CHECK_INT(io_remove(fixture.io, path), 0);
-    CHECK_INT(identity_load(&fixture.dir, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_load(&fixture.dir, &identity, nullptr), PYR_OK);
     CHECK_INT(identity.state, IDENTITY_FORMED);
     dir_path(&fixture.dir, "pyralog.node.copy", path);
     FILE *file = fopen(path, "r+b");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     CHECK_INT(fseek(file, 0, SEEK_END), 0);
     long bytes = ftell(file);
 
@@ -143,7 +143,7 @@ TEST(identity, uses_the_copy_but_refuses_every_flipped_byte_of_it)
         CHECK(fputc(byte, file) != EOF);
         CHECK_INT(fflush(file), 0);
     }
-    CHECK_INT(identity_load(&fixture.dir, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_load(&fixture.dir, &identity, nullptr), PYR_OK);
 
     CHECK_INT(fclose(file), 0);
     fixture_close(&fixture);
@@ -156,15 +156,15 @@ TEST(node_identity, refuses_the_directory_of_another_node)
     struct identity identity;
     struct pyr_error error;
     fixture_open(&fixture);
-    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, nullptr), PYR_OK);
     identity.state = IDENTITY_FORMED; /* It joins later, so it is not among the initial voters. */
-    CHECK_INT(identity_save(&fixture.dir, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_save(&fixture.dir, &identity, nullptr), PYR_OK);
 
     CHECK_INT(identity_start(&fixture.dir, (struct node_id){2}, 3, &identity, &error),
               PYR_ERR_FOREIGN);
 
     CHECK_TEXT(error.message, "node.data_dir: this directory belongs to node 1, but node.node_id "
                               "is 2: give each node its own directory");
-    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, nullptr), PYR_OK);
     fixture_close(&fixture);
 }

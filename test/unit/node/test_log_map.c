@@ -21,7 +21,7 @@ static struct log_id log_of(uint32_t number)
 static void change(struct log_map *map, uint32_t number, bool is_wanted)
 {
     const struct log_id log = log_of(number);
-    bool is_there = log_map_find(map, &log) != NULL;
+    bool is_there = log_map_find(map, &log) != nullptr;
 
     if (is_wanted && !is_there) {
         uint32_t *value = log_map_add(map, &log);
@@ -51,7 +51,7 @@ TEST(log_map, matches_an_array)
     struct log_map map = {.value_bytes = sizeof(uint32_t)};
     struct prng prng = prng_of(case_seed(1), 0);
     bool model[LOGS] = {false};
-    CHECK_INT(io_create(&options, &map.io, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &map.io, nullptr), PYR_OK);
 
     for (uint32_t step = 0; step < ROUNDS * ROUND_STEPS; step++) {
         uint32_t number = (uint32_t)prng_below(&prng, LOGS);

@@ -28,18 +28,18 @@ struct fixture {
 
 static void set_up_at(struct fixture *fixture, const char *url, const char *endpoint)
 {
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &fixture->io, NULL),
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &fixture->io, nullptr),
               PYR_OK);
     CHECK_INT(io_loop_create(fixture->io, &(struct io_loop_options){.ops_max = 1}, &fixture->loop),
               0);
-    const struct object_store_options options = {url, endpoint, NULL};
-    CHECK_INT(object_store_open(fixture->io, &options, &fixture->store, NULL), PYR_OK);
+    const struct object_store_options options = {url, endpoint, nullptr};
+    CHECK_INT(object_store_open(fixture->io, &options, &fixture->store, nullptr), PYR_OK);
     fixture->requests = calloc(MANY, sizeof *fixture->requests);
 }
 
 static void set_up(struct fixture *fixture)
 {
-    set_up_at(fixture, aws_variable("PYRALOG_TEST_BUCKET", case_dir()), NULL);
+    set_up_at(fixture, aws_variable("PYRALOG_TEST_BUCKET", case_dir()), nullptr);
 }
 
 static void tear_down(struct fixture *fixture)
@@ -61,7 +61,7 @@ static enum pyr_err call(struct fixture *fixture,
     request->verb = verb;
     request->data = (struct bytes_mut){bytes_unconst(data), count};
     (void)snprintf(request->key, sizeof request->key, "%s", key);
-    return object_store_call(fixture->store, request, NULL);
+    return object_store_call(fixture->store, request, nullptr);
 }
 
 static const char *list(struct fixture *fixture,
@@ -126,7 +126,7 @@ TEST(any_store, reads_ranges)
     for (size_t index = 0; index < 3 * MIB; index++) {
         data[index] = (uint8_t)(index % 251);
     }
-    CHECK_INT(call(&fixture, OBJECT_PUT, key, NULL, 0), PYR_OK);
+    CHECK_INT(call(&fixture, OBJECT_PUT, key, nullptr, 0), PYR_OK);
     CHECK_INT(call(&fixture, OBJECT_PUT, key, data, 3 * MIB), PYR_OK);
     for (size_t index = 0; index < COUNT_OF(ranges); index++) {
         const struct bytes expected = {data + ranges[index][0], ranges[index][2]};
@@ -135,10 +135,10 @@ TEST(any_store, reads_ranges)
         CHECK(bytes_equal((struct bytes){data + 3 * MIB, fixture.requests->count}, expected));
         CHECK_INT(fixture.requests->crc, checksum_crc32c(0, expected));
     }
-    CHECK_INT(call(&fixture, OBJECT_DELETE, key, NULL, 0), PYR_OK);
-    CHECK_INT(call(&fixture, OBJECT_DELETE, key, NULL, 0), PYR_OK);
+    CHECK_INT(call(&fixture, OBJECT_DELETE, key, nullptr, 0), PYR_OK);
+    CHECK_INT(call(&fixture, OBJECT_DELETE, key, nullptr, 0), PYR_OK);
     CHECK_INT(call(&fixture, OBJECT_GET, key, data, 1), PYR_ERR_NOT_FOUND);
-    CHECK(strstr(fixture.requests->error.message, key) != NULL);
+    CHECK(strstr(fixture.requests->error.message, key) != nullptr);
     CHECK_INT(fixture.store->bytes[OBJECT_PUT], 3 * MIB);
     CHECK_INT(fixture.store->failures, 0);
     CHECK_INT(call(&fixture, OBJECT_GET, "a/../../b", data, 1), PYR_ERR_INVALID);
@@ -181,7 +181,7 @@ TEST(directory, is_down_while_it_is_missing)
 {
     struct fixture fixture;
     (void)snprintf(fixture.text, sizeof fixture.text, "%s/missing", case_dir());
-    set_up_at(&fixture, fixture.text, NULL);
+    set_up_at(&fixture, fixture.text, nullptr);
     for (enum object_verb verb = 0; verb < OBJECT_VERB_COUNT; verb++) {
         CHECK_INT(call(&fixture, verb, verb == OBJECT_LIST ? "a/" : "a/b", fixture.text,
                        OBJECT_KEY_BYTES),
@@ -199,7 +199,7 @@ TEST(directory, keeps_only_uploads_in_progress)
                        fixture.store->url, io_now_wall_ms(fixture.io) - age * 7200000LL);
         CHECK_INT(symlink("nothing", fixture.text), 0);
     }
-    CHECK_INT(object_store_probe(fixture.store, NULL), PYR_OK);
+    CHECK_INT(object_store_probe(fixture.store, nullptr), PYR_OK);
     CHECK_TEXT(list(&fixture, "", "", 9), "");
     CHECK_INT(io_dir_count(fixture.io, fixture.store->url), 1);
     tear_down(&fixture);
@@ -218,7 +218,7 @@ TEST(s3, cancels_requests_that_hang)
                    ntohs(address.sin_port));
     set_up_at(&fixture, "s3://bucket", fixture.text);
     start_many(&fixture, OBJECT_PUT);
-    int accepted = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+    int accepted = accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
     fixture.store->cancel(fixture.store, fixture.loop);
     CHECK_INT(count_results(&fixture, PYR_ERR_CLOSED), MANY);
     CHECK_INT(close(accepted) + close(listener), 0);
@@ -231,20 +231,20 @@ TEST(s3, finds_the_bucket_and_refuses_secrets_in_urls)
         {"s3://b/p/q/", "", "https://b.s3.r.amazonaws.com/p/q/"},
         {"s3://b.c", "", "https://s3.r.amazonaws.com/b.c/"},
         {"s3://b/p", "http://[::1]:9/", "http://[::1]:9/b/p/"},
-        {"s3://id:hunter2@b/p", "", NULL},
-        {"s3://b/p?key=hunter2", "", NULL},
-        {"s3://b", "https://id:hunter2@host", NULL},
-        {"s3://b", "host:9000", NULL},
-        {"s3://b/../c", "", NULL},
-        {"s3://", "", NULL},
-        {"gs://hunter2", "", NULL},
+        {"s3://id:hunter2@b/p", "", nullptr},
+        {"s3://b/p?key=hunter2", "", nullptr},
+        {"s3://b", "https://id:hunter2@host", nullptr},
+        {"s3://b", "host:9000", nullptr},
+        {"s3://b/../c", "", nullptr},
+        {"s3://", "", nullptr},
+        {"gs://hunter2", "", nullptr},
     };
     struct fixture fixture;
     CHECK_INT(unsetenv("AWS_ENDPOINT_URL") + unsetenv("AWS_ENDPOINT_URL_S3"), 0);
     set_up(&fixture);
     for (size_t index = 0; index < COUNT_OF(rows); index++) {
         const struct object_store_options options = {rows[index][0], rows[index][1], "r"};
-        struct object_store *store = NULL;
+        struct object_store *store = nullptr;
         struct pyr_error error;
         if (object_store_open(fixture.io, &options, &store, &error) != PYR_OK) {
             CHECK(!rows[index][2] && !strstr(error.message, "hunter2"));

@@ -69,7 +69,7 @@ static bool model_has(const struct model *model, size_t units, bool is_touched)
     for (size_t run = 0; run < (size_t)TAKEN_MAX / units; run++) {
         size_t number = run * units / ARENA_UNITS_MAX;
         size_t first = run * units % ARENA_UNITS_MAX;
-        bool is_good = model->known[number] != NULL;
+        bool is_good = model->known[number] != nullptr;
         for (size_t unit = first; unit < first + units; unit++) {
             is_good = is_good && !model->is_used[number][unit] &&
                       (!is_touched || model->is_touched[number][unit]);
@@ -154,12 +154,12 @@ static void model_prefault(struct model *model)
         model_mark(model, model->cold, false);
         model_touch(model, model->cold, model->cold->bytes);
         arena_prefault_finish(&model->arenas, model->cold);
-        model->cold = NULL;
+        model->cold = nullptr;
         return;
     }
     bool is_expected = model->arenas.bytes_cold > 0;
     model->cold = arena_prefault_start(&model->arenas);
-    CHECK_INT(model->cold != NULL, is_expected);
+    CHECK_INT(model->cold != nullptr, is_expected);
     if (model->cold) {
         CHECK(model->cold->bytes <= IO_LARGE_PAGE_BYTES);
         model_mark(model, model->cold, true);
@@ -180,7 +180,7 @@ static void model_resize(struct model *model, bool may_grow)
     uint64_t kept = prng_below(&model->prng, 4) * CACHE_ARENA_BYTES_MAX;
     size_t wholes = 0;
     for (size_t number = 0; number < ARENAS_MAX; number++) {
-        bool is_whole = model->known[number] != NULL;
+        bool is_whole = model->known[number] != nullptr;
         for (size_t unit = 0; unit < ARENA_UNITS_MAX; unit++) {
             is_whole = is_whole && !model->is_used[number][unit];
         }
@@ -202,12 +202,12 @@ static void model_resize(struct model *model, bool may_grow)
             const struct arena_block *block = container_of(node, struct arena_block, link);
             is_left = is_left || block->arena == model->known[number];
         }
-        bool is_whole = model->known[number] != NULL;
+        bool is_whole = model->known[number] != nullptr;
         for (size_t unit = 0; unit < ARENA_UNITS_MAX; unit++) {
             is_whole = is_whole && !model->is_used[number][unit];
         }
         if (is_whole && !is_left) {
-            model->known[number] = NULL;
+            model->known[number] = nullptr;
             memset(model->is_touched[number], 0, sizeof model->is_touched[number]);
         }
     }
@@ -284,7 +284,7 @@ TEST(arena_alloc, prefers_the_most_recently_freed_block)
     CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[4]);
     CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[7]);
     CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[2]);
-    CHECK(arena_alloc(&arenas, UNIT, UNIT) == NULL);
+    CHECK(arena_alloc(&arenas, UNIT, UNIT) == nullptr);
     for (size_t index = 0; index < ARENA_UNITS_MAX; index++) {
         arena_free(&arenas, blocks[index], UNIT);
     }
@@ -298,20 +298,20 @@ TEST(arena_alloc, reuses_unsplittable_allocations)
     struct io *io = case_io();
     struct arenas arenas;
     arena_init(&arenas, io, 0);
-    CHECK(arena_alloc(&arenas, 1, SIZE_MAX) == NULL);
+    CHECK(arena_alloc(&arenas, 1, SIZE_MAX) == nullptr);
     CHECK(arena_grow(&arenas, 3 * UNIT + 100));
     CHECK(arena_grow(&arenas, 9 * UNIT));
     CHECK(arena_grow(&arenas, 5 * UNIT));
     uint64_t allocations = io_testing_allocations(io);
 
-    CHECK(arena_alloc(&arenas, 6 * UNIT, 8 * UNIT) == NULL);
+    CHECK(arena_alloc(&arenas, 6 * UNIT, 8 * UNIT) == nullptr);
     struct arena_block *five = arena_alloc(&arenas, 4 * UNIT, 10 * UNIT);
     struct arena_block *nine = arena_alloc(&arenas, 4 * UNIT, 10 * UNIT);
 
     CHECK_INT(five->bytes, 5 * UNIT);
     CHECK_INT(nine->bytes, 9 * UNIT);
     CHECK_INT(arena_free_bytes(&arenas), 3 * UNIT + 100);
-    CHECK(arena_prefault_start(&arenas) == NULL);
+    CHECK(arena_prefault_start(&arenas) == nullptr);
     arena_free(&arenas, five, UNIT);
     arena_free(&arenas, nine, UNIT);
     arena_trim(&arenas, 14 * UNIT);
@@ -333,7 +333,7 @@ TEST(arena_grow, changes_nothing_when_out_of_memory)
         io_testing_fail_allocation(io, nth);
         CHECK(!arena_grow(&arenas, CACHE_ARENA_BYTES_MAX));
         CHECK_INT(arenas.bytes, 0);
-        CHECK(arena_alloc(&arenas, 1, UNIT) == NULL);
+        CHECK(arena_alloc(&arenas, 1, UNIT) == nullptr);
         CHECK_INT(io_testing_allocations_live(io), 0);
     }
 

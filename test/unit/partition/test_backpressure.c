@@ -30,7 +30,7 @@ static struct partition *replica_open(int number)
                                               .is_replicated = true,
                                               .id = {.value = {(uint8_t)(LOGS - number)}},
                                               .segment_bytes = 1 << 20};
-    struct partition *replica = NULL;
+    struct partition *replica = nullptr;
     CHECK_INT(shard_partition_open(life.shard, name, &options, &replica, &life.error), PYR_OK);
     CHECK_INT(partition_promise(replica, PROMISE, &life.error), PYR_OK);
     return replica;
@@ -46,7 +46,7 @@ static bool append(struct partition *replica, size_t bytes, int32_t epoch, uint6
     struct builder builder;
     size_t taken = 0;
     builder_init(&builder, (struct bytes_mut){memory, bytes});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     batch_set_offset_and_epoch(batch, replica->offset_end, epoch);
     enum pyr_err err = partition_append_follower(replica, (struct bytes){batch.data, batch.count},
@@ -69,7 +69,7 @@ static bool catch_up_step(struct partition *replica)
     if (replica->offset_end == BATCHES || !follow(replica) || replica->offset_end < BATCHES) {
         return false;
     }
-    CHECK_INT(partition_commit_to(replica, BATCHES, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, BATCHES, nullptr), PYR_OK);
     return true;
 }
 

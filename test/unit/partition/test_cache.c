@@ -177,9 +177,9 @@ TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
     CHECK(fixture.cache.evictions > 0);
     CHECK(cache_first(&fixture.log) > 0);
     struct cache_chunk *chunk = cache_acquire(&fixture.log, offset);
-    CHECK(chunk != NULL);
+    CHECK(chunk != nullptr);
     cache_chunk_release(chunk);
-    CHECK(cache_acquire(&fixture.log, 0) == NULL);
+    CHECK(cache_acquire(&fixture.log, 0) == nullptr);
 
     teardown(&fixture);
 }
@@ -198,7 +198,7 @@ TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
 
     struct batch_header header;
     struct bytes held = {chunk->data, chunk->bytes_used};
-    CHECK_INT(batch_header_read(held, &header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(held, &header, nullptr), PYR_OK);
     CHECK_INT(header.base_offset, 0);
     CHECK(fixture.cache.bytes > 0);
     cache_chunk_release(chunk);
@@ -234,8 +234,8 @@ TEST(cache_truncate, truncates_at_a_batch_boundary)
     cache_truncate(&fixture.cache, &fixture.log, 37);
 
     struct cache_chunk *kept = cache_acquire(&fixture.log, 36);
-    CHECK(kept != NULL);
-    CHECK(cache_acquire(&fixture.log, 37) == NULL);
+    CHECK(kept != nullptr);
+    CHECK(cache_acquire(&fixture.log, 37) == nullptr);
     CHECK_INT(fixture.log.bytes_unwritten, 37 * 700);
     CHECK_INT(fixture.cache.bytes_unwritten, 37 * 700);
     CHECK(batch_put(&fixture.cache, &fixture.log, 700, 37));

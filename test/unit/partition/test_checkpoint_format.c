@@ -52,9 +52,10 @@ TEST(checkpoint_entry, round_trips)
     uint32_t count = 0;
     size_t position = checkpoint_header_bytes();
 
-    enum pyr_err header_err = checkpoint_header_decode((struct bytes){body, bytes}, &count, NULL);
+    enum pyr_err header_err =
+        checkpoint_header_decode((struct bytes){body, bytes}, &count, nullptr);
     enum pyr_err row_err =
-        checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
+        checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, nullptr);
 
     CHECK_INT(header_err, PYR_OK);
     CHECK_INT(row_err, PYR_OK);
@@ -93,7 +94,8 @@ TEST(checkpoint_entry, stores_what_lost_files_would_take_with_them)
     put.tier_mark = (struct tier_mark){.phase = 1, .end = 5};
     size_t bytes = body_build(body, &put);
 
-    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL), PYR_OK);
+    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, nullptr),
+              PYR_OK);
 
     CHECK_TEXT(got.name, "orders-7");
     CHECK_INT(got.epoch_count, 2);
@@ -121,7 +123,7 @@ TEST(checkpoint_entry, hides_its_extension_behind_the_configuration)
         put.had_transactions = true;
         const struct bytes encoded = {body, body_build(body, &put)};
 
-        CHECK_INT(checkpoint_entry_decode(encoded, &position, &got, NULL), PYR_OK);
+        CHECK_INT(checkpoint_entry_decode(encoded, &position, &got, nullptr), PYR_OK);
 
         CHECK(bytes_equal(got.config_batch, put.config_batch));
         CHECK(bytes_equal(got.versions, put.versions) && got.had_transactions);
@@ -144,7 +146,8 @@ TEST(checkpoint_entry, stores_marker_spans_only_if_needed)
     put.retaining_marker_span = 2;
     size_t bytes = body_build(body, &put);
 
-    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL), PYR_OK);
+    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, nullptr),
+              PYR_OK);
 
     CHECK_INT(bytes, plain_bytes + 16);
     CHECK_INT(got.retaining_to, 5);
@@ -167,7 +170,7 @@ TEST(checkpoint_entry, rejects_impossible_bounds)
         size_t bytes = body_build(body, &bad[index]);
         size_t position = checkpoint_header_bytes();
         enum pyr_err err =
-            checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
+            checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, nullptr);
         CHECK_INT(err, PYR_ERR_CORRUPT);
     }
 }
@@ -203,7 +206,7 @@ TEST(checkpoint_entry, rejects_impossible_boundaries_and_spans)
         state.name[0] = 'x';
         const struct bytes encoded = {body, body_build(body, &state)};
 
-        CHECK_INT(checkpoint_entry_decode(encoded, &position, &state, NULL),
+        CHECK_INT(checkpoint_entry_decode(encoded, &position, &state, nullptr),
                   row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
     }
 }
@@ -222,7 +225,7 @@ TEST(checkpoint_entry, refuses_every_truncation)
         struct log_state got;
         size_t position = checkpoint_header_bytes();
         enum pyr_err err =
-            checkpoint_entry_decode((struct bytes){copy, cut}, &position, &got, NULL);
+            checkpoint_entry_decode((struct bytes){copy, cut}, &position, &got, nullptr);
         free(copy);
         CHECK_INT(err, PYR_ERR_CORRUPT);
         CHECK_INT(position, checkpoint_header_bytes());
@@ -244,7 +247,7 @@ TEST(checkpoint_entry, stays_in_bounds_whichever_byte_is_wrong)
         struct log_state got;
         size_t position = checkpoint_header_bytes();
         enum pyr_err err =
-            checkpoint_entry_decode((struct bytes){copy, bytes}, &position, &got, NULL);
+            checkpoint_entry_decode((struct bytes){copy, bytes}, &position, &got, nullptr);
         free(copy);
         CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
         CHECK(err != PYR_OK || (position == bytes && got.epoch_count == put.epoch_count));
@@ -266,7 +269,8 @@ TEST(checkpoint_entry, includes_uncommitted_batches)
     struct log_state got;
     size_t position = checkpoint_header_bytes();
 
-    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err err =
+        checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK(got.is_replicated);
@@ -288,11 +292,11 @@ TEST(checkpoint_entry, refuses_every_wrong_size_and_an_empty_name)
 
     for (uint32_t count = 0; count < bytes + 4; count++) {
         put_le32(entry, count);
-        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL),
+        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, nullptr),
                   count == bytes ? PYR_OK : PYR_ERR_CORRUPT);
     }
     (void)checkpoint_entry_encode(entry, &(struct log_state){0});
-    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, nullptr), PYR_ERR_CORRUPT);
 }
 
 /* The name is copied into an array. */
@@ -308,7 +312,7 @@ TEST(checkpoint_entry, refuses_a_name_that_is_too_long)
         put_le32(entry, (uint32_t)bytes + count);
         put_le16(entry + NAME_SIZE_POSITION, count);
         CHECK_INT(checkpoint_entry_decode((struct bytes){entry, sizeof entry}, &(size_t){0}, &state,
-                                          NULL),
+                                          nullptr),
                   count < LOG_NAME_BYTES_MAX ? PYR_OK : PYR_ERR_CORRUPT);
     }
 }
@@ -323,7 +327,7 @@ TEST(checkpoint_entry, omits_an_assignment_epoch_that_does_not_fit)
                                   .assignment_epoch = epoch};
         const struct bytes body = {entry, checkpoint_entry_encode(entry, &state)};
 
-        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, NULL), PYR_OK);
+        CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &state, nullptr), PYR_OK);
 
         CHECK_INT(state.has_assignment_epoch, epoch < 1 << 24);
     }
@@ -341,7 +345,7 @@ TEST(checkpoint_header, refuses_a_newer_version_by_number)
     enum pyr_err err = checkpoint_header_decode((struct bytes){body, bytes}, &count, &error);
 
     CHECK_INT(err, PYR_ERR_VERSION);
-    CHECK(strstr(error.message, "version 99") != NULL);
+    CHECK(strstr(error.message, "version 99") != nullptr);
 }
 
 TEST(checkpoint_header, refuses_a_wrong_magic_number)
@@ -352,7 +356,8 @@ TEST(checkpoint_header, refuses_a_wrong_magic_number)
     uint32_t count = 0;
     body[0] ^= 1;
 
-    CHECK_INT(checkpoint_header_decode((struct bytes){body, bytes}, &count, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(checkpoint_header_decode((struct bytes){body, bytes}, &count, nullptr),
+              PYR_ERR_CORRUPT);
     body[0] ^= 1;
-    CHECK_INT(checkpoint_header_decode((struct bytes){body, 4}, &count, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(checkpoint_header_decode((struct bytes){body, 4}, &count, nullptr), PYR_ERR_CORRUPT);
 }

@@ -34,11 +34,11 @@ static enum pyr_err stalled_try_append(void)
     struct builder builder;
     int64_t offset = 0;
 
-    CHECK_INT(partition_reserve(stalled_log, LARGE_BYTES + BLOCK_BYTES, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(stalled_log, LARGE_BYTES + BLOCK_BYTES, &space, nullptr), PYR_OK);
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
-    enum pyr_err err = partition_append(stalled_log, bytes, 0, &offset, NULL);
+    enum pyr_err err = partition_append(stalled_log, bytes, 0, &offset, nullptr);
     if (err != PYR_OK) {
         partition_unreserve(stalled_log);
     }
@@ -58,7 +58,7 @@ static void stalled_append(void)
 
 static void stalled_commit(void)
 {
-    CHECK_INT(partition_commit_to(stalled_log, stalled_log->offset_end, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(stalled_log, stalled_log->offset_end, nullptr), PYR_OK);
 }
 
 /* Return how many of the checkpoint's files are large enough for the batch. */
@@ -71,7 +71,7 @@ static int large_file_count(void)
         char path[2 * PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "%s/wal/1.0/checkpoint%s", stalled.dir.path,
                        suffixes[index]);
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         int64_t bytes = 0;
         CHECK_INT(io_open(stalled.io, path, IO_OPEN_WRITE, &file), 0);
         CHECK_INT(io_bytes(stalled.io, file, &bytes), 0);

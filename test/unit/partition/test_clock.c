@@ -44,13 +44,13 @@ TEST(clock_replica, uses_only_the_leaders_clock_records)
 TEST(clock_replica, does_not_advance_without_memory_for_its_record)
 {
     struct partition *replica = replica_open(sim_disk_create(), 1);
-    CHECK_INT(partition_promise(replica, 1025, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, 1025, nullptr), PYR_OK);
 
     io_testing_fail_allocation(life.io, 1);
-    CHECK(clock_append_record(replica, NULL) != PYR_OK);
+    CHECK(clock_append_record(replica, nullptr) != PYR_OK);
     CHECK_INT(replica->clock.newest_ms, 0);
 
-    CHECK_INT(clock_append_record(replica, NULL), PYR_OK);
+    CHECK_INT(clock_append_record(replica, nullptr), PYR_OK);
     CHECK_INT(replica->clock.newest_ms, partition_now_ms(replica));
     shard_case_destroy(&life);
 }
@@ -65,7 +65,7 @@ TEST(clock_replica, rewinds_on_truncation)
     shard_case_follow_clock(replica, 1025, stamp_ms + 1000);
     shard_case_follow_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
 
-    CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 2, nullptr), PYR_OK);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms + 1000);
     CHECK(partition_now_ms(replica) < stamp_ms + HOUR_MS);
@@ -81,12 +81,12 @@ TEST(clock_replica, is_checkpointed_as_of_the_synced_end)
     int64_t stamp_ms = partition_now_ms(replica);
     struct log_state row;
     shard_case_follow_clock(replica, 1025, stamp_ms);
-    CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, 1, nullptr), PYR_OK);
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(replica->offset_synced, 1);
     shard_case_follow_clock(replica, 1025, stamp_ms + HOUR_MS);
-    CHECK_INT(partition_commit_to(replica, 2, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, 2, nullptr), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 2);
     CHECK_INT(replica->offset_synced, 1);
@@ -106,13 +106,13 @@ TEST(clock_replica, survives_a_restart)
     struct partition *replica = replica_open(disk, 3);
     int64_t stamp_ms = partition_now_ms(replica);
     shard_case_follow_clock(replica, 1025, stamp_ms);
-    CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, 1, nullptr), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 1);
     shard_case_follow_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
     shard_checkpoint_request(life.shard);
     turn(100);
-    CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 1, nullptr), PYR_OK);
     CHECK_INT(replica->clock.newest_ms, stamp_ms);
     turn(100);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
@@ -138,7 +138,7 @@ TEST(clock_replica, is_stored_exactly_in_each_segment)
     int64_t stamp_ms = partition_now_ms(replica);
     for (int index = 0; index < STAMPS; index++) {
         shard_case_follow_clock(replica, 1025, stamp_ms + index);
-        CHECK_INT(partition_commit_to(replica, index + 1, NULL), PYR_OK);
+        CHECK_INT(partition_commit_to(replica, index + 1, nullptr), PYR_OK);
     }
     for (int patience = 0; replica->offset_written < STAMPS; patience++) {
         CHECK(patience < 100 * STAMPS);
@@ -158,8 +158,8 @@ TEST(clock_start, recognizes_only_a_segment_that_is_one_clock_record)
 {
     struct partition *replica = replica_open(sim_disk_create(), 1);
     shard_case_follow_clock(replica, 1025, 1);
-    CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, 1, nullptr), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
 
     /* More bytes follow the record. */
     replica->flush.tail_bytes++;

@@ -81,7 +81,7 @@ static int64_t put(struct shard_fixture *life,
         record.key = (struct bytes){0};
     }
     record.value = is_tombstone ? (struct bytes){0} : (struct bytes){value, sizeof value};
-    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t count = builder_seal(&builder, &stamp).count;
     int64_t offset = 0;
@@ -111,17 +111,17 @@ static bool is_readable(struct partition *log, int64_t offset)
     struct partition_view view;
     struct cache_cursor cursor = {0};
     struct log_reader reader = {.buffer_bytes_min = 4096};
-    CHECK_INT(partition_view_acquire(log, offset, &cursor, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, offset, &cursor, &view, nullptr), PYR_OK);
     struct bytes data = view.data;
     if (view.kind == PARTITION_VIEW_SEGMENT) {
         const struct segment_read want = {.offset = offset,
                                           .offset_end = INT64_MAX,
                                           .bytes_max = 1};
-        CHECK_INT(log_reader_read(&reader, &view.segment, want, NULL), PYR_OK);
+        CHECK_INT(log_reader_read(&reader, &view.segment, want, nullptr), PYR_OK);
         data = reader.run.data;
     }
     struct batch_header header;
-    bool is_there = data.count > 0 && batch_header_read(data, &header, NULL) == PYR_OK &&
+    bool is_there = data.count > 0 && batch_header_read(data, &header, nullptr) == PYR_OK &&
                     header.base_offset == offset;
     log_reader_deinit(&reader);
     partition_view_release(log, &view);
@@ -272,7 +272,7 @@ TEST(compaction, checks_its_settings)
     };
 
     for (size_t index = 0; index < COUNT_OF(rows); index++) {
-        CHECK_INT(compaction_settings_check(&rows[index].settings, NULL), rows[index].err);
+        CHECK_INT(compaction_settings_check(&rows[index].settings, nullptr), rows[index].err);
     }
 }
 
@@ -471,7 +471,8 @@ TEST(compaction, stops_when_its_log_is_deleted)
         }
         shard_case_run(&life, steps);
 
-        for (int turn = 0; shard_partition_delete(life.shard, log->name, NULL) != PYR_OK; turn++) {
+        for (int turn = 0; shard_partition_delete(life.shard, log->name, nullptr) != PYR_OK;
+             turn++) {
             CHECK(turn < 1000);
             shard_case_tick(&life);
         }
@@ -544,7 +545,7 @@ TEST(compaction, does_not_start_for_a_log_that_must_wait)
     struct partition *log = setup_compacted(&life);
     struct shard *shard = life.shard;
     (void)put_keys(&life, log, 1, 20);
-    CHECK_INT(shard_save(shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(shard, nullptr), PYR_OK);
 
     log->compaction.is_unfinished = true; /* But the limit has fallen below the compacted part. */
     log->compaction_end = 1;
@@ -643,7 +644,7 @@ TEST(compaction, keeps_a_requested_drop_until_it_is_done_or_canceled)
     log->segments->recreation.is_due = false;
     shard_compaction_step(life.shard, true);
     CHECK(log->compaction.job);
-    loss_request_drop(log, NULL);
+    loss_request_drop(log, nullptr);
     (void)shard_case_idle(&life, 5);
 
     CHECK(!log->compaction.job && !drop.is_done);
@@ -659,7 +660,7 @@ TEST(compaction, starts_only_one_successor_in_a_step)
         life.logs[index]->is_compaction_paused = true;
         (void)put_keys(&life, life.logs[index], 1, 20);
     }
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     shard_compaction_step(life.shard, true);
     for (size_t index = 0; index < 3; index++) {
         life.logs[index]->compaction.due_ns = 1 + index;

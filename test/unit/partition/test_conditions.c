@@ -21,7 +21,7 @@ static void fixture_init(struct fixture *fixture)
 {
     fixture->count = 0;
     conditions_init(&fixture->conditions, fixture->undos, UNDOS, 0);
-    producers_init(&fixture->producers, NULL, 0, 0);
+    producers_init(&fixture->producers, nullptr, 0, 0);
     producers_move_undos(&fixture->producers, fixture->producer_undos, 1);
 }
 

@@ -13,7 +13,7 @@ static void begin(struct config_history *membership)
 {
     io = case_io();
     config_history_init(membership, io);
-    assert_int_equal(config_history_start(membership, NULL, 0, 0), PYR_OK);
+    assert_int_equal(config_history_start(membership, nullptr, 0, 0), PYR_OK);
     membership->is_known = true;
 }
 
@@ -55,8 +55,8 @@ static void append(struct config_history *membership, int32_t first)
     struct bytes whole = {batch.data, batch.count};
     struct batch_header header;
     batch_set_offset_and_epoch(batch, membership->offset_end, 1025);
-    assert_int_equal(batch_header_read(whole, &header, NULL), PYR_OK);
-    assert_int_equal(batch_verify(whole, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(whole, &header, nullptr), PYR_OK);
+    assert_int_equal(batch_verify(whole, &header, nullptr), PYR_OK);
     assert_int_equal(config_history_append(membership, whole, &header), PYR_OK);
 }
 

@@ -26,7 +26,7 @@ static struct fixture fixture_open(void)
     struct fixture fixture = {0};
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 7};
     const struct io_loop_options loop_options = {.ops_max = 8};
-    assert_int_equal(io_create(&options, &fixture.io, NULL), PYR_OK);
+    assert_int_equal(io_create(&options, &fixture.io, nullptr), PYR_OK);
     assert_int_equal(io_loop_create(fixture.io, &loop_options, &fixture.loop), 0);
     (void)snprintf(fixture.path, sizeof fixture.path, "%s/data", case_dir());
     return fixture;
@@ -60,12 +60,12 @@ TEST(dir_open, keeps_its_storage_id)
     struct fixture fixture = fixture_open();
     struct dir first;
     struct dir second;
-    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &first, nullptr), PYR_OK);
     CHECK(first.is_new);
-    CHECK_INT(dir_set_ready(&first, NULL), PYR_OK);
+    CHECK_INT(dir_set_ready(&first, nullptr), PYR_OK);
     dir_close(&first);
 
-    enum pyr_err err = dir_try(&fixture, &second, NULL);
+    enum pyr_err err = dir_try(&fixture, &second, nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK(!second.is_new);
@@ -80,7 +80,7 @@ TEST(dir_open, makes_private_files_whatever_the_umask)
     struct dir dir;
     mode_t before = umask(0);
 
-    enum pyr_err err = dir_try(&fixture, &dir, NULL);
+    enum pyr_err err = dir_try(&fixture, &dir, nullptr);
 
     (void)umask(before);
     CHECK_INT(err, PYR_OK);
@@ -107,7 +107,7 @@ TEST(dir_open, leaves_a_foreign_directory_as_it_is)
     enum pyr_err err = dir_try(&fixture, &dir, &error);
 
     CHECK_INT(err, PYR_ERR_FOREIGN);
-    CHECK(strstr(error.message, "not a Pyralog store") != NULL);
+    CHECK(strstr(error.message, "not a Pyralog store") != nullptr);
     struct io_entries entries;
     CHECK_INT(io_list(fixture.io, fixture.path, &entries), 0);
     CHECK_INT(entries.count, 1);
@@ -124,12 +124,12 @@ TEST(dir_open, refuses_a_second_holder_and_names_the_first)
     struct pyr_error error;
     char holder[64];
     (void)snprintf(holder, sizeof holder, "process %d", (int)getpid());
-    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &first, nullptr), PYR_OK);
 
     enum pyr_err err = dir_try(&fixture, &second, &error);
 
     CHECK_INT(err, PYR_ERR_LOCKED);
-    CHECK(strstr(error.message, holder) != NULL);
+    CHECK(strstr(error.message, holder) != nullptr);
     dir_close(&first);
     CHECK_INT(dir_try(&fixture, &second, &error), PYR_OK);
     dir_close(&second);
@@ -140,7 +140,7 @@ SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
     dir_close(&dir);
     char marker[600];
     char text[1024];
@@ -158,7 +158,7 @@ SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
         assert_non_null(file);
         CHECK_INT(fwrite(text, 1, bytes, file), bytes);
         (void)fclose(file);
-        enum pyr_err err = dir_try(&fixture, &dir, NULL);
+        enum pyr_err err = dir_try(&fixture, &dir, nullptr);
         CHECK(err == PYR_ERR_CORRUPT || err == PYR_ERR_VERSION);
         text[bit / 8] = (char)(text[bit / 8] ^ (1 << (bit % 8)));
     }
@@ -215,13 +215,13 @@ TEST(dir_check_embedded, refuses_the_directory_of_a_node)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;
-    CHECK(dir_check_embedded(fixture.io, fixture.path, NULL) != PYR_OK);
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
-    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, NULL), PYR_OK);
+    CHECK(dir_check_embedded(fixture.io, fixture.path, nullptr) != PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
+    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, nullptr), PYR_OK);
 
     file_write(fixture.path, DIR_NODE_NAME, "identity");
 
-    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(dir_check_embedded(fixture.io, fixture.path, nullptr), PYR_ERR_UNSUPPORTED);
     dir_close(&dir);
     fixture_close(&fixture);
 }
@@ -249,11 +249,11 @@ TEST(dir_open, restores_a_deleted_marker_from_its_copy)
     struct dir second;
     char marker[600];
     (void)snprintf(marker, sizeof marker, "%s/pyralog.store", fixture.path);
-    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &first, nullptr), PYR_OK);
     dir_close(&first);
     CHECK_INT(unlink(marker), 0);
 
-    CHECK_INT(dir_try(&fixture, &second, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &second, nullptr), PYR_OK);
 
     CHECK_BYTES(second.storage_id, first.storage_id, DIR_STORAGE_ID_BYTES);
     CHECK_INT(access(marker, F_OK), 0);
@@ -270,7 +270,7 @@ TEST(dir_open, finishes_an_interrupted_first_open)
     file_write(fixture.path, "pyralog.store.new", "pyralog-st");
     struct dir dir;
 
-    enum pyr_err err = dir_try(&fixture, &dir, NULL);
+    enum pyr_err err = dir_try(&fixture, &dir, nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK(dir.is_new);
@@ -283,12 +283,12 @@ TEST(dir_quarantine, moves_and_never_overwrites)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
     file_write(fixture.path, "odd", "first");
-    CHECK_INT(dir_quarantine(&dir, "odd", NULL), PYR_OK);
+    CHECK_INT(dir_quarantine(&dir, "odd", nullptr), PYR_OK);
     file_write(fixture.path, "odd", "second");
 
-    enum pyr_err err = dir_quarantine(&dir, "odd", NULL);
+    enum pyr_err err = dir_quarantine(&dir, "odd", nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(dir.quarantined, 2);
@@ -358,7 +358,7 @@ TEST(dir_open, refuses_more_shards_than_it_can_open)
     enum pyr_err err = dir_try(&fixture, &dir, &error);
 
     CHECK_INT(err, PYR_ERR_UNSUPPORTED);
-    CHECK(strstr(error.message, "has 1025 shards; this program opens at most 1024") != NULL);
+    CHECK(strstr(error.message, "has 1025 shards; this program opens at most 1024") != nullptr);
     fixture_close(&fixture);
 }
 
@@ -390,7 +390,7 @@ TEST(dir_open, refuses_a_marker_with_an_invalid_line)
         file_write(fixture.path, "pyralog.store", text);
         file_write(fixture.path, "pyralog.store.copy", text);
 
-        CHECK_INT(dir_try(&fixture, &dir, NULL), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+        CHECK_INT(dir_try(&fixture, &dir, nullptr), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
         if (row == 0) {
             dir_close(&dir);
         }
@@ -404,17 +404,17 @@ TEST(dir_open, remembers_that_a_store_predates_the_expiry_clock)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
     CHECK(!dir_predates_expiry_clock(&dir));
     (void)snprintf(dir.created_by, sizeof dir.created_by, "0.3.0");
-    CHECK_INT(dir_set_ready(&dir, NULL), PYR_OK);
+    CHECK_INT(dir_set_ready(&dir, nullptr), PYR_OK);
     dir_close(&dir);
 
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
-    CHECK_INT(dir_set_shards(&dir, 2, 2, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
+    CHECK_INT(dir_set_shards(&dir, 2, 2, nullptr), PYR_OK);
     dir_close(&dir);
 
-    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &dir, nullptr), PYR_OK);
     CHECK(dir_predates_expiry_clock(&dir));
     dir_close(&dir);
     fixture_close(&fixture);
@@ -447,7 +447,7 @@ TEST(dir_open, refuses_a_marker_that_lacks_a_required_line)
         file_write(fixture.path, "pyralog.store", text);
         file_write(fixture.path, "pyralog.store.copy", text);
 
-        CHECK_INT(dir_try(&fixture, &dir, NULL), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
+        CHECK_INT(dir_try(&fixture, &dir, nullptr), row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
 
         CHECK(!dir_predates_expiry_clock(&dir));
         dir_close(&dir);

@@ -32,7 +32,7 @@ static void crowd_open(struct sim_disk *disk, uint64_t cache_bytes)
                                                   .id = {.value = {7, (uint8_t)index}}};
         char name[16];
         (void)snprintf(name, sizeof name, "log-%d", index);
-        CHECK_INT(shard_partition_open(crowd.shard, name, &options, &crowd_logs[index], NULL),
+        CHECK_INT(shard_partition_open(crowd.shard, name, &options, &crowd_logs[index], nullptr),
                   PYR_OK);
     }
 }
@@ -47,10 +47,10 @@ static void crowd_append(bool commits)
                                         (struct bytes_mut){batch, sizeof batch});
         struct bytes_mut space;
         int64_t offset = 0;
-        CHECK_INT(partition_reserve(log, bytes, &space, NULL), PYR_OK);
+        CHECK_INT(partition_reserve(log, bytes, &space, nullptr), PYR_OK);
         memcpy(space.data, batch, bytes);
-        CHECK_INT(partition_append(log, bytes, 0, &offset, NULL), PYR_OK);
-        CHECK_INT(partition_commit_to(log, commits ? log->offset_end : 0, NULL), PYR_OK);
+        CHECK_INT(partition_append(log, bytes, 0, &offset, nullptr), PYR_OK);
+        CHECK_INT(partition_commit_to(log, commits ? log->offset_end : 0, nullptr), PYR_OK);
     }
     CHECK_INT(shard_case_settle(&crowd), PYR_OK);
 }
@@ -122,7 +122,7 @@ TEST(paced_checkpoint, waits_for_many_changed_logs_unless_space_is_low)
 {
     for (int is_low = 0; is_low < 2; is_low++) {
         crowd_open(sim_disk_create(), 16 * MIB);
-        CHECK_INT(shard_save(crowd.shard, NULL), PYR_OK);
+        CHECK_INT(shard_save(crowd.shard, nullptr), PYR_OK);
         uint64_t count = crowd.shard->checkpoint.count;
         crowd_append(true);
         shard_set_space(crowd.shard, GIB, 0, GIB, is_low);

@@ -49,7 +49,7 @@ static enum pyr_err restore_log(struct shard_fixture *life, const struct log_id 
 static void release_log(struct shard_fixture *life)
 {
     shard_partition_release(life->logs[LOG]);
-    life->logs[LOG] = NULL;
+    life->logs[LOG] = nullptr;
 }
 
 /* Open or create log LOG. */
@@ -137,7 +137,7 @@ TEST(partition_delete, takes_effect_immediately)
     CHECK_INT(partition_reserve(log, 100, &space, &life.error), PYR_ERR_NOT_FOUND);
     CHECK_INT(partition_delete_before(log, 5, &life.error), PYR_ERR_NOT_FOUND);
     CHECK(strstr(life.error.message, "was deleted"));
-    CHECK_INT(shard_partition_delete(life.shard, "orders-0", NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(shard_partition_delete(life.shard, "orders-0", nullptr), PYR_ERR_NOT_FOUND);
     CHECK_INT(shard_partitions(life.shard), 1);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     CHECK(dir_is_there(&life, &id));
@@ -168,7 +168,7 @@ static bool delete_fails(struct shard_fixture *life,
     *ret_err = delete_log(life);
     sim_faults_clear(life->sim);
     CHECK(nth < 50);
-    return *ret_err != PYR_OK && strstr(life->error.message, text) != NULL;
+    return *ret_err != PYR_OK && strstr(life->error.message, text) != nullptr;
 }
 
 /* The log keeps working, and a retry deletes it. */
@@ -226,14 +226,14 @@ TEST(partition_delete, fails_the_shard_if_the_directory_sync_fails)
 TEST(partition_delete, keeps_the_name_until_it_is_done)
 {
     struct shard_fixture life;
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     const struct partition_options options = {.is_cached = true};
     open_store(&life, sim_disk_create());
     fill(&life, LOG, 30);
     release_log(&life);
-    CHECK_INT(shard_partition_delete(life.shard, "orders-0", NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_partition_delete(life.shard, "orders-0", nullptr), PYR_ERR_BUSY);
 
-    CHECK_INT(shard_partition_open(life.shard, "orders-0", &options, &log, NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_partition_open(life.shard, "orders-0", &options, &log, nullptr), PYR_ERR_BUSY);
 
     CHECK_INT(delete_log(&life), PYR_OK);
     shard_case_destroy(&life);
@@ -252,7 +252,7 @@ TEST(partition_delete, moves_retention_on_to_the_next_log)
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         shard_case_tick(&life);
         life.shard->retention.removal_next = first;
-        err = shard_partition_delete(life.shard, first->name, NULL);
+        err = shard_partition_delete(life.shard, first->name, nullptr);
     }
 
     CHECK_INT(err, PYR_OK);
@@ -267,10 +267,10 @@ TEST(partition_restore, brings_every_record_back)
         struct shard_fixture life;
         open_store(&life, disk);
         fill(&life, LOG, RECORDS);
-        CHECK_INT(partition_delete_before(life.logs[LOG], 20, NULL), PYR_OK);
+        CHECK_INT(partition_delete_before(life.logs[LOG], 20, nullptr), PYR_OK);
         CHECK_INT(delete_log(&life), PYR_OK);
         release_log(&life);
-        struct sim_disk *image = NULL;
+        struct sim_disk *image = nullptr;
         if (round > 0) {
             image = sim_disk_crash(disk, round == 1 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 3);
             shard_case_end(&life);
@@ -278,7 +278,7 @@ TEST(partition_restore, brings_every_record_back)
             CHECK_INT(shard_partitions_deleted(life.shard), 1);
         }
 
-        CHECK_INT(restore_log(&life, NULL), PYR_OK);
+        CHECK_INT(restore_log(&life, nullptr), PYR_OK);
 
         open_log(&life);
         CHECK_INT(life.logs[LOG]->offset_start, 20);
@@ -305,18 +305,18 @@ TEST(partition_restore, refuses_a_name_in_use)
     open_store(&life, disk);
     struct log_id first = life.logs[LOG]->id;
     fill(&life, LOG, 30);
-    CHECK_INT(restore_log(&life, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(restore_log(&life, nullptr), PYR_ERR_NOT_FOUND);
     CHECK_INT(delete_log(&life), PYR_OK);
     release_log(&life);
     open_log(&life);
     fill(&life, LOG, 20);
 
-    CHECK_INT(restore_log(&life, NULL), PYR_ERR_EXISTS);
+    CHECK_INT(restore_log(&life, nullptr), PYR_ERR_EXISTS);
 
     CHECK(strstr(life.error.message, "already exists"));
     CHECK_INT(delete_log(&life), PYR_OK);
     release_log(&life);
-    CHECK_INT(restore_log(&life, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(restore_log(&life, nullptr), PYR_ERR_CONDITION);
     CHECK_INT(restore_log(&life, &first), PYR_OK);
     open_log(&life);
     CHECK_INT(life.logs[LOG]->offset_end, 30);
@@ -331,10 +331,10 @@ TEST(partition_restore, does_not_replace_a_stray_directory)
     release_log(&life);
     CHECK_INT(disk_make(life.disk, "/data/orders-0", true, &(uint32_t){0}), 0);
 
-    CHECK_INT(restore_log(&life, NULL), PYR_ERR_EXISTS);
+    CHECK_INT(restore_log(&life, nullptr), PYR_ERR_EXISTS);
 
     CHECK_INT(disk_remove(life.disk, "/data/orders-0"), 0);
-    CHECK_INT(restore_log(&life, NULL), PYR_OK);
+    CHECK_INT(restore_log(&life, nullptr), PYR_OK);
     shard_case_destroy(&life);
 }
 
@@ -352,13 +352,13 @@ TEST(partition_restore, is_undone_by_any_failed_allocation)
 
         uint64_t before = io_testing_allocations(life.io);
         io_testing_fail_allocation(life.io, nth);
-        enum pyr_err err = restore_log(&life, NULL);
+        enum pyr_err err = restore_log(&life, nullptr);
         count = io_testing_allocations(life.io) - before + (err == PYR_OK ? 0 : 1);
         io_testing_fail_allocation(life.io, 0);
 
         if (err != PYR_OK) {
             CHECK_INT(err, PYR_ERR_NO_MEMORY);
-            CHECK_INT(restore_log(&life, NULL), PYR_OK);
+            CHECK_INT(restore_log(&life, nullptr), PYR_OK);
         }
         open_log(&life);
         CHECK_INT(life.logs[LOG]->offset_end, 30);
@@ -391,7 +391,7 @@ static struct shard *long_begin(struct shard_fixture *life,
 static void long_delete(struct shard_fixture *life, struct shard *shard, const char *name, int end)
 {
     const struct partition_options options = {.is_cached = true, .segment_bytes = 16 << 10};
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     CHECK_INT(shard_partition_open(shard, name, &options, &log, &life->error), PYR_OK);
     CHECK_INT(log->offset_end, end);
     life->logs[LOG] = log;
@@ -425,7 +425,7 @@ TEST(partition_delete, supports_the_longest_names)
         CHECK_INT(life.allocations_live, 0);
         shard = long_begin(&life, disk, round == 2 ? 3 : 2, name);
         CHECK_INT(shard_partitions_deleted(shard), 1);
-        CHECK_INT(shard_partition_restore(shard, name, NULL, &life.error), PYR_OK);
+        CHECK_INT(shard_partition_restore(shard, name, nullptr, &life.error), PYR_OK);
         long_delete(&life, shard, name, 10 * round);
     }
 
@@ -461,7 +461,7 @@ TEST(partition_delete, fails_startup_if_a_long_name_is_unreadable)
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     shard = long_begin(&life, disk, 1, name);
-    CHECK_INT(shard_partition_restore(shard, name, NULL, &life.error), PYR_OK);
+    CHECK_INT(shard_partition_restore(shard, name, nullptr, &life.error), PYR_OK);
     shard_case_destroy(&life);
 }
 
@@ -491,7 +491,7 @@ TEST(deleted, is_removed_after_the_grace_period)
 
     CHECK(!dir_is_there(&life, &id));
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    CHECK_INT(restore_log(&life, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(restore_log(&life, nullptr), PYR_ERR_NOT_FOUND);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
     struct shard_fixture after;
     shard_case_open_logs(&after, image, 6, 1U << OTHER);
@@ -581,7 +581,7 @@ TEST(deleted_state, of_another_log_is_refused)
     CHECK_INT(delete_log(&life), PYR_OK);
     release_log(&life);
 
-    CHECK_INT(deleted_state_read(life.io, path, &life.logs[OTHER]->id, &body, &state, NULL),
+    CHECK_INT(deleted_state_read(life.io, path, &life.logs[OTHER]->id, &body, &state, nullptr),
               PYR_ERR_FOREIGN);
 
     shard_case_destroy(&life);
@@ -603,7 +603,7 @@ TEST(deleted, is_quarantined_unless_its_metadata_matches)
         deleted_name_format(shard_case_name(LOG), &id, name);
         dir_path(&life.dir, name, path);
         if (round == 0) {
-            CHECK_INT(segment_log_create(life.io, path, &other, NULL), PYR_OK);
+            CHECK_INT(segment_log_create(life.io, path, &other, nullptr), PYR_OK);
         } else {
             char file[PATH_BYTES_MAX];
             CHECK(snprintf(file, sizeof file, "%s/notes", path) > 0);
@@ -663,7 +663,7 @@ static void workload(struct sim_disk *disk)
             break;
         }
         outcome(&life, OUTCOME_DELETING);
-        CHECK_INT(restore_log(&life, NULL), PYR_OK);
+        CHECK_INT(restore_log(&life, nullptr), PYR_OK);
         outcome(&life, OUTCOME_LIVE);
         fill(&life, OTHER, 20);
         open_log(&life);
@@ -690,9 +690,9 @@ static bool check_image(struct sim_disk *image,
     shard_case_init(&life, image, seed);
     life.mask = 1U << OTHER;
     bool is_good = shard_case_open(&life) == PYR_OK;
-    struct partition *log = is_good ? logs_find_by_name(life.shard, shard_case_name(LOG)) : NULL;
+    struct partition *log = is_good ? logs_find_by_name(life.shard, shard_case_name(LOG)) : nullptr;
     if (is_good && (what == OUTCOME_LIVE || what == OUTCOME_NEW)) {
-        is_good = log != NULL;
+        is_good = log != nullptr;
     }
     if (is_good && what == OUTCOME_DELETED && log) {
         is_good = log->offset_end < RECORDS; /* It may be the new log, being created. */
@@ -705,7 +705,7 @@ static bool check_image(struct sim_disk *image,
         is_whole &= what != OUTCOME_NEW || end == NEW_RECORDS;
         is_good = is_whole && shard_case_check(&life, LOG, false);
     } else if (is_good && what == OUTCOME_DELETING) {
-        is_good = restore_log(&life, NULL) == PYR_OK;
+        is_good = restore_log(&life, nullptr) == PYR_OK;
         if (is_good) {
             open_log(&life);
             life.ends[LOG] = RECORDS;

@@ -36,7 +36,7 @@ TEST(replica_delete, keeps_uncommitted_batches)
         for (int batch = 0; batch < BATCHES; batch++) {
             shard_case_follow_clock(replica, EPOCH, partition_now_ms(replica));
         }
-        CHECK_INT(partition_commit_to(replica, COMMITTED, NULL), PYR_OK);
+        CHECK_INT(partition_commit_to(replica, COMMITTED, nullptr), PYR_OK);
         CHECK_INT(partition_promise(replica, PROMISE, &life.error), PYR_OK);
 
         CHECK_INT(shard_case_delete(&life, NAME), PYR_OK);
@@ -49,7 +49,7 @@ TEST(replica_delete, keeps_uncommitted_batches)
             disk = image;
             shard_case_open_logs(&life, disk, 6, 0);
         }
-        CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+        CHECK_INT(shard_case_restore(&life, NAME, nullptr), PYR_OK);
 
         replica_check(shard_case_open_replica(&life));
         struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 4);
@@ -76,7 +76,7 @@ static void delete_new_replica(int count)
     for (int batch = 0; batch < count; batch++) {
         shard_case_follow_clock(replica, EPOCH, partition_now_ms(replica));
     }
-    CHECK_INT(partition_commit_to(replica, COMMITTED, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, COMMITTED, nullptr), PYR_OK);
     CHECK_INT(partition_promise(replica, PROMISE, &life.error), PYR_OK);
     CHECK_INT(shard_case_delete(&life, NAME), PYR_OK);
     shard_partition_release(replica);
@@ -96,14 +96,14 @@ TEST(replica_delete, undoes_a_restore_that_the_shard_refuses)
         life.shard->partition_count = count;
         shard_case_tick(&life);
         life.shard->partition_count = SHARD_PARTITIONS_MAX;
-        err = shard_partition_restore(life.shard, NAME, NULL, &life.error);
+        err = shard_partition_restore(life.shard, NAME, nullptr, &life.error);
     }
     life.shard->partition_count = count;
 
     CHECK_INT(err, PYR_ERR_BUSY);
     CHECK(strstr(life.error.message, "holds at most"));
     CHECK(io_stat(life.io, "/data/" NAME, &stat) != 0);
-    CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, NAME, nullptr), PYR_OK);
     replica_check(shard_case_open_replica(&life));
     shard_case_destroy(&life);
     CHECK_INT(life.allocations_live, 0);
@@ -120,13 +120,13 @@ TEST(replica_delete, flushes_the_cache_for_a_restore)
     for (int turn = 0; cache->bytes_unwritten < nearly_half; turn++) {
         struct bytes_mut space;
         CHECK(turn < 1000);
-        CHECK_INT(partition_reserve(life.logs[0], BLOCK_BYTES, &space, NULL), PYR_OK);
+        CHECK_INT(partition_reserve(life.logs[0], BLOCK_BYTES, &space, nullptr), PYR_OK);
         size_t bytes = shard_case_build(&life, 0, life.logs[0]->offset_end, 5, space);
-        CHECK_INT(partition_append(life.logs[0], bytes, 0, &(int64_t){0}, NULL), PYR_OK);
+        CHECK_INT(partition_append(life.logs[0], bytes, 0, &(int64_t){0}, nullptr), PYR_OK);
         shard_case_tick(&life);
     }
 
-    CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, NAME, nullptr), PYR_OK);
 
     CHECK(cache->bytes_unwritten <= cache->bytes_max / 2);
     CHECK_INT(shard_case_open_replica(&life)->offset_end, COUNT);
@@ -138,7 +138,7 @@ TEST(replica_delete, flushes_the_cache_for_a_restore)
 TEST(replica_delete, expires_only_for_its_assignment_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct partition *replica = NULL;
+    struct partition *replica = nullptr;
     const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
                                               .is_cached = true,
                                               .is_replicated = true,
@@ -157,12 +157,12 @@ TEST(replica_delete, expires_only_for_its_assignment_epoch)
 
     shard_deleted_expire(life.shard, &options.id, 2);
     CHECK(!shard_deleted_first(life.shard)->is_expired);
-    CHECK_INT(shard_case_restore(&life, NAME, NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, NAME, nullptr), PYR_OK);
     CHECK_INT(shard_case_open_replica(&life)->assignment_epoch, 3);
     CHECK_INT(shard_case_delete(&life, NAME), PYR_OK);
     shard_deleted_expire(life.shard, &options.id, 3);
     CHECK(shard_deleted_first(life.shard)->is_expired);
-    CHECK_INT(shard_partition_restore(life.shard, NAME, NULL, &life.error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(shard_partition_restore(life.shard, NAME, nullptr, &life.error), PYR_ERR_NOT_FOUND);
     shard_case_end(&life);
     sim_disk_destroy(image);
 }

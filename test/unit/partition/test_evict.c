@@ -392,7 +392,7 @@ static void workload_release_all(struct workload *workload)
     for (size_t index = 0; index < READERS; index++) {
         if (workload->held[index]) {
             cache_chunk_release(workload->held[index]);
-            workload->held[index] = NULL;
+            workload->held[index] = nullptr;
         }
     }
 }
@@ -403,7 +403,7 @@ static void workload_read(struct workload *workload, struct cache_log *log)
     size_t reader = prng_below(&workload->fixture.prng, READERS);
     if (workload->held[reader]) {
         cache_chunk_release(workload->held[reader]);
-        workload->held[reader] = NULL;
+        workload->held[reader] = nullptr;
     }
     if (log->last && log->last->bytes_used > 0) {
         workload->held[reader] = cache_acquire(log, log->last->offset_first);

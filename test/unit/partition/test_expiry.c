@@ -44,10 +44,10 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
     size_t segments = segment_log_segments(log->segments);
     CHECK(segments > 3);
 
-    CHECK_INT(partition_delete_before(log, 300, NULL), PYR_OK);
+    CHECK_INT(partition_delete_before(log, 300, nullptr), PYR_OK);
 
     struct partition_view view;
-    CHECK_INT(partition_view_acquire(log, 299, &(struct cache_cursor){0}, &view, NULL),
+    CHECK_INT(partition_view_acquire(log, 299, &(struct cache_cursor){0}, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(segment_log_segments(log->segments), segments);
     run_for(&life, 2);
@@ -75,11 +75,11 @@ TEST(partition_delete_before, leaves_the_files_of_a_failed_removal_to_the_next_s
     fill(&life, 30);
     sim_fault_add(life.sim, &refusal);
     for (int64_t start = 100; start <= 200; start += 100) {
-        CHECK_INT(partition_delete_before(life.logs[0], start, NULL), PYR_OK);
+        CHECK_INT(partition_delete_before(life.logs[0], start, nullptr), PYR_OK);
         run_for(&life, 2);
     }
     CHECK_INT(sim_fault_count(life.sim), 1);
-    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_health(life.shard, nullptr), PYR_OK);
     shard_case_end(&life);
 
     shard_case_open_logs(&life, disk, 6, 1);
@@ -88,7 +88,7 @@ TEST(partition_delete_before, leaves_the_files_of_a_failed_removal_to_the_next_s
     CHECK_INT(life.report.quarantined, 0);
     CHECK_INT(life.logs[0]->offset_start, 200);
     struct io_entries entries;
-    CHECK_INT(io_dir_list(life.io, "/data/orders-0", &entries, NULL), PYR_OK);
+    CHECK_INT(io_dir_list(life.io, "/data/orders-0", &entries, nullptr), PYR_OK);
     for (size_t index = 0; index < entries.count; index++) {
         CHECK(!strstr(entries.rows[index].name, "00000000000000000000."));
     }
@@ -104,7 +104,7 @@ TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
     open_store(&life, disk);
     fill(&life, 1);
 
-    CHECK_INT(partition_delete_before(life.logs[0], 11, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(partition_delete_before(life.logs[0], 11, nullptr), PYR_ERR_OUT_OF_RANGE);
 
     CHECK_INT(life.logs[0]->offset_start, 0);
     shard_case_destroy(&life);
@@ -230,7 +230,7 @@ TEST(clock, is_recorded_for_time_retention)
     log->options.retention_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
 
-    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, nullptr), PYR_OK);
 
     partition_unreserve(log);
     CHECK_INT(log->offset_end, 0);
@@ -313,7 +313,7 @@ TEST(clock, is_recorded_for_rolling_by_age)
     log->options.segment_age_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
 
-    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, nullptr), PYR_OK);
 
     partition_unreserve(log);
     CHECK(log->clock.newest_ms > 0);
@@ -330,13 +330,13 @@ TEST(clock, keeps_running_once_started)
     struct partition *log = life.logs[2];
     log->options.retention_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
-    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, nullptr), PYR_OK);
     partition_unreserve(log);
     int64_t stamp_ms = log->clock.newest_ms;
     log->options.retention_ms = 0;
     sim_advance(life.sim, UINT64_C(5000000000));
 
-    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, nullptr), PYR_OK);
 
     partition_unreserve(log);
     CHECK(log->clock.newest_ms >= stamp_ms + 5000);
@@ -352,7 +352,7 @@ TEST(compaction, skips_logs_that_are_not_compacted)
 
     run_for(&life, 3);
 
-    CHECK(life.logs[0]->compaction.job == NULL);
+    CHECK(life.logs[0]->compaction.job == nullptr);
     CHECK_INT(life.logs[0]->compaction.records_dropped, 0);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_destroy(&life);

@@ -35,7 +35,7 @@ static struct bytes build_batches(const char *epochs)
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){data + bytes, sizeof data - bytes});
         const struct record record = {.value = {value, is_large ? sizeof value : 1}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         batch_set_offset_and_epoch(batch, offset,
                                    EPOCH_BASE + (is_large ? 2 : epochs[offset] - '0'));
@@ -51,8 +51,8 @@ static void begin(const char *replayed, const char *stored)
 
     shard_case_open_logs(&life, sim_disk_create(), 5, 0);
     replica = shard_case_open_replica(&life);
-    CHECK_INT(partition_promise(replica, EPOCH_BASE + 9, NULL), PYR_OK);
-    CHECK_INT(partition_append_follower(replica, build_batches(replayed), 0, &(size_t){0}, NULL),
+    CHECK_INT(partition_promise(replica, EPOCH_BASE + 9, nullptr), PYR_OK);
+    CHECK_INT(partition_append_follower(replica, build_batches(replayed), 0, &(size_t){0}, nullptr),
               PYR_OK);
     shard_case_run(&life, 10);
     segment_path(path, "/data/replica-0", 0, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
@@ -74,7 +74,7 @@ static enum pyr_err bridge(int64_t offset, int32_t epoch)
                                     .epoch = EPOCH_BASE + epoch};
 
     replica->holes.has_gap = true;
-    return holes_bridge(replica, &entry, NULL);
+    return holes_bridge(replica, &entry, nullptr);
 }
 
 TEST(holes, leave_a_replica_only_a_prefix_of_its_log)
@@ -129,7 +129,7 @@ TEST(holes, do_not_take_a_shortage_for_the_end_of_the_stored_batches)
             sim_sweep_arm(&sweep, life.sim);
             enum pyr_err err =
                 row == AT_WAL_END
-                    ? holes_check_wal_end(life.shard, &(struct wal_replay_report){0}, NULL)
+                    ? holes_check_wal_end(life.shard, &(struct wal_replay_report){0}, nullptr)
                     : bridge(1, 1);
             sim_sweep_disarm(&sweep, life.sim);
 
@@ -147,7 +147,7 @@ TEST(holes, are_not_filled_without_memory)
         begin("", "");
         io_testing_fail_allocation(life.io, 1);
 
-        CHECK_INT(holes_append_lost(replica, &log_end, NULL), PYR_ERR_NO_MEMORY);
+        CHECK_INT(holes_append_lost(replica, &log_end, nullptr), PYR_ERR_NO_MEMORY);
 
         CHECK_INT(replica->offset_end, 0);
         end();
@@ -164,7 +164,7 @@ TEST(holes, reveal_a_lost_end_of_the_wal_only_by_a_batch_that_was_flushed)
         segment_log_set_only_copy(replica->segments, true);
         replica->holes.has_gap = row == END_UNKNOWN;
 
-        CHECK_INT(holes_check_wal_end(life.shard, &found, NULL), PYR_OK);
+        CHECK_INT(holes_check_wal_end(life.shard, &found, nullptr), PYR_OK);
 
         CHECK_INT(found.unknown_end == UINT64_MAX, row == FLUSHED);
         end();
@@ -203,7 +203,7 @@ TEST(holes, are_not_reported_for_a_bypassed_batch_without_its_entry)
     for (int fails = 0; fails < 2; fails++) {
         begin("", "L");
         segment_log_set_only_copy(replica->segments, true);
-        CHECK_INT(partition_promise(replica, EPOCH_BASE + 10, NULL), PYR_OK);
+        CHECK_INT(partition_promise(replica, EPOCH_BASE + 10, nullptr), PYR_OK);
         shard_case_run(&life, 10);
         restart();
         life.bypass_bytes = BLOCK_BYTES;
@@ -225,14 +225,14 @@ TEST(holes, in_the_state_of_a_node_mark_only_its_logs_without_peers)
 {
     const struct partition_options options = {.is_cached = true};
     struct shard_report report = {0};
-    struct partition *only = NULL;
+    struct partition *only = nullptr;
     begin("", "");
-    CHECK_INT(shard_partition_open(life.shard, "only-0", &options, &only, NULL), PYR_OK);
+    CHECK_INT(shard_partition_open(life.shard, "only-0", &options, &only, nullptr), PYR_OK);
     life.shard->wal->replay.is_ended = true;
     replica->holds_node_state = only->holds_node_state = true;
     only->holes = (struct partition_holes){.has_gap = true, .ends_at_hole = true};
 
-    CHECK_INT(holes_finish(life.shard, &(struct wal_replay_report){0}, &report, NULL), PYR_OK);
+    CHECK_INT(holes_finish(life.shard, &(struct wal_replay_report){0}, &report, nullptr), PYR_OK);
 
     CHECK(report.may_lack_node_state && !replica->holes.may_lack_changes);
     CHECK_INT(only->loss_ms, 0);
@@ -246,7 +246,7 @@ static struct shard_report finish_replay(struct wal_replay_report found)
 
     life.shard->wal->replay.is_ended = life.shard->is_recovering = true;
     io_testing_fail_allocation(life.io, 1);
-    CHECK_INT(holes_finish(life.shard, &found, &report, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(holes_finish(life.shard, &found, &report, nullptr), PYR_ERR_NO_MEMORY);
     return report;
 }
 

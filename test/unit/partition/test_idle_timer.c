@@ -224,7 +224,7 @@ static void append_one(struct shard_fixture *life, struct partition *log, size_t
     struct builder builder;
     builder_init(&builder, space);
     struct record record = {.timestamp = 1, .value = {value, bytes}};
-    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     int64_t offset = 0;
     size_t count = builder_seal(&builder, &stamp).count;
@@ -246,7 +246,7 @@ TEST(idle, expires_a_single_record_segment)
         append_one(&life, log, 8 << 10);
         append_one(&life, log, bytes[index]);
         int64_t end = log->offset_end;
-        CHECK_INT(partition_delete_before(log, end - 1, NULL), PYR_OK);
+        CHECK_INT(partition_delete_before(log, end - 1, nullptr), PYR_OK);
         (void)shard_case_idle(&life, 10);
         CHECK_INT(log->checkpoint.durable.start, end - 1);
 
@@ -297,10 +297,10 @@ TEST(idle, compacts_when_a_reader_has_gone)
     reopen(&life, 1U << KEYS); /* So that no file is open yet. */
     struct partition *log = life.logs[KEYS];
     struct segment_view view;
-    CHECK_INT(segment_log_view(log->segments, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(log->segments, 0, &view, nullptr), PYR_OK);
     (void)shard_case_idle(&life, 20);
     CHECK_INT(log->compaction.records_dropped, 0);
-    CHECK(log->compaction.job != NULL);
+    CHECK(log->compaction.job != nullptr);
 
     segment_log_view_release(log->segments, &view);
     (void)shard_case_idle(&life, 20);
@@ -561,7 +561,7 @@ TEST(idle, removes_a_log_deleted_before_startup)
     fill(&life, ORDERS, 4, 0);
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < 1000; turn++) {
-        err = shard_partition_delete(life.shard, shard_case_name(ORDERS), NULL);
+        err = shard_partition_delete(life.shard, shard_case_name(ORDERS), nullptr);
         shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);

@@ -29,7 +29,7 @@ static enum pyr_err life_open(struct sim_disk *disk, uint32_t shards)
     life.shards_wanted = shards;
     enum pyr_err err = shard_case_open(&life);
     struct shard *shard = life.shards[dir_shard_of(NAME, shards)];
-    return err == PYR_OK ? shard_partition_open(shard, NAME, &options, &replica, NULL) : err;
+    return err == PYR_OK ? shard_partition_open(shard, NAME, &options, &replica, nullptr) : err;
 }
 
 static void run(void)
@@ -42,10 +42,10 @@ static void append(void)
 {
     struct bytes_mut space;
     int64_t offset = 0;
-    CHECK_INT(partition_reserve(replica, 1024, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(replica, 1024, &space, nullptr), PYR_OK);
     size_t bytes = shard_case_build(&life, 0, replica->offset_end, 1, space);
-    CHECK_INT(partition_append(replica, bytes, 0, &offset, NULL), PYR_OK);
-    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+    CHECK_INT(partition_append(replica, bytes, 0, &offset, nullptr), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, nullptr), PYR_OK);
 }
 
 static bool has_dir(void)
@@ -64,7 +64,7 @@ static struct sim_disk *begin(uint64_t segment_age_ms)
                                          .assignment_epoch = ASSIGNMENT,
                                          .segment_age_ms = segment_age_ms};
     CHECK_INT(life_open(disk, 1), PYR_OK);
-    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, nullptr), PYR_OK);
     append();
     run();
     CHECK(!has_dir());
@@ -103,15 +103,15 @@ TEST(inline_log, ends_when_it_outgrows_a_block)
     }
     run();
     CHECK(replica->is_inline);
-    CHECK_INT(shard_space(life.shard, NULL), PYR_ERR_DISK_FULL);
+    CHECK_INT(shard_space(life.shard, nullptr), PYR_ERR_DISK_FULL);
 
     sim_disk_set_space(disk, UINT64_MAX);
-    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_health(life.shard, nullptr), PYR_OK);
     for (int turn = 0; turn < 100 * TURNS && replica->offset_written == 0; turn++) {
         shard_case_tick(&life);
     }
     CHECK_INT(replica->offset_written, replica->offset_end);
-    CHECK_INT(shard_space(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_space(life.shard, nullptr), PYR_OK);
     end(disk);
 }
 
@@ -141,8 +141,8 @@ TEST(inline_log, ends_at_the_segment_age)
 TEST(inline_log, uses_a_directory_that_is_newer_than_the_checkpoint)
 {
     struct sim_disk *disk = begin(0);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
-    CHECK_INT(partition_require_dir(replica, NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
+    CHECK_INT(partition_require_dir(replica, nullptr), PYR_ERR_BUSY);
     run();
     shard_case_crash(&life);
 
@@ -156,7 +156,7 @@ TEST(inline_log, uses_a_directory_that_is_newer_than_the_checkpoint)
 TEST(inline_log, is_not_created_if_its_directory_exists)
 {
     struct sim_disk *disk = begin(0);
-    struct partition *other = NULL;
+    struct partition *other = nullptr;
     options.id.value[0]++;
     CHECK_INT(disk_make(disk, "/data/other-0", true, &(uint32_t){0}), 0);
 
@@ -171,7 +171,7 @@ TEST(inline_log, is_not_created_if_its_directory_exists)
 TEST(inline_log, uses_the_directory_of_an_earlier_attempt)
 {
     struct sim_disk *disk = begin(0);
-    CHECK_INT(inline_create_dir(replica, NULL), PYR_OK);
+    CHECK_INT(inline_create_dir(replica, nullptr), PYR_OK);
 
     shard_flush_request(life.shard);
     run();
@@ -185,7 +185,7 @@ TEST(inline_log, gets_its_directory_after_any_shortage)
 {
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         struct sim_disk *disk = begin(0);
-        CHECK_INT(inline_create_dir(replica, NULL), PYR_OK);
+        CHECK_INT(inline_create_dir(replica, nullptr), PYR_OK);
         inline_request_dir(replica);
 
         sim_sweep_arm(&sweep, life.sim);
@@ -195,7 +195,7 @@ TEST(inline_log, gets_its_directory_after_any_shortage)
         (void)shard_case_idle(&life, 3);
 
         CHECK(!replica->is_inline);
-        CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+        CHECK_INT(shard_health(life.shard, nullptr), PYR_OK);
         end(disk);
     }
 }
@@ -222,7 +222,7 @@ static void follow_token(void)
 
     batch_set_offset_and_epoch(batch, replica->offset_end, EPOCH);
     CHECK_INT(partition_append_follower(replica, (struct bytes){data, batch.count}, 0, &(size_t){0},
-                                        NULL),
+                                        nullptr),
               PYR_OK);
 }
 
@@ -240,7 +240,7 @@ TEST(inline_log, counts_its_age_from_the_first_time_before_its_records)
         life.shard->options.inline_from = 1;
         replica = shard_case_open_replica(&life);
         replica->options.segment_age_ms = 100;
-        CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+        CHECK_INT(partition_promise(replica, EPOCH, nullptr), PYR_OK);
         follow_token();
         if (rows[row][0] > 0) {
             shard_case_follow_clock(replica, EPOCH, rows[row][0]);
@@ -248,9 +248,9 @@ TEST(inline_log, counts_its_age_from_the_first_time_before_its_records)
         const size_t bytes = shard_case_build(&life, 0, 0, (size_t)rows[row][2],
                                               (struct bytes_mut){data, sizeof data});
         batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, EPOCH);
-        CHECK_INT(
-            partition_append_follower(replica, (struct bytes){data, bytes}, 0, &(size_t){0}, NULL),
-            PYR_OK);
+        CHECK_INT(partition_append_follower(replica, (struct bytes){data, bytes}, 0, &(size_t){0},
+                                            nullptr),
+                  PYR_OK);
 
         CHECK_INT(inline_end_ms(replica), rows[row][1]);
 
@@ -264,7 +264,7 @@ TEST(inline_log, does_not_use_the_directory_of_another_log)
 {
     const struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
     struct sim_disk *disk = begin(0);
-    CHECK_INT(segment_log_create(life.io, PATH, &other, NULL), PYR_OK);
+    CHECK_INT(segment_log_create(life.io, PATH, &other, nullptr), PYR_OK);
 
     shard_flush_request(life.shard);
     run();
@@ -281,13 +281,13 @@ TEST(inline_log, is_not_confused_with_a_lost_directory)
     for (int round = 0; round < 2; round++) {
         struct sim_disk *disk = begin(0);
         const struct partition_reset_point head = {.offset = 9, .epoch = EPOCH};
-        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
-        CHECK_INT(partition_reset(replica, &head, NULL), PYR_ERR_BUSY);
+        CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
+        CHECK_INT(partition_reset(replica, &head, nullptr), PYR_ERR_BUSY);
         run();
         if (round == 0) {
-            CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+            CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
         } else {
-            CHECK_INT(partition_reset(replica, &head, NULL), PYR_OK);
+            CHECK_INT(partition_reset(replica, &head, nullptr), PYR_OK);
             life.shard->checkpoint.is_requested = false;
             run();
         }
@@ -312,8 +312,8 @@ TEST(inline_log, stands_in_for_a_new_log_that_has_lost_its_directory)
     shard_case_init(&life, disk, 5);
     life.mask = 0;
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    CHECK_INT(shard_partition_open(life.shard, NAME, &options, &replica, NULL), PYR_OK);
-    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    CHECK_INT(shard_partition_open(life.shard, NAME, &options, &replica, nullptr), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, nullptr), PYR_OK);
     for (int count = 0; count < 100; count++) { /* More than an inline log holds. */
         append();
     }

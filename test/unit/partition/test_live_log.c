@@ -28,7 +28,7 @@ static void begin(void)
 {
     shard_case_open_logs(&life, sim_disk_create(), 5, 1);
     shard_case_fill(&life, 0, 1);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     shard_case_fill(&life, 0, 1);
     reader = sim_create(&(struct sim_options){.disk = life.disk, .seed = 6});
 }
@@ -85,7 +85,7 @@ static int64_t begin_long(void)
 {
     begin();
     shard_case_fill(&life, 0, 12);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     const struct bytes_mut file = sim_damage_read(life.disk, FIRST_SEGMENT);
     const int64_t bytes = batch_header_of((struct bytes){file.data, file.count}).bytes;
     free(file.data);
@@ -98,11 +98,11 @@ TEST(live_log, reports_a_short_segment_as_damaged_only_if_it_can_read_the_index)
     struct live_log live = {0};
     int64_t batch_bytes = begin_long();
     CHECK(sim_disk_truncate(life.disk, FIRST_SEGMENT, batch_bytes));
-    CHECK_INT(live_log_open(&live, sim_io(reader), "/data", shard_case_name(0), NULL), PYR_OK);
+    CHECK_INT(live_log_open(&live, sim_io(reader), "/data", shard_case_name(0), nullptr), PYR_OK);
     sim_fault_add(reader, &(struct sim_fault){.kind = SIM_OPEN, .error = EMFILE});
 
-    CHECK_INT(read_rest(&live, NULL), PYR_ERR_NO_FILES);
-    CHECK_INT(read_rest(&live, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(read_rest(&live, nullptr), PYR_ERR_NO_FILES);
+    CHECK_INT(read_rest(&live, nullptr), PYR_ERR_CORRUPT);
 
     CHECK_INT(live.offset, 10);
     live_log_close(&live);
@@ -133,7 +133,7 @@ TEST(live_log, allows_no_gap_in_the_last_segment)
     begin();
     CHECK(sim_disk_flip(life.disk, FIRST_SEGMENT, 7, 0));
 
-    CHECK_INT(read_all(NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(read_all(nullptr), PYR_ERR_CORRUPT);
 
     end();
 }
@@ -144,7 +144,7 @@ TEST(live_log, reports_a_corrupt_checkpoint)
     CHECK(sim_disk_flip(life.disk, "/data/wal/1.0/checkpoint", 100, 1));
     CHECK(sim_disk_flip(life.disk, "/data/wal/1.0/checkpoint.copy", 100, 1));
 
-    CHECK_INT(read_all(NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(read_all(nullptr), PYR_ERR_CORRUPT);
 
     end();
 }
@@ -182,13 +182,13 @@ TEST(live_log, does_not_exist_without_its_directory_or_before_its_store_is_ready
     struct dir unready;
     begin();
     CHECK_INT(disk_rename(life.disk, LOG_PATH, "/aside"), 0);
-    CHECK_INT(read_all(NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(read_all(nullptr), PYR_ERR_NOT_FOUND);
 
     CHECK_INT(disk_rename(life.disk, "/aside", LOG_PATH), 0);
     unready = life.dir;
     unready.is_new = true;
-    CHECK_INT(dir_write_marker(&unready, NULL), PYR_OK);
-    CHECK_INT(read_all(NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(dir_write_marker(&unready, nullptr), PYR_OK);
+    CHECK_INT(read_all(nullptr), PYR_ERR_NOT_FOUND);
     end();
 }
 
@@ -218,8 +218,9 @@ static int open_after_replacing(struct io *io,
 
     if (strstr(path, ".log")) {
         const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, &other)};
-        CHECK_INT(segment_file_replace(life.io, LOG_PATH, SEGMENT_METADATA_FILE_NAME, data, NULL),
-                  PYR_OK);
+        CHECK_INT(
+            segment_file_replace(life.io, LOG_PATH, SEGMENT_METADATA_FILE_NAME, data, nullptr),
+            PYR_OK);
     }
     return real_ops->open(io, path, flags, ret_file);
 }
@@ -249,7 +250,7 @@ static int list_without_segment(struct io *io, const char *path, struct io_entri
     if (strcmp(path, LOG_PATH) != 0 || --listings_left != 0) {
         return 0;
     }
-    struct io_entry *hidden = NULL;
+    struct io_entry *hidden = nullptr;
     for (size_t index = 0; index < ret_entries->count; index++) {
         const char *name = ret_entries->rows[index].name;
         if (segment_name_base(name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE) >= 0 &&
@@ -273,12 +274,12 @@ TEST(live_log, starts_over_if_the_segments_change_while_they_are_opened)
     for (int row = 0; row < 4; row++) { /* The second listing opens them, and the third checks. */
         listings_left = 2 + row / 2;
         hides_last = row % 2;
-        CHECK_INT(read_all(NULL), PYR_OK);
+        CHECK_INT(read_all(nullptr), PYR_OK);
         CHECK(listings_left < -1);
     }
     sim_fault_add(reader, &(struct sim_fault){SIM_OPEN, FIRST_SEGMENT, .error = ENOENT});
     sim_fault_add(reader, &(struct sim_fault){SIM_STAT, FIRST_SEGMENT, .nth = 2, .error = ENOENT});
-    CHECK_INT(read_all(NULL), PYR_OK);
+    CHECK_INT(read_all(nullptr), PYR_OK);
     CHECK_INT(sim_fault_count(reader), 2);
     end();
 }

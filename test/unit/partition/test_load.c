@@ -40,7 +40,7 @@ static void life_open(struct shard_fixture *life, struct sim_disk *disk, uint64_
 static struct partition *log_open(struct shard_fixture *life, int number)
 {
     const struct partition_options options = {.is_cached = true};
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     char name[LOG_NAME_BYTES_MAX];
     (void)snprintf(name, sizeof name, "many-%d", number);
     CHECK_INT(shard_partition_open(life->shard, name, &options, &log, &life->error), PYR_OK);
@@ -85,7 +85,8 @@ static void replace_metadata(struct shard_fixture *life, const char *log)
     const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, &other)};
 
     dir_path(&life->dir, log, dir);
-    CHECK_INT(segment_file_replace(life->io, dir, SEGMENT_METADATA_FILE_NAME, data, NULL), PYR_OK);
+    CHECK_INT(segment_file_replace(life->io, dir, SEGMENT_METADATA_FILE_NAME, data, nullptr),
+              PYR_OK);
 }
 
 /* -- Startup -- */
@@ -118,7 +119,7 @@ TEST(startup, opens_many_logs)
 static enum pyr_err log_create_async(struct shard_fixture *life, const char *name)
 {
     const struct partition_options options = {.is_cached = true};
-    struct log_load *making = NULL;
+    struct log_load *making = nullptr;
     enum pyr_err err = shard_create_log_start(life->shard, name, &options, &making, &life->error);
     if (err != PYR_OK) {
         return err;
@@ -200,7 +201,7 @@ TEST(startup, quarantines_a_copied_log)
     (void)snprintf(path, sizeof path, "%s", "copy-0");
     CHECK_INT(shard_case_open(&life), PYR_OK);
     dir_path(&life.dir, "copy-0", path);
-    CHECK_INT(segment_log_create(life.io, path, &metadata, NULL), PYR_OK);
+    CHECK_INT(segment_log_create(life.io, path, &metadata, nullptr), PYR_OK);
     shard_case_end(&life);
 
     life_open(&life, disk, 3);
@@ -229,7 +230,7 @@ static void copy_and_extend(struct shard_fixture *life, const char *from, const 
     CHECK_INT(io_list(life->io, from, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         char path[PATH_BYTES_MAX];
         size_t count = 0;
         segment_path_join(path, from, name);
@@ -279,15 +280,15 @@ TEST(startup, does_not_modify_a_copied_log)
     CHECK_INT(shard_case_append(&life, 0, 5), PYR_OK);
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_delete(life.shard, "orders-0", NULL);
+        err = shard_partition_delete(life.shard, "orders-0", nullptr);
         shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
     shard_partition_release(life.logs[0]);
-    life.logs[0] = NULL;
+    life.logs[0] = nullptr;
     err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_restore(life.shard, "orders-0", NULL, NULL);
+        err = shard_partition_restore(life.shard, "orders-0", nullptr, nullptr);
         shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
@@ -319,11 +320,11 @@ static struct log_load *load_of(const struct partition *log)
     static struct log_load load;
     struct log_state state;
 
-    CHECK_INT(shard_save(log->shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(log->shard, nullptr), PYR_OK);
     checkpoint_entry_fill(log, &state);
     const struct bytes body = {entry, checkpoint_entry_write(log, &state, entry)};
     load = (struct log_load){.shard = log->shard};
-    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &load.state, NULL), PYR_OK);
+    CHECK_INT(checkpoint_entry_decode(body, &(size_t){0}, &load.state, nullptr), PYR_OK);
     return &load;
 }
 
@@ -334,18 +335,19 @@ static struct log_load *lose_metadata_log(int64_t first)
     const struct partition_options options = {.is_cached = true,
                                               .is_replicated = true,
                                               .id = {{7}}};
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
 
     shard_case_open_logs(&store, sim_disk_create(), 1, 0);
-    CHECK_INT(shard_partition_open(store.shard, "__meta-0", &options, &log, NULL), PYR_OK);
+    CHECK_INT(shard_partition_open(store.shard, "__meta-0", &options, &log, nullptr), PYR_OK);
     if (first > 0) {
-        CHECK_INT(partition_promise(log, 1025, NULL), PYR_OK);
-        CHECK_INT(partition_reset(log, &(struct partition_reset_point){first, .epoch = 1025}, NULL),
-                  PYR_OK);
+        CHECK_INT(partition_promise(log, 1025, nullptr), PYR_OK);
+        CHECK_INT(
+            partition_reset(log, &(struct partition_reset_point){first, .epoch = 1025}, nullptr),
+            PYR_OK);
     }
     shard_case_follow_clock(log, 1025, 1);
     shard_case_follow_clock(log, 1025, 2);
-    CHECK_INT(partition_commit_to(log, first + 2, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(log, first + 2, nullptr), PYR_OK);
     struct log_load *load = load_of(log);
     load->state.is_only_copy = true;
     store.dir.is_node = true;
@@ -405,7 +407,7 @@ TEST(log_load, reports_a_shortage_while_it_recreates_a_directory)
 TEST(log_load, ignores_what_lies_past_the_end_of_the_log)
 {
     uint8_t batch[BLOCK_BYTES];
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     shard_case_open_logs(&store, sim_disk_create(), 1, 0);
     const size_t bytes = shard_case_build(&store, 0, 0, 1, (struct bytes_mut){batch, sizeof batch});
     const struct log_state state = {.name = "small-0",
@@ -417,7 +419,7 @@ TEST(log_load, ignores_what_lies_past_the_end_of_the_log)
                                     .damage_offset = 3,
                                     .config_batch = {batch, bytes}};
 
-    CHECK_INT(log_load_now(store.shard, &state, &(struct shard_report){0}, &log, NULL), PYR_OK);
+    CHECK_INT(log_load_now(store.shard, &state, &(struct shard_report){0}, &log, nullptr), PYR_OK);
 
     CHECK(log->offset_committed == 0 && log->damage_offset == -1 && !log->flushed_configs);
     shard_case_destroy(&store);
@@ -430,8 +432,8 @@ TEST(log_load, does_not_take_an_emptied_replica_for_one_that_was_reset)
     shard_case_open_logs(&store, sim_disk_create(), 1, 0);
     struct partition *log = shard_case_open_replica(&store);
     shard_case_follow_clock(log, 1025, 1);
-    CHECK_INT(partition_commit_to(log, 1, NULL), PYR_OK);
-    CHECK_INT(shard_save(store.shard, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(log, 1, nullptr), PYR_OK);
+    CHECK_INT(shard_save(store.shard, nullptr), PYR_OK);
     log->offset_start = 1;
     shard_checkpoint_request(store.shard);
     shard_case_end(&store);
@@ -447,22 +449,22 @@ TEST(shard_create_log, leaves_an_existing_log_alone)
 {
     const struct partition_options options = {.is_cached = true, .is_replicated = true};
     struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
-    struct log_load *creation = NULL;
+    struct log_load *creation = nullptr;
     shard_case_open_logs(&store, sim_disk_create(), 1, 0);
     store.shard->options.inline_from = 1;
-    CHECK_INT(segment_log_create(store.io, "/data/taken-0", &other, NULL), PYR_OK);
+    CHECK_INT(segment_log_create(store.io, "/data/taken-0", &other, nullptr), PYR_OK);
     CHECK_INT(io_create_dir(store.io, "/data/empty-0"), 0);
 
     for (int is_taken = 0; is_taken < 2; is_taken++) {
         CHECK_INT(shard_create_log_start(store.shard, is_taken ? "taken-0" : "empty-0", &options,
-                                         &creation, NULL),
+                                         &creation, nullptr),
                   PYR_OK);
         shard_case_run(&store, 20);
-        CHECK_INT(shard_create_log_finish(creation, NULL), is_taken ? PYR_ERR_EXISTS : PYR_OK);
+        CHECK_INT(shard_create_log_finish(creation, nullptr), is_taken ? PYR_ERR_EXISTS : PYR_OK);
     }
 
     CHECK(!logs_find_by_name(store.shard, "empty-0")->is_inline);
-    CHECK_INT(segment_log_identify(store.io, "/data/taken-0", &other, NULL), PYR_OK);
+    CHECK_INT(segment_log_identify(store.io, "/data/taken-0", &other, nullptr), PYR_OK);
     shard_case_destroy(&store);
 }
 
@@ -474,9 +476,9 @@ static struct sim_disk *disk_with_orphans(void)
     shard_case_fill(&store, 0, 1);
     shard_case_fill(&store, 1, 1);
     CHECK_INT(shard_case_delete(&store, "orders-1"), PYR_OK);
-    CHECK_INT(shard_save(store.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(store.shard, nullptr), PYR_OK);
     copy_and_extend(&store, "/data/orders-0", "/data/copy-0");
-    CHECK_INT(shard_partition_restore(store.shard, "orders-1", NULL, NULL), PYR_OK);
+    CHECK_INT(shard_partition_restore(store.shard, "orders-1", nullptr, nullptr), PYR_OK);
     for (int number = 0; number <= SHARD_LOADS_MAX + 1; number++) {
         char path[PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "/data/new-%d", number);
@@ -488,7 +490,7 @@ static struct sim_disk *disk_with_orphans(void)
     CHECK_INT(io_create_dir(store.io, "/data/kafka-0"), 0);
     const struct bytes kafka = bytes_of_text("version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n");
     CHECK_INT(
-        segment_file_replace(store.io, "/data/kafka-0", SEGMENT_METADATA_FILE_NAME, kafka, NULL),
+        segment_file_replace(store.io, "/data/kafka-0", SEGMENT_METADATA_FILE_NAME, kafka, nullptr),
         PYR_OK);
     shard_case_crash(&store);
     return store.disk;
@@ -532,7 +534,7 @@ TEST(orphans_add_rest, skips_the_copy_of_a_live_or_deleted_log)
     const struct shard_orphans real = store.shard->orphans;
     store.shard->orphans = (struct shard_orphans){rows, COUNT_OF(rows)};
 
-    CHECK_INT(orphans_add_rest(store.shard, &(struct shard_report){0}, NULL), PYR_OK);
+    CHECK_INT(orphans_add_rest(store.shard, &(struct shard_report){0}, nullptr), PYR_OK);
 
     CHECK(!rows[0].is_known && !rows[1].is_known);
     store.shard->orphans = real;
@@ -571,10 +573,10 @@ TEST(loader, runs_jobs_in_parallel)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .job_threads = TOGETHER};
     const struct io_loop_options loop_options = {.ops_max = 8};
-    struct io *io = NULL;
-    struct io_loop *loop = NULL;
+    struct io *io = nullptr;
+    struct io_loop *loop = nullptr;
     atomic_int here = 0;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &io, nullptr), PYR_OK);
     CHECK_INT(io_loop_create(io, &loop_options, &loop), 0);
     struct shard *shard = io_alloc(io, sizeof *shard, alignof(struct shard));
     CHECK(shard);
@@ -584,7 +586,7 @@ TEST(loader, runs_jobs_in_parallel)
     struct pyr_error error = {.code = PYR_OK};
     struct shard_report report = {0};
     struct log_loader loader = {.shard = shard, .report = &report, .on_loaded = count_loaded};
-    CHECK_INT(log_loader_init(&loader, NULL), PYR_OK);
+    CHECK_INT(log_loader_init(&loader, nullptr), PYR_OK);
     for (int number = 0; number < TOGETHER; number++) {
         struct log_load *load = log_loader_next(&loader);
         CHECK(load);
@@ -618,7 +620,7 @@ TEST(logs, are_found_until_removed)
     }
     CHECK_INT(shard_partitions(shard), CROWD / 2);
     for (uint32_t number = 0; number < CROWD; number++) {
-        struct partition *wanted = number % 2 == 0 ? &logs[number] : NULL;
+        struct partition *wanted = number % 2 == 0 ? &logs[number] : nullptr;
         CHECK(logs_find(shard, &logs[number].id) == wanted);
         CHECK(logs_find_by_name(shard, logs[number].name) == wanted);
     }

@@ -24,10 +24,11 @@ static struct partition *replica_log_open(struct sim_disk *disk)
                                               .is_replicated = true,
                                               .id = {.value = {7, 8}},
                                               .segment_bytes = 32 << 10};
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     shard_case_open_logs(&life, disk, 1, 0);
-    assert_int_equal(shard_partition_open(life.shard, "replica-0", &options, &log, NULL), PYR_OK);
-    assert_int_equal(partition_promise(log, 1025, NULL), PYR_OK);
+    assert_int_equal(shard_partition_open(life.shard, "replica-0", &options, &log, nullptr),
+                     PYR_OK);
+    assert_int_equal(partition_promise(log, 1025, nullptr), PYR_OK);
     return log;
 }
 
@@ -45,7 +46,7 @@ static void append(struct partition *log, int64_t count)
     for (int64_t index = 0; index < count; index++) {
         const struct record record = {.timestamp = records_before[offset + index],
                                       .value = {value, sizeof value}};
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
         records_before[offset + index + 1] = record.timestamp + 1;
     }
     batch = count > 0 ? builder_seal(&builder, &BATCH_IDENTITY_NONE)
@@ -54,7 +55,7 @@ static void append(struct partition *log, int64_t count)
     size_t taken = 0;
     enum pyr_err err = PYR_ERR_BUSY; /* The WAL is full until a checkpoint completes. */
     for (int turn = 0; err == PYR_ERR_BUSY && turn < 1000; turn++) {
-        err = partition_append_follower(log, (struct bytes){data, batch.count}, 0, &taken, NULL);
+        err = partition_append_follower(log, (struct bytes){data, batch.count}, 0, &taken, nullptr);
         shard_case_tick(&life);
     }
     assert_int_equal(err, PYR_OK);
@@ -66,7 +67,7 @@ static void fill(struct partition *log, int batches)
     struct prng prng = prng_of(case_seed(5), 0);
     for (int index = 0; index < batches; index++) {
         append(log, prng_below(&prng, 3) == 0 ? 0 : 1 + (int64_t)prng_below(&prng, 4));
-        assert_int_equal(partition_commit_to(log, log->offset_end, NULL), PYR_OK);
+        assert_int_equal(partition_commit_to(log, log->offset_end, nullptr), PYR_OK);
     }
 }
 
@@ -77,7 +78,7 @@ static void check_fetch(struct partition *log, int64_t record_offset)
     struct log_reader reader = {.buffer_bytes_min = 4096};
     struct partition_view view;
     int64_t raw = partition_raw_floor(log, (struct record_offset){record_offset});
-    assert_int_equal(partition_view_acquire(log, raw, &(struct cache_cursor){0}, &view, NULL),
+    assert_int_equal(partition_view_acquire(log, raw, &(struct cache_cursor){0}, &view, nullptr),
                      PYR_OK);
     struct segment_run run = {.data = view.data, .internal_count = raw - record_offset};
     if (view.kind == PARTITION_VIEW_SEGMENT) {
@@ -85,14 +86,14 @@ static void check_fetch(struct partition *log, int64_t record_offset)
                                           .is_record_offset = true,
                                           .offset_end = view.offset_end,
                                           .bytes_max = 4096};
-        assert_int_equal(log_reader_read(&reader, &view.segment, want, NULL), PYR_OK);
+        assert_int_equal(log_reader_read(&reader, &view.segment, want, nullptr), PYR_OK);
         run = reader.run;
     }
     int64_t next = record_offset;
     for (struct bytes rest = run.data; rest.count > 0;) {
         struct batch_header header;
-        assert_int_equal(batch_header_read(rest, &header, NULL), PYR_OK);
-        assert_int_equal(batch_verify(rest, &header, NULL), PYR_OK);
+        assert_int_equal(batch_header_read(rest, &header, nullptr), PYR_OK);
+        assert_int_equal(batch_verify(rest, &header, nullptr), PYR_OK);
         run.internal_count += batch_internal_count(rest.data);
         if (!batch_is_control(&header)) {
             header.base_offset -= run.internal_count;
@@ -143,7 +144,7 @@ TEST(log_reader, grows_into_the_headroom_only_for_the_node_itself)
     struct partition_view view;
     append(log, 2 * BLOCK_BYTES / VALUE_BYTES);
     fill(log, 1500);
-    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, nullptr), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
 
     struct io *io = view.segment.io;
@@ -154,11 +155,11 @@ TEST(log_reader, grows_into_the_headroom_only_for_the_node_itself)
     int64_t taken = USABLE - (int64_t)budget_read(io).bytes;
 
     budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, taken);
-    CHECK_INT(log_reader_read(&own, &view.segment, want, NULL), PYR_OK);
-    CHECK_INT(log_reader_read(&client, &view.segment, want, NULL), PYR_ERR_BUSY);
+    CHECK_INT(log_reader_read(&own, &view.segment, want, nullptr), PYR_OK);
+    CHECK_INT(log_reader_read(&client, &view.segment, want, nullptr), PYR_ERR_BUSY);
 
     budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, -taken);
-    CHECK_INT(log_reader_read(&client, &view.segment, want, NULL), PYR_OK);
+    CHECK_INT(log_reader_read(&client, &view.segment, want, nullptr), PYR_OK);
     CHECK(client.run.data.count > client.buffer_bytes_min);
 
     log_reader_deinit(&own);
@@ -186,7 +187,7 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
         struct log_read read = {.reader.buffer_bytes_min = BLOCK_BYTES,
                                 .want = {.offset = offset, .offset_end = INT64_MAX, .bytes_max = 1},
                                 .done = note_done};
-        assert_int_equal(segment_log_view(log->segments, offset, &read.view, NULL), PYR_OK);
+        assert_int_equal(segment_log_view(log->segments, offset, &read.view, nullptr), PYR_OK);
         bool is_done = log_read_try_inline(&read);
         if (!is_done && round > 150) {
             sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ});
@@ -220,12 +221,12 @@ TEST(log_read, leaves_direct_and_mapped_reads_to_a_job)
 {
     shard_case_open_logs(&life, sim_disk_create(), 5, 1);
     shard_case_fill(&life, 0, 1);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
 
     for (int is_mapped = 0; is_mapped < 2; is_mapped++) {
         struct log_read read = {
             .reader = {.buffer_bytes_min = BLOCK_BYTES, .bypasses_page_cache = !is_mapped}};
-        CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, NULL), PYR_OK);
+        CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, nullptr), PYR_OK);
         struct segment_view view = read.view;
         struct segment_handle mapped = {.log_map = (void *)&view};
         read.view.handle = is_mapped ? &mapped : view.handle;
@@ -248,7 +249,7 @@ static size_t copy_mapped(const struct segment_guard *, struct bytes_mut to, con
 static bool reads_inline(struct log_read *read)
 {
     read->want.offset_end = INT64_MAX;
-    CHECK_INT(log_reader_read(&read->reader, &read->view, read->want, NULL), PYR_OK);
+    CHECK_INT(log_reader_read(&read->reader, &read->view, read->want, nullptr), PYR_OK);
 
     const struct io_ops *real_ops = life.io->ops;
     struct io_ops ops = *real_ops;
@@ -268,8 +269,8 @@ TEST(log_read, reads_a_guarded_mapping_inline)
     life.use_mmap = true;
     CHECK_INT(shard_case_open(&life), PYR_OK);
     shard_case_fill(&life, 0, 1);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
-    CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
+    CHECK_INT(segment_log_view(life.logs[0]->segments, 0, &read.view, nullptr), PYR_OK);
     read.view.guard = &guard;
     read.view.use_mmap = true;
 
@@ -292,9 +293,9 @@ SLOW_TEST(log_read, leaves_an_eviction_to_a_job)
     while (segment_log_end(log->segments).bytes < 2 * MIB) {
         shard_case_fill(&life, 0, 50);
     }
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     read.want.offset = log->offset_end - 1;
-    CHECK_INT(segment_log_view(log->segments, read.want.offset, &read.view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(log->segments, read.want.offset, &read.view, nullptr), PYR_OK);
     read.view.is_active = false; /* The last read of a sealed segment evicts the rest. */
     CHECK(reads_inline(&read));
 
@@ -312,23 +313,24 @@ TEST(partition_view, has_no_cached_placeholder_while_a_later_one_is_uncommitted)
     struct partition_view view;
     shard_case_open_logs(&life, sim_disk_create(), 5, 0);
     struct partition *log = shard_case_open_replica(&life);
-    CHECK_INT(partition_promise(log, 1025, NULL), PYR_OK);
+    CHECK_INT(partition_promise(log, 1025, nullptr), PYR_OK);
     for (int64_t offset = 0; offset < 10; offset += 5) {
         uint8_t data[BATCH_HEADER_BYTES];
         batch_build_lost(&(struct batch_lost){offset, .offset_count = 5, .epoch = 1025}, data);
         CHECK_INT(partition_append_follower(log, (struct bytes){data, sizeof data}, 0, &(size_t){0},
-                                            NULL),
+                                            nullptr),
                   PYR_OK);
     }
-    CHECK_INT(partition_commit_to(log, 5, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(log, 5, nullptr), PYR_OK);
 
-    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_ERR_BUSY);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, nullptr),
+              PYR_ERR_BUSY);
     shard_case_run(&life, 100);
-    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, nullptr), PYR_OK);
 
     CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
     partition_view_release(log, &view);
-    CHECK_INT(partition_view_acquire(log, 6, &(struct cache_cursor){0}, &view, NULL),
+    CHECK_INT(partition_view_acquire(log, 6, &(struct cache_cursor){0}, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
     shard_case_destroy(&life);
 }
@@ -338,9 +340,9 @@ TEST(record_offsets, pass_an_empty_chunk)
 {
     struct partition *log = replica_log_open(sim_disk_create());
     fill(log, 10);
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
     partition_drop_cache(log);
-    CHECK_INT(partition_reserve(log, 100, &(struct bytes_mut){0}, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &(struct bytes_mut){0}, nullptr), PYR_OK);
 
     check_every_record(log);
 
@@ -357,7 +359,7 @@ TEST(record_offsets, are_reused_after_a_truncation)
     append(log, 2);
     append(log, 0);
 
-    CHECK_INT(partition_truncate(log, log->offset_committed, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(log, log->offset_committed, nullptr), PYR_OK);
 
     fill(log, 10);
     check_every_record(log);
@@ -371,7 +373,7 @@ TEST(record_offsets, continue_after_a_reset)
     const struct partition_reset_point head = {.offset = 100, .epoch = 1025, .internal_count = 30};
     records_before[100] = 70;
 
-    CHECK_INT(partition_reset(log, &head, NULL), PYR_OK);
+    CHECK_INT(partition_reset(log, &head, nullptr), PYR_OK);
 
     fill(log, 10);
     CHECK_INT(log->record_start.value, 70);

@@ -161,7 +161,7 @@ static void fill_segment(struct shard_fixture *fixture, size_t index)
         CHECK_INT(shard_case_settle(fixture), PYR_OK);
         sim_advance(fixture->sim, MS);
     }
-    CHECK_INT(shard_save(fixture->shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(fixture->shard, nullptr), PYR_OK);
     shard_case_run(fixture, 200);
 }
 
@@ -171,7 +171,7 @@ TEST(pacing, retention_frees_a_segment_in_steps)
     struct partition *log = open_log(&fixture, 256 << 20);
 
     fill_segment(&fixture, 0);
-    CHECK_INT(partition_delete_before(log, log->offset_committed, NULL), PYR_OK);
+    CHECK_INT(partition_delete_before(log, log->offset_committed, nullptr), PYR_OK);
     while (!log->works[WORK_REMOVE]) {
         append(&fixture, 1);
         sim_advance(fixture.sim, MS);
@@ -250,7 +250,7 @@ TEST(pacing, shutdown_frees_a_deleted_log_at_once)
     start_removing_log(&fixture);
     uint64_t start_ns = io_now_mono_ns(fixture.io);
     shard_close(fixture.shard);
-    fixture.shards[0] = NULL;
+    fixture.shards[0] = nullptr;
     CHECK(io_now_mono_ns(fixture.io) - start_ns < 2 * MS);
     shard_case_destroy(&fixture);
     CHECK_INT(fixture.allocations_live, 0);

@@ -55,14 +55,14 @@ static struct peer_msg round_trip(const struct peer_msg *msg)
     peer_msg_to_wire(msg, &message);
     size_t bytes = 0;
     struct bytes_mut space = {frame, sizeof frame};
-    CHECK_INT(wire_encode(&message, space, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, space, &bytes, nullptr), PYR_OK);
     if (message.payload.count > 0) {
         memcpy(frame + bytes, message.payload.data, message.payload.count);
     }
     struct wire_arena rows = {0};
     struct wire_message decoded;
     struct bytes whole = {frame, bytes + message.payload.count};
-    CHECK_INT(wire_decode(whole, &rows, &decoded, NULL), PYR_OK);
+    CHECK_INT(wire_decode(whole, &rows, &decoded, nullptr), PYR_OK);
     struct peer_msg found;
     CHECK(peer_msg_from_wire(&decoded, &found));
     return found;

@@ -45,7 +45,7 @@ static void append_batch(struct fixture *fixture)
     enum pyr_err err = cache_reserve(&fixture->cache, &fixture->log, PUT_BYTES, &reserved);
     uint8_t *space = reserved.data;
     CHECK_INT(err, PYR_OK);
-    CHECK(space != NULL);
+    CHECK(space != nullptr);
     memset(space, 0, PUT_BYTES);
     struct batch_header header = {.base_offset = fixture->offset, .record_count = 1};
     batch_seal((struct bytes_mut){space, PUT_BYTES}, &header);

@@ -73,7 +73,7 @@ static void delete_one(struct shard_fixture *life, size_t log)
     assert_int_equal(shard_case_delete(life, shard_case_name(log)), PYR_OK);
     if (life->logs[log]) {
         shard_partition_release(life->logs[log]);
-        life->logs[log] = NULL;
+        life->logs[log] = nullptr;
     }
 }
 
@@ -180,8 +180,8 @@ TEST(progress_file, that_cannot_be_removed_fails_a_restore)
     (void)shard_case_idle(&life, 2 * MINUTE_S);
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_REMOVE, .name = PROGRESS_FILE_PATH});
 
-    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_ERR_IO);
-    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), nullptr), PYR_ERR_IO);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), nullptr), PYR_OK);
 
     shard_case_destroy(&life);
 }
@@ -194,7 +194,7 @@ TEST(progress_file, forget_a_log_that_is_restored)
         deleted_begin(&life);
         shard_case_idle(&life, 50 * MINUTE_S);
         reopen(&life, 1U << OTHER, 0);
-        CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_OK);
+        CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), nullptr), PYR_OK);
         delete_log(&life);
 
         crash_and_reopen(&life, round == 0 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 1U << OTHER);
@@ -222,7 +222,7 @@ TEST(progress_file, of_other_logs_are_written_soon_after_a_restore)
     delete_log(&life);
     shard_case_idle(&life, 2 * HOUR_S + MINUTE_S);
     CHECK(has_progress_file(&life));
-    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
+    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), nullptr, nullptr), PYR_OK);
     CHECK(!has_progress_file(&life));
     shard_step(life.shard);
 
@@ -277,11 +277,12 @@ TEST(progress_file, block_a_restore_while_being_written)
         shard_step(life.shard);
     }
 
-    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), nullptr, nullptr),
+              PYR_ERR_BUSY);
 
     shard_case_idle(&life, 1);
     CHECK(has_progress_file(&life));
-    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
+    CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), nullptr, nullptr), PYR_OK);
     CHECK(!has_progress_file(&life));
     shard_case_destroy(&life);
     CHECK_INT(life.allocations_live, 0);
@@ -330,7 +331,7 @@ TEST(progress_file, are_ignored_if_damaged)
     }
     for (int64_t end = bytes - 1; end >= 0; end--) {
         open_store(&life, life.disk, 0, 0);
-        struct io_file *file = NULL;
+        struct io_file *file = nullptr;
         CHECK_INT(io_open(life.io, PROGRESS_FILE_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
         CHECK_INT(io_truncate(life.io, file, end), 0);
         io_close(life.io, file);

@@ -84,7 +84,7 @@ TEST(recovery, refuses_to_truncate_an_unreplicated_log)
     enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "is not replicated") != NULL);
+    CHECK(strstr(life.error.message, "is not replicated") != nullptr);
     shard_case_destroy(&life);
 }
 
@@ -99,7 +99,7 @@ static size_t build_batch(struct bytes_mut space, bool is_continued)
         stamp.base_sequence = BATCH_SEQUENCE_CONTINUED;
     }
     builder_init(&builder, space);
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     return builder_seal(&builder, &stamp).count;
 }
 
@@ -109,8 +109,8 @@ static struct offline_log inspect_log(struct sim_disk *disk, const char *name)
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct offline offline;
 
-    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    const struct offline_log log = *offline_log_find(&offline, name, NULL);
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
+    const struct offline_log log = *offline_log_find(&offline, name, nullptr);
     offline_close(&offline);
     sim_destroy(sim);
     return log;
@@ -148,7 +148,7 @@ TEST(recovery, refuses_an_append_that_does_not_continue_the_log)
         enum pyr_err err = open_store(&life, disk, 0);
 
         CHECK_INT(err, PYR_ERR_CORRUPT);
-        CHECK(strstr(life.error.message, rows[index].message) != NULL);
+        CHECK(strstr(life.error.message, rows[index].message) != nullptr);
         shard_case_destroy(&life);
     }
 }
@@ -163,8 +163,8 @@ TEST(recovery, refuses_a_reset_without_its_payload_or_below_the_commit_offset)
         shard_case_open_logs(&life, sim_disk_create(), 5, 0);
         struct partition *replica = shard_case_open_replica(&life);
         shard_case_follow_clock(replica, 1025, 1);
-        CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
-        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        CHECK_INT(partition_commit_to(replica, 1, nullptr), PYR_OK);
+        CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
         struct wal_entry entry = entry_above(replica, WAL_ENTRY_RESTART, has_payload ? 0 : 9);
         entry.parts[0] = (struct bytes){payload, has_payload * sizeof payload};
         entry.checked_bytes = (uint32_t)entry.parts[0].count;
@@ -174,7 +174,7 @@ TEST(recovery, refuses_a_reset_without_its_payload_or_below_the_commit_offset)
         enum pyr_err err = open_store(&life, life.disk, 0);
 
         CHECK_INT(err, PYR_ERR_CORRUPT);
-        CHECK(strstr(life.error.message, "restart the log at offset") != NULL);
+        CHECK(strstr(life.error.message, "restart the log at offset") != nullptr);
         shard_case_destroy(&life);
     }
 }
@@ -193,8 +193,8 @@ TEST(recovery, refuses_saved_batches_that_do_not_continue_the_log)
         struct offline_log log = {.io = life.io};
         batch_set_offset_and_epoch((struct bytes_mut){space, bytes}, missing == 0, 1025);
 
-        CHECK_INT(recovery_load_uncommitted(replica, state.cached, NULL), PYR_ERR_CORRUPT);
-        CHECK_INT(offline_log_init(&log, &state, NULL), PYR_OK);
+        CHECK_INT(recovery_load_uncommitted(replica, state.cached, nullptr), PYR_ERR_CORRUPT);
+        CHECK_INT(offline_log_init(&log, &state, nullptr), PYR_OK);
 
         CHECK(log.has_gap);
         CHECK_INT(log.offset_end, 0);
@@ -217,7 +217,7 @@ TEST(offline_open, refuses_the_wal_of_another_shard)
     CHECK_INT(disk_rename(life.disk, "/data/wal/1.1", "/data/wal/1.0"), 0);
     shard_case_init(&life, life.disk, 6);
 
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_FOREIGN);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_ERR_FOREIGN);
 
     shard_case_destroy(&life);
 }
@@ -234,16 +234,16 @@ TEST(offline_open, reports_a_renamed_log_and_a_corrupt_checkpoint)
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
 
     CHECK_INT(disk_rename(disk, "/data/orders-0", "/data/other-0"), 0);
-    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    CHECK_TEXT(offline_log_find(&offline, "other-0", NULL)->name_wanted, "orders-0");
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
+    CHECK_TEXT(offline_log_find(&offline, "other-0", nullptr)->name_wanted, "orders-0");
     CHECK(!offline.wals[0].end.is_corrupt);
     offline_close(&offline);
 
     CHECK(sim_disk_flip(disk, "/data/wal/1.0/checkpoint", 100, 1));
     CHECK(sim_disk_flip(disk, "/data/wal/1.0/checkpoint.copy", 100, 1));
-    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
     CHECK(offline.wals[0].end.is_corrupt);
-    CHECK(!offline_log_find(&offline, "other-0", NULL)->has_row);
+    CHECK(!offline_log_find(&offline, "other-0", nullptr)->has_row);
     offline_close(&offline);
     sim_destroy(sim);
     sim_disk_destroy(disk);
@@ -260,19 +260,19 @@ TEST(recovery, finds_each_batch_of_an_atomic_append)
     size_t bytes = 0;
     int64_t first = 0;
     CHECK_INT(open_store(&life, disk, 0), PYR_OK);
-    CHECK_INT(partition_reserve(life.logs[0], BATCH_SPACE, &space, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(life.logs[0], BATCH_SPACE, &space, nullptr), PYR_OK);
     for (int count = 1; count <= BATCHES; count++) {
         const struct bytes_mut rest = {space.data + bytes, space.count - bytes};
         bytes += build_batch(rest, count < BATCHES);
     }
-    CHECK_INT(partition_append(life.logs[0], bytes, 0, &first, NULL), PYR_OK);
+    CHECK_INT(partition_append(life.logs[0], bytes, 0, &first, nullptr), PYR_OK);
     append_each(&life, 1);
 
     struct wal_cursor cursor = {.dir = &life.dir, .log = life.logs[0]->id};
     for (int64_t offset = 0; offset <= BATCHES; offset++) {
         const struct bytes batch = wal_cursor_find(&cursor, offset);
         struct batch_header header;
-        CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+        CHECK_INT(batch_read_verified(batch, &header, nullptr), PYR_OK);
         CHECK_INT(header.base_offset, offset);
         CHECK_INT(header.bytes, batch.count);
     }
@@ -379,7 +379,7 @@ TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
     enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "whose directory is missing") != NULL);
+    CHECK(strstr(life.error.message, "whose directory is missing") != nullptr);
     shard_case_destroy(&life);
 }
 
@@ -417,7 +417,7 @@ static void write_reference_and_crash(struct shard_fixture *life, int64_t offset
     for (size_t index = 0; index < 2; index++) {
         builder_init(&builder, (struct bytes_mut){space + bytes, sizeof space - bytes});
         const struct record record = {.value = {zeros, index * sizeof zeros}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         batch_set_offset_and_epoch(batch, offset + (int64_t)index, entry.epoch);
         bytes += batch.count;
@@ -492,14 +492,14 @@ static void write_checkpoint_and_crash(struct shard_fixture *life, size_t bytes_
     struct wal *wal = life->shard->wal;
     size_t bytes = checkpoint_header_bytes();
 
-    CHECK_INT(shard_save(life->shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(life->shard, nullptr), PYR_OK);
     checkpoint_header_encode(body, 2);
     checkpoint_entry_fill(life->logs[0], &state);
     for (int copy = 0; copy < 2; copy++) {
         bytes += checkpoint_entry_write(life->logs[0], &state, body + bytes);
     }
     CHECK_INT(wal_checkpoint_begin(wal, (struct bytes){body, MIN(bytes, bytes_max)},
-                                   wal_durable_position(wal), NULL),
+                                   wal_durable_position(wal), nullptr),
               PYR_OK);
     while (wal_checkpoint_is_running(wal)) {
         shard_case_tick(life);
@@ -520,7 +520,7 @@ TEST(recovery, refuses_a_checkpoint_that_lists_a_log_twice_or_is_truncated)
         shard_case_open_logs(&life, sim_disk_create(), 5, 1);
         write_checkpoint_and_crash(&life, rows[row].bytes_max);
         shard_case_init(&life, life.disk, 5);
-        CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL),
+        CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr),
                   row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
         offline_close(&offline);
 
@@ -627,7 +627,7 @@ TEST(recovery_verify, refuses_bytes_after_the_batch)
 
     for (size_t extra = 0; extra < 2; extra++) {
         const struct wal_replay_entry entry = {.entry.parts[0] = {space, bytes + extra}};
-        CHECK_INT(recovery_verify(NULL, &entry), extra == 0);
+        CHECK_INT(recovery_verify(nullptr, &entry), extra == 0);
     }
 }
 
@@ -641,7 +641,7 @@ TEST(offline_log, takes_neither_a_damaged_batch_nor_a_commit_offset_past_its_end
     struct offline_log log = {0};
     space[bytes - 2] ^= 1;
 
-    CHECK_INT(offline_log_init(&log, &state, NULL), PYR_OK);
+    CHECK_INT(offline_log_init(&log, &state, nullptr), PYR_OK);
 
     CHECK(log.has_gap && log.offset_end == 0 && log.offset_committed == 0);
 }
@@ -666,13 +666,13 @@ TEST(offline_open, refuses_the_wal_of_another_store_and_skips_the_quarantine)
     shard_case_end(&life);
     shard_case_init(&life, life.disk, 7);
     CHECK_INT(io_rename(life.io, "/other/orders-0", "/data/quarantine"), 0);
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_OK);
     CHECK_INT(offline.log_count, 0);
     offline_close(&offline);
     CHECK_INT(io_rename(life.io, "/data/wal", "/aside"), 0);
     CHECK_INT(io_rename(life.io, "/other/wal", "/data/wal"), 0);
 
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_ERR_FOREIGN);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_ERR_FOREIGN);
 
     shard_case_destroy(&life);
 }
@@ -687,7 +687,8 @@ TEST(offline_open, reports_the_first_reference_to_a_missing_batch)
         struct wal_entry entry = entry_above(life.logs[index], WAL_ENTRY_APPEND_INDIRECT, 0);
         entry.segment = (struct wal_segment_ref){.count = BLOCK_BYTES, .offset_end = 1};
         CHECK_INT(wal_append(life.shard->wal, &entry,
-                             (struct wal_need){.kind = WAL_NEED_DURABLE_NOW}, &(uint64_t){0}, NULL),
+                             (struct wal_need){.kind = WAL_NEED_DURABLE_NOW}, &(uint64_t){0},
+                             nullptr),
                   PYR_OK);
         shard_case_fill(&life, 3, 1);
         shard_case_fill(&life, 3, 1);
@@ -695,7 +696,7 @@ TEST(offline_open, reports_the_first_reference_to_a_missing_batch)
     shard_case_crash(&life);
     shard_case_init(&life, life.disk, 6);
 
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_OK);
 
     CHECK(strstr(offline.wals[0].missing.reason, "orders-0"));
     offline_close(&offline);
@@ -711,7 +712,7 @@ TEST(wal_cursor, returns_an_append_that_is_no_batch_whole)
     entry.parts[0] = bytes_of_text("no batch");
     entry.checked_bytes = (uint32_t)entry.parts[0].count;
     CHECK_INT(wal_append(life.shard->wal, &entry, (struct wal_need){.kind = WAL_NEED_DURABLE_NOW},
-                         &(uint64_t){0}, NULL),
+                         &(uint64_t){0}, nullptr),
               PYR_OK);
     shard_case_run(&life, 10);
     struct wal_cursor cursor = {.dir = &life.dir, .log = entry.log};
@@ -730,10 +731,10 @@ TEST(recovery, recreates_the_directory_of_a_new_metadata_log)
                                               .is_replicated = true,
                                               .id = {{7}}};
     struct shard_fixture life;
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     shard_case_open_logs(&life, sim_disk_create(), 5, 0);
     struct shard_options shard_options = life.shard->options;
-    CHECK_INT(shard_partition_open(life.shard, "__meta-0", &options, &log, NULL), PYR_OK);
+    CHECK_INT(shard_partition_open(life.shard, "__meta-0", &options, &log, nullptr), PYR_OK);
     shard_case_follow_clock(log, 1025, 1);
     shard_case_run(&life, 10);
     shard_fail(life.shard, &(struct pyr_error){.code = PYR_ERR_IO, .message = "crash"});
@@ -741,7 +742,8 @@ TEST(recovery, recreates_the_directory_of_a_new_metadata_log)
     sim_damage_delete_tree(life.disk, "/data/__meta-0");
     life.dir.is_node = true;
 
-    CHECK_INT(shard_open(life.loop, &shard_options, &life.shards[0], &life.report, NULL), PYR_OK);
+    CHECK_INT(shard_open(life.loop, &shard_options, &life.shards[0], &life.report, nullptr),
+              PYR_OK);
 
     log = life.shards[0]->partitions;
     CHECK(log->has_lost_dir && !log->is_inline && log->offset_end == 1);

@@ -66,7 +66,7 @@ static struct bytes build_pair(int64_t offset, int32_t epoch)
 
 static enum pyr_err follow(struct bytes batches)
 {
-    return partition_append_follower(replica, batches, 0, &(size_t){0}, NULL);
+    return partition_append_follower(replica, batches, 0, &(size_t){0}, nullptr);
 }
 
 /* -- Changes to a log -- */
@@ -75,9 +75,9 @@ static void expect_changes_refused(enum pyr_err err)
 {
     const struct partition_reset_point head = {.offset = 9, .epoch = EPOCH};
 
-    CHECK_INT(partition_promise(replica, EPOCH + 1, NULL), err);
-    CHECK_INT(partition_truncate(replica, 0, NULL), err);
-    CHECK_INT(partition_reset(replica, &head, NULL), err);
+    CHECK_INT(partition_promise(replica, EPOCH + 1, nullptr), err);
+    CHECK_INT(partition_truncate(replica, 0, nullptr), err);
+    CHECK_INT(partition_reset(replica, &head, nullptr), err);
     CHECK_INT(follow(build_pair(2, EPOCH)), err);
     CHECK(replica->epoch == EPOCH && replica->offset_end == 1);
 }
@@ -95,10 +95,11 @@ TEST(replica_log, refuses_changes_that_it_cannot_write_to_the_wal)
 
     shard_fail(shard, &(struct pyr_error){.code = PYR_ERR_IO, .message = "test"});
     expect_changes_refused(PYR_ERR_FAILED);
-    CHECK_INT(shard_partition_open(shard, "new-0", &plain->options, &plain, NULL), PYR_ERR_FAILED);
-    CHECK_INT(
-        shard_create_log_start(shard, "new-0", &plain->options, &(struct log_load *){NULL}, NULL),
-        PYR_ERR_FAILED);
+    CHECK_INT(shard_partition_open(shard, "new-0", &plain->options, &plain, nullptr),
+              PYR_ERR_FAILED);
+    CHECK_INT(shard_create_log_start(shard, "new-0", &plain->options, &(struct log_load *){nullptr},
+                                     nullptr),
+              PYR_ERR_FAILED);
     end();
 }
 
@@ -140,14 +141,14 @@ TEST(replica_log, gives_an_uncommitted_batch_its_own_wal_entry)
 TEST(log_delete, waits_for_the_progress_file)
 {
     begin();
-    CHECK_INT(shard_save(shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(shard, nullptr), PYR_OK);
     shard_case_run(&life, 10);
     shard->progress_file.is_running = true;
 
-    CHECK_INT(shard_partition_delete(shard, plain->name, NULL), PYR_ERR_BUSY);
+    CHECK_INT(shard_partition_delete(shard, plain->name, nullptr), PYR_ERR_BUSY);
 
     shard->progress_file.is_running = false;
-    CHECK_INT(shard_partition_delete(shard, plain->name, NULL), PYR_OK);
+    CHECK_INT(shard_partition_delete(shard, plain->name, nullptr), PYR_OK);
     end();
 }
 
@@ -159,11 +160,11 @@ TEST(log_delete, is_not_taken_for_a_restore_in_progress)
         CHECK(round < 100);
         shard_case_tick(&life);
         io_turn_begin(&turn, life.loop);
-        CHECK_INT(shard_partition_delete(shard, "orders-0", NULL), PYR_ERR_BUSY);
-        (void)io_turn_swap(NULL);
+        CHECK_INT(shard_partition_delete(shard, "orders-0", nullptr), PYR_ERR_BUSY);
+        (void)io_turn_swap(nullptr);
     }
 
-    CHECK_INT(shard_partition_restore(shard, "orders-0", NULL, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(shard_partition_restore(shard, "orders-0", nullptr, nullptr), PYR_ERR_NOT_FOUND);
 
     CHECK_INT(shard_case_delete(&life, "orders-0"), PYR_OK);
     end();
@@ -173,9 +174,9 @@ TEST(replica_log, refuses_a_negative_epoch_and_batches_past_the_declared_end)
 {
     begin();
     const struct partition_range range = {EPOCH, .offset = 1, .offset_end = 2};
-    CHECK_INT(partition_check_leader_batches(replica, build_pair(2, EPOCH), &range, NULL),
+    CHECK_INT(partition_check_leader_batches(replica, build_pair(2, EPOCH), &range, nullptr),
               PYR_ERR_INVALID);
-    CHECK_INT(partition_truncate(replica, 0, NULL), PYR_OK);
+    CHECK_INT(partition_truncate(replica, 0, nullptr), PYR_OK);
     const struct bytes batches = build_pair(0, -1);
 
     CHECK_INT(follow(bytes_after(batches, batches.count / 2)), PYR_ERR_CONDITION);
@@ -189,9 +190,9 @@ TEST(log_open, refuses_a_log_of_the_other_kind)
     shard_partition_release(plain);
     shard_partition_release(replica);
 
-    CHECK_INT(shard_partition_open(shard, plain->name, &replica->options, &plain, NULL),
+    CHECK_INT(shard_partition_open(shard, plain->name, &replica->options, &plain, nullptr),
               PYR_ERR_INVALID);
-    CHECK_INT(shard_partition_open(shard, replica->name, &plain->options, &replica, NULL),
+    CHECK_INT(shard_partition_open(shard, replica->name, &plain->options, &replica, nullptr),
               PYR_ERR_INVALID);
 
     end();
@@ -226,9 +227,9 @@ TEST(flush_now, reports_why_it_stops)
         begin();
         sim_fault_add(life.sim, &rows[row].fault);
 
-        enum pyr_err err = flush_now(shard, plain, NULL);
+        enum pyr_err err = flush_now(shard, plain, nullptr);
 
-        CHECK_INT(err == PYR_OK ? flush_sync_now(shard, plain, NULL) : err, rows[row].err);
+        CHECK_INT(err == PYR_OK ? flush_sync_now(shard, plain, nullptr) : err, rows[row].err);
         CHECK_INT(plain->offset_synced, 0);
         end();
     }
@@ -251,7 +252,7 @@ TEST(flush, is_not_awaited_or_started_if_it_cannot_run)
     /* A missing file fails the shard, unless it is going to be recreated. */
     const struct pyr_error error = {.code = PYR_ERR_NOT_FOUND, .message = "test"};
     CHECK(!flush_check_result(plain, error.code, &error));
-    CHECK_INT(shard_health(shard, NULL), PYR_ERR_FAILED);
+    CHECK_INT(shard_health(shard, nullptr), PYR_ERR_FAILED);
     CHECK(!flush_hasten_sync(plain, 10));
     CHECK(!plain->works[WORK_APPEND]);
     end();
@@ -277,7 +278,7 @@ TEST(abort_search, passes_the_empty_chunk_of_an_unfinished_append)
     struct abort_search search = {0};
     begin();
     plain->cached.abort_end = plain->offset_committed;
-    CHECK_INT(partition_reserve(plain, 64 * KIB, &(struct bytes_mut){0}, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(plain, 64 * KIB, &(struct bytes_mut){0}, nullptr), PYR_OK);
     CHECK_INT(plain->cached.last->bytes_used, 0);
 
     partition_search_cached_aborts(plain, &search);
@@ -303,7 +304,7 @@ TEST(cache_chunk, is_not_scanned_past_its_last_batch)
 TEST(flush_roll_now, waits_for_a_preallocation_and_for_memory)
 {
     begin();
-    CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+    CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
     plain->works[WORK_PREPARE] = true;
 
     flush_roll_now(plain);
@@ -313,7 +314,7 @@ TEST(flush_roll_now, waits_for_a_preallocation_and_for_memory)
     segment_log_roll_soon(plain->segments);
     io_testing_fail_allocation(life.io, 1);
     flush_roll_now(plain);
-    CHECK(!plain->works[WORK_APPEND] && shard_health(shard, NULL) == PYR_OK);
+    CHECK(!plain->works[WORK_APPEND] && shard_health(shard, nullptr) == PYR_OK);
     end();
 }
 
@@ -323,14 +324,14 @@ TEST(flush_sync_now, does_not_take_a_truncated_segment_for_synced)
     for (int is_node = 0; is_node < 2; is_node++) {
         begin();
         shard->files.recreates_files = is_node;
-        CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+        CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
 
         CHECK(sim_disk_truncate(life.disk, "/data/orders-0/00000000000000000000.log", 10));
 
-        CHECK(flush_sync_now(shard, plain, NULL) != PYR_OK);
+        CHECK(flush_sync_now(shard, plain, nullptr) != PYR_OK);
 
         CHECK_INT(plain->offset_synced, 0);
-        CHECK_INT(shard_health(shard, NULL) == PYR_OK, is_node);
+        CHECK_INT(shard_health(shard, nullptr) == PYR_OK, is_node);
         end();
     }
 }
@@ -342,18 +343,18 @@ TEST(flush_sync_now, reads_the_last_block_of_a_sealed_segment_from_its_file)
 
     for (int is_truncated = 0; is_truncated < 2; is_truncated++) {
         begin();
-        CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+        CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
         CHECK_INT(segment_log_close_at(plain->segments, 0), 10);
-        CHECK_INT(flush_sync_now(shard, plain, NULL), PYR_OK);
+        CHECK_INT(flush_sync_now(shard, plain, nullptr), PYR_OK);
         plain->offset_synced = 0;
         plain->segments->mirror.is_on = shard->files.recreates_files = true;
         CHECK(is_truncated ? sim_disk_truncate(life.disk, path, 10)
                            : sim_disk_break_sector(life.disk, path, 0));
 
-        CHECK(flush_sync_now(shard, plain, NULL) != PYR_OK);
+        CHECK(flush_sync_now(shard, plain, nullptr) != PYR_OK);
 
         CHECK_INT(plain->offset_synced, 0);
-        CHECK_INT(shard_health(shard, NULL) == PYR_OK, is_truncated);
+        CHECK_INT(shard_health(shard, nullptr) == PYR_OK, is_truncated);
         end();
     }
 }
@@ -362,7 +363,7 @@ TEST(flush_sync_now, reads_the_last_block_of_a_sealed_segment_from_its_file)
 TEST(flush, takes_the_result_of_a_sync_only_after_that_of_a_write)
 {
     begin();
-    CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+    CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
     struct work *work = shard_work_free(shard);
     CHECK(flush_plan_sync(plain, work));
     work_start(work, shard);
@@ -390,7 +391,7 @@ TEST(flush, fails_the_shard_after_a_paced_write_has_failed)
     }
     shard_flush_step(shard);
 
-    CHECK_INT(shard_health(shard, NULL), PYR_ERR_FAILED);
+    CHECK_INT(shard_health(shard, nullptr), PYR_ERR_FAILED);
     end();
 }
 
@@ -403,7 +404,7 @@ TEST(shard_save, reports_a_full_disk_and_a_lasting_shortage)
         sim_fault_add(life.sim, &(struct sim_fault){SIM_OPEN, "orders-0", .times = UINT64_MAX,
                                                     .error = errors[row]});
 
-        CHECK_INT(shard_save(shard, NULL), err_from_errno(errors[row]));
+        CHECK_INT(shard_save(shard, nullptr), err_from_errno(errors[row]));
 
         end();
     }
@@ -446,7 +447,7 @@ TEST(turn, ends_unless_its_log_asks_again)
 {
     begin();
     const uint64_t now_ns = io_now_mono_ns(life.io);
-    CHECK_INT(partition_promise(replica, EPOCH + 1, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH + 1, nullptr), PYR_OK);
     replica->cached.bytes_unwritten += 2 * UNCOMMITTED_IGNORED_BYTES;
 
     for (uint64_t is_valid = 0; is_valid < 2; is_valid++) {
@@ -455,8 +456,8 @@ TEST(turn, ends_unless_its_log_asks_again)
         shard->catch_up_log = (struct log_id){0};
         shard->catch_up_ns = now_ns - UNCOMMITTED_TURN_NS + is_valid;
 
-        CHECK_INT(backpressure_check_wal(replica, NULL), err);
-        CHECK_INT(uncommitted_check(replica, 100 * KIB, UNCOMMITTED_FOLLOWER_SLACK, NULL), err);
+        CHECK_INT(backpressure_check_wal(replica, nullptr), err);
+        CHECK_INT(uncommitted_check(replica, 100 * KIB, UNCOMMITTED_FOLLOWER_SLACK, nullptr), err);
     }
     replica->cached.bytes_unwritten -= 2 * UNCOMMITTED_IGNORED_BYTES;
     end();
@@ -507,10 +508,10 @@ static void change_slots(enum work_state from, enum work_state to)
 TEST(jobs, wait_for_a_free_slot)
 {
     const struct partition_options options = {.is_cached = true, .is_replicated = true};
-    struct partition *small = NULL;
+    struct partition *small = nullptr;
     begin();
     shard->options.inline_from = 1;
-    CHECK_INT(shard_partition_open(shard, "small-0", &options, &small, NULL), PYR_OK);
+    CHECK_INT(shard_partition_open(shard, "small-0", &options, &small, nullptr), PYR_OK);
     inline_request_dir(small);
     shard->progress_file.is_stale = true;
     sim_step_wall(life.sim, 7200000);
@@ -537,7 +538,7 @@ TEST(jobs, wait_for_a_free_slot)
 static void finish_previous_slot(struct shard *owner, struct work *work)
 {
     if (work > owner->works) {
-        work_assign(work - 1, WORK_CLEAR, NULL);
+        work_assign(work - 1, WORK_CLEAR, nullptr);
         work[-1].apply = finish_previous_slot;
         work[-1].state = WORK_STATE_FINISHED;
     }
@@ -578,7 +579,7 @@ TEST(jobs, are_not_scheduled_in_a_shortage_or_while_the_shard_stops)
 TEST(lost_files, start_over_if_the_directory_is_deleted_during_a_pass)
 {
     begin();
-    CHECK_INT(shard_save(shard, NULL), PYR_OK);
+    CHECK_INT(shard_save(shard, nullptr), PYR_OK);
     CHECK_INT(disk_rename(life.disk, "/data/orders-0", "/aside"), 0);
     shard->files.recreates_files = shard->is_recreating = true;
     plain->segments->recreation = (struct segment_recreation){.is_due = true, .has_dir = true};
@@ -613,16 +614,16 @@ TEST(loss_scan, needs_a_segment_that_is_not_being_written)
 {
     struct loss_scan scan;
     begin();
-    CHECK_INT(flush_now(shard, plain, NULL), PYR_OK);
+    CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
 
-    CHECK(loss_scan_begin(plain, 99, &scan, NULL) != PYR_OK);
+    CHECK(loss_scan_begin(plain, 99, &scan, nullptr) != PYR_OK);
     plain->segments->recreation.is_due = true;
-    CHECK_INT(loss_scan_begin(plain, 0, &scan, NULL), PYR_ERR_BUSY);
+    CHECK_INT(loss_scan_begin(plain, 0, &scan, nullptr), PYR_ERR_BUSY);
     plain->segments->recreation.is_due = false;
     CHECK_WITH(plain->segments->bypass.pinned_end, 1,
-               loss_scan_begin(plain, 0, &scan, NULL) == PYR_ERR_BUSY);
-    CHECK_INT(loss_scan_begin(plain, 0, &scan, NULL), PYR_OK);
-    CHECK_INT(loss_scan_run(&scan, 0, NULL), PYR_OK);
+               loss_scan_begin(plain, 0, &scan, nullptr) == PYR_ERR_BUSY);
+    CHECK_INT(loss_scan_begin(plain, 0, &scan, nullptr), PYR_OK);
+    CHECK_INT(loss_scan_run(&scan, 0, nullptr), PYR_OK);
 
     CHECK(!loss_scan_is_done(&scan));
     loss_scan_end(plain, &scan);

@@ -139,7 +139,7 @@ TEST(reshard_run, refuses_more_shards_than_the_limit_and_changes_nothing)
     enum pyr_err err = try_open_store(&life, disk, DIR_SHARDS_MAX + 1);
 
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK(strstr(life.error.message, "above 1024") != NULL);
+    CHECK(strstr(life.error.message, "above 1024") != nullptr);
     shard_case_crash(&life);
     open_store(&life, disk, 0);
     CHECK_INT(life.dir.shards, 1);
@@ -170,7 +170,7 @@ TEST(reshard_run, keeps_the_old_count_on_a_full_disk)
 
 static void file_put(struct shard_fixture *life, const char *path)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(life->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
     io_close(life->io, file);
 }
@@ -287,12 +287,13 @@ TEST(reshard_run, keeps_the_size_of_the_wal_files_unless_it_is_set)
     struct sim_disk *disk = disk_with(1);
     shard_case_init(&life, disk, 3);
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 64}, &life.loop), 0);
-    CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, NULL), PYR_OK);
+    CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, nullptr),
+              PYR_OK);
     const struct shard_options options = {.dir = &life.dir, .cache_bytes_max = CACHE_BYTES_MIN};
 
-    CHECK_INT(reshard_run(life.loop, &options, DIR_SHARDS_MAX + 1, &life.report, NULL),
+    CHECK_INT(reshard_run(life.loop, &options, DIR_SHARDS_MAX + 1, &life.report, nullptr),
               PYR_ERR_INVALID);
-    CHECK_INT(reshard_run(life.loop, &options, 2, &life.report, NULL), PYR_OK);
+    CHECK_INT(reshard_run(life.loop, &options, 2, &life.report, nullptr), PYR_OK);
 
     shard_case_end(&life);
     open_store(&life, disk, 0);
@@ -319,7 +320,7 @@ TEST(recovery_run, refuses_an_entry_of_another_shard)
     enum pyr_err err = try_open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "the checkpoint of shard 0 names log") != NULL);
+    CHECK(strstr(life.error.message, "the checkpoint of shard 0 names log") != nullptr);
     shard_case_crash(&life);
     sim_disk_destroy(disk);
 }

@@ -14,8 +14,8 @@ TEST(reshard_steps, refuse_more_logs_than_a_shard_can_have)
     shard_case_open_logs(&life, sim_disk_create(), 3, 1);
     struct reshard reshard = {.io = life.io, .tables = &body, .shards = 1};
 
-    CHECK_INT(collect_entry(&reshard, life.logs[0], NULL), PYR_OK);
-    CHECK_INT(collect_entry(&reshard, life.logs[0], NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(collect_entry(&reshard, life.logs[0], nullptr), PYR_OK);
+    CHECK_INT(collect_entry(&reshard, life.logs[0], nullptr), PYR_ERR_TOO_LARGE);
 
     CHECK_INT(body.rows, SHARD_PARTITIONS_MAX);
     io_free(life.io, body.data);
@@ -34,7 +34,8 @@ TEST(reshard_steps, refuse_a_new_wal_that_has_entries)
     shard_case_crash(&life);
     shard_case_init(&life, disk, 3);
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 64}, &life.loop), 0);
-    CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, NULL), PYR_OK);
+    CHECK_INT(dir_open(life.loop, &(struct dir_options){.path = "/data"}, &life.dir, nullptr),
+              PYR_OK);
     CHECK_INT(io_rename(life.io, "/data/wal/1.0", "/data/wal/2.0"), 0);
     struct reshard reshard = {.io = life.io,
                               .loop = life.loop,

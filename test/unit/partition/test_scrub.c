@@ -64,7 +64,7 @@ static const char *log_path(const struct shard_fixture *life, size_t index, int 
     int64_t base = 0;
     struct segment_view view;
     for (int at = 0; at <= number; at++) {
-        CHECK_INT(segment_log_view(life->logs[index]->segments, base, &view, NULL), PYR_OK);
+        CHECK_INT(segment_log_view(life->logs[index]->segments, base, &view, nullptr), PYR_OK);
         (void)snprintf(path, PATH_BYTES_MAX, "/data/%s/%020" PRId64 ".log", shard_case_name(index),
                        view.info.identity.offset_base);
         base = view.info.end.offset;
@@ -139,7 +139,7 @@ TEST(scrub, finds_damage_within_one_pass)
         CHECK(strstr(report.first, path));
         CHECK(strstr(report.first, "orders-0"));
         CHECK_INT(life.logs[0]->scrub.damages, report.damages);
-        CHECK_INT(life.logs[0]->damage_segment, strtoll(strrchr(path, '/') + 1, NULL, 10));
+        CHECK_INT(life.logs[0]->damage_segment, strtoll(strrchr(path, '/') + 1, nullptr, 10));
         CHECK(life.logs[0]->damage_offset >= life.logs[0]->damage_segment);
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
         CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -160,7 +160,7 @@ TEST(scrub, reads_past_the_page_cache)
     run_passes(&life, 2);
 
     CHECK_INT(report_of(&life).damages, 0);
-    sim_set_stale(life.sim, NULL);
+    sim_set_stale(life.sim, nullptr);
     shard_case_destroy(&life);
 }
 
@@ -180,7 +180,7 @@ TEST(scrub, counts_reads_that_fail)
     CHECK_INT(report.errors, 1);
     CHECK_INT(report.damages, 0);
     CHECK(strstr(report.first, ".log"));
-    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_health(life.shard, nullptr), PYR_OK);
     shard_case_destroy(&life);
 }
 
@@ -290,7 +290,7 @@ TEST(scrub, tolerates_concurrent_changes)
         CHECK_INT(shard_case_append(&life, 3, 10), PYR_OK);
         if (round % 20 == 19) {
             struct partition *log = life.logs[0];
-            CHECK_INT(partition_delete_before(log, log->offset_committed, NULL), PYR_OK);
+            CHECK_INT(partition_delete_before(log, log->offset_committed, nullptr), PYR_OK);
         }
         sim_advance(life.sim, SECOND_NS / 20);
         shard_case_run(&life, 8);
@@ -343,7 +343,7 @@ TEST(scrub, retries_after_allocation_failures)
 
     run_passes(&life, 1);
     CHECK_INT(report_of(&life).damages + report_of(&life).errors, 0);
-    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    CHECK_INT(shard_health(life.shard, nullptr), PYR_OK);
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);

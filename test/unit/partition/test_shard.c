@@ -43,11 +43,11 @@ TEST(partition_append, commits_only_durable_data)
     CHECK_INT(err, PYR_OK);
     CHECK_INT(log->offset_end, 5);
     CHECK_INT(log->offset_committed, 0); /* PAR-4 */
-    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, nullptr), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_NONE); /* PAR-2 */
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     CHECK_INT(log->offset_committed, 5);
-    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, nullptr), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_CACHE);
     partition_view_release(log, &view);
     shard_case_destroy(&life);
@@ -128,7 +128,7 @@ TEST(partition_flush, writes_within_the_buffer_time)
     CHECK_INT(log->cached.bytes_unwritten, 0);
     cache_clear(&life.shard->cache, &log->cached);
     struct partition_view view;
-    CHECK_INT(partition_view_acquire(log, 3, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 3, &(struct cache_cursor){0}, &view, nullptr), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
     partition_view_release(log, &view);
     CHECK(shard_case_check(&life, 0, false));
@@ -147,7 +147,7 @@ TEST(partition_flush, defers_a_sync_result_during_a_write)
     struct work *append = &life.shard->works[1];
     shard_case_run(&life, 40);
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
-    CHECK_INT(flush_now(life.shard, log, NULL), PYR_OK);
+    CHECK_INT(flush_now(life.shard, log, nullptr), PYR_OK);
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
     CHECK(flush_plan_sync(log, sync));
     CHECK(flush_plan_append(log, append));
@@ -194,10 +194,10 @@ static enum pyr_err flush_under(struct sim_fault fault)
         CHECK(io_now_mono_ns(life.io) - begin_ns < fault.delay_ns);
         CHECK(log->offset_synced < end);
     }
-    while (log->offset_synced < end && shard_health(life.shard, NULL) == PYR_OK) {
+    while (log->offset_synced < end && shard_health(life.shard, nullptr) == PYR_OK) {
         shard_case_tick(&life);
     }
-    enum pyr_err err = shard_health(life.shard, NULL);
+    enum pyr_err err = shard_health(life.shard, nullptr);
     CHECK(err == PYR_OK ? shard_case_check(&life, 0, false) : log->offset_synced < end);
     shard_case_destroy(&life);
     return err;
@@ -272,7 +272,7 @@ TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
     enum pyr_err err = partition_reserve(log, UINT64_C(63) * 1024, &space, &error);
 
     CHECK_INT(err, PYR_ERR_BUSY);
-    CHECK(strstr(error.message, "write cache is full") != NULL);
+    CHECK(strstr(error.message, "write cache is full") != nullptr);
     shard_case_run(&life, 40);
     CHECK_INT(partition_reserve(log, UINT64_C(12) * 1024, &space, &error), PYR_OK);
     partition_unreserve(log);
@@ -362,7 +362,7 @@ TEST(shard_partition_open, refuses_a_log_that_has_used_its_last_epoch)
 TEST(shard_partition_open, refuses_the_id_of_another_log)
 {
     struct shard_fixture life;
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     shard_case_open_logs(&life, sim_disk_create(), 3, 0);
     const struct partition_options options = shard_case_open_replica(&life)->options;
 
@@ -379,17 +379,17 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
     struct shard_fixture life;
     open_store(&life, disk);
     const struct partition_options options = {.is_cached = true, .segment_bytes = 65536};
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     static const char *const bad[] = {"",       "x",     "-1",   "a-",   "a-b",
                                       "../a-1", "a/b-1", "..-1", "a b-1"};
 
     for (size_t index = 0; index < sizeof bad / sizeof bad[0]; index++) {
-        CHECK_INT(shard_partition_open(life.shard, bad[index], &options, &log, NULL),
+        CHECK_INT(shard_partition_open(life.shard, bad[index], &options, &log, nullptr),
                   PYR_ERR_INVALID);
     }
-    CHECK_INT(shard_partition_open(life.shard, shard_case_name(0), &options, &log, NULL),
+    CHECK_INT(shard_partition_open(life.shard, shard_case_name(0), &options, &log, nullptr),
               PYR_ERR_LOCKED);
-    CHECK(log == NULL);
+    CHECK(log == nullptr);
     shard_case_destroy(&life);
 }
 
@@ -407,7 +407,7 @@ TEST(shard_health, stays_failed_but_readable_after_a_write_error)
     enum pyr_err err = shard_case_settle(&life);
 
     CHECK_INT(err, PYR_ERR_FAILED);
-    CHECK(strstr(life.error.message, "takes no appends") != NULL);
+    CHECK(strstr(life.error.message, "takes no appends") != nullptr);
     CHECK_INT(life.logs[0]->offset_committed, 4);
     CHECK(shard_case_check(&life, 0, false));
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_ERR_FAILED);
@@ -448,7 +448,7 @@ TEST(shard_health, fails_if_a_log_can_no_longer_be_flushed)
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
     shard_case_run(&life, 50);
 
-    CHECK_INT(shard_health(life.shard, NULL), PYR_ERR_FAILED);
+    CHECK_INT(shard_health(life.shard, nullptr), PYR_ERR_FAILED);
     shard_case_destroy(&life);
 }
 
@@ -475,7 +475,7 @@ TEST(partition_append, waits_while_the_queue_of_unsynced_appends_is_full)
     struct partition_options options = log->options;
     options.segment_bytes = GIB;
     partition_update_options(log, &options);
-    CHECK_INT(partition_promise(replica, 1025, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, 1025, nullptr), PYR_OK);
     shard_case_run(&life, 50);
     sim_fault_add(life.sim, &slow);
     while (life.shard->pending_count < SHARD_PENDING_MAX) {
@@ -487,7 +487,7 @@ TEST(partition_append, waits_while_the_queue_of_unsynced_appends_is_full)
                                                  &(struct control){.type = CONTROL_CLOCK}, 0);
     batch_set_offset_and_epoch(batch, 0, 1025);
     CHECK_INT(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
-                                        &(size_t){0}, NULL),
+                                        &(size_t){0}, nullptr),
               PYR_ERR_BUSY);
     CHECK_INT(shard_case_append(&life, LAZY, 1), PYR_OK);
 
@@ -521,10 +521,10 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
         enum pyr_err err = reopen_with_shifted_numbers(step, &life, disk);
 
         CHECK_INT(err, step == 0 ? PYR_OK : PYR_ERR_CORRUPT);
-        CHECK(step == 0 || strstr(life.error.message, "/00000000.wal' at position ") != NULL);
-        CHECK(step == 0 || strstr(life.error.message, shard_case_name(0)) != NULL);
-        CHECK(step <= 0 || strstr(life.error.message, "entry 4 after entry 2") != NULL);
-        CHECK(step >= 0 || strstr(life.error.message, "entry 2 after entry 2") != NULL);
+        CHECK(step == 0 || strstr(life.error.message, "/00000000.wal' at position ") != nullptr);
+        CHECK(step == 0 || strstr(life.error.message, shard_case_name(0)) != nullptr);
+        CHECK(step <= 0 || strstr(life.error.message, "entry 4 after entry 2") != nullptr);
+        CHECK(step >= 0 || strstr(life.error.message, "entry 2 after entry 2") != nullptr);
         shard_case_destroy(&life);
     }
 }
@@ -573,9 +573,9 @@ TEST(orphans, that_hold_batches_go_to_quarantine)
     shard_case_end(&life);
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 9});
     const struct segment_metadata metadata = {.log = {.value = {9}}, .topic = {.value = {9}}};
-    struct io_file *file = NULL;
-    CHECK_INT(segment_log_create(sim_io(sim), "/data/odd-0", &metadata, NULL), PYR_OK);
-    CHECK_INT(segment_log_create(sim_io(sim), "/data/fresh-0", &metadata, NULL), PYR_OK);
+    struct io_file *file = nullptr;
+    CHECK_INT(segment_log_create(sim_io(sim), "/data/odd-0", &metadata, nullptr), PYR_OK);
+    CHECK_INT(segment_log_create(sim_io(sim), "/data/fresh-0", &metadata, nullptr), PYR_OK);
     CHECK_INT(io_open(sim_io(sim), "/data/odd-0/00000000000000000000.log",
                       IO_OPEN_WRITE | IO_OPEN_CREATE, &file),
               0);
@@ -602,7 +602,7 @@ TEST(dir_quarantine, leaves_a_file_in_place_if_no_name_is_known_to_be_free)
     sim_fault_add(life.sim,
                   &(struct sim_fault){.kind = SIM_STAT, .name = "odd.", .times = UINT64_MAX});
 
-    CHECK_INT(dir_quarantine(&life.dir, "odd", NULL), PYR_ERR_IO);
+    CHECK_INT(dir_quarantine(&life.dir, "odd", nullptr), PYR_ERR_IO);
 
     CHECK_INT(io_stat(life.io, "/data/odd", &(struct io_stat){0}), 0);
     shard_case_destroy(&life);

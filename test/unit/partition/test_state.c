@@ -52,7 +52,7 @@ static struct batch_header header_at(int index)
 {
     struct batch_header header;
     struct bytes batch = {model.batches[index], model.bytes[index]};
-    assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(batch, &header, nullptr), PYR_OK);
     return header;
 }
 
@@ -92,7 +92,7 @@ static void put_records(struct partition_state *state, int64_t id, int32_t count
     builder_init(&builder, next_space());
     for (int32_t record = 0; record < count; record++) {
         const struct record one = {.timestamp = 5, .value = bytes_of_text("v")};
-        assert_int_equal(builder_add(&builder, &one, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &one, nullptr), PYR_OK);
     }
     if (id != PRODUCER_NO_ID) {
         stamp.producer_id = id;
@@ -435,8 +435,8 @@ TEST(state, ignores_the_producer_of_a_batch_without_a_producer_epoch)
     model_begin();
     partition_state_init(&state, io);
     partition_state_start(&state, 0, 0);
-    put_records(NULL, 1, 1, 1025);
-    model_put(NULL, marker_build(next_space(), &(struct marker){.producer_id = 1}, 5), 1025);
+    put_records(nullptr, 1, 1, 1025);
+    model_put(nullptr, marker_build(next_space(), &(struct marker){.producer_id = 1}, 5), 1025);
 
     for (int index = 0; index < model.count; index++) {
         struct batch_header header = header_at(index);
@@ -821,7 +821,7 @@ TEST(state, rejects_a_snapshot_with_an_impossible_configuration_or_tier_mark)
     model_begin();
     config_history_init(&membership, io);
     struct bytes_mut snapshot = encode_all_sections();
-    CHECK_INT(seal_and_decode(snapshot, NULL), PYR_OK);
+    CHECK_INT(seal_and_decode(snapshot, nullptr), PYR_OK);
     io_testing_fail_allocation(io, 1);
     CHECK_INT(seal_and_decode(snapshot, &membership), PYR_ERR_NO_MEMORY);
     CHECK_INT(seal_and_decode(snapshot, &membership), PYR_OK);

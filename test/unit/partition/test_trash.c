@@ -46,8 +46,8 @@ static void begin(int batches)
     dir_path(&life.dir, name, trash_path);
     CHECK_INT(shard_case_delete(&life, shard_case_name(0)), PYR_OK);
     shard_partition_release(life.logs[0]);
-    life.logs[0] = NULL;
-    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    life.logs[0] = nullptr;
+    CHECK_INT(shard_save(life.shard, nullptr), PYR_OK);
 }
 
 static void expire(void)
@@ -140,7 +140,7 @@ TEST(trash, quarantines_a_log_on_request_unless_it_is_known_to_be_empty)
         make_entry("large", false); /* Its removal takes several steps. */
         CHECK(sim_disk_poke(life.disk, path_of("large"), HURRIED_STEP_BYTES, bytes_of_text("x")));
         if (!is_readable) {
-            CHECK_INT(state_file_remove(life.io, trash_path, DELETED_STATE_FILE_NAME, NULL),
+            CHECK_INT(state_file_remove(life.io, trash_path, DELETED_STATE_FILE_NAME, nullptr),
                       PYR_OK);
         }
         CHECK(!shard_deleted_quarantine(life.shard, &(struct log_id){{9}}, 0));
@@ -185,10 +185,10 @@ TEST(deleted_state, needs_exactly_one_entry)
         (void)checkpoint_entry_encode(data + checkpoint_header_bytes(), &state);
         put_le32(data + bytes, checksum_crc32c(0, (struct bytes){data, bytes}));
         CHECK_INT(state_file_write(life.io, trash_path, DELETED_STATE_FILE_NAME,
-                                   (struct bytes){data, bytes + 4}, NULL),
+                                   (struct bytes){data, bytes + 4}, nullptr),
                   PYR_OK);
 
-        CHECK_INT(deleted_state_read(life.io, trash_path, &id, &body, &state, NULL),
+        CHECK_INT(deleted_state_read(life.io, trash_path, &id, &body, &state, nullptr),
                   row == 0 ? PYR_OK : PYR_ERR_CORRUPT);
 
         io_free(life.io, body.data);
@@ -223,8 +223,8 @@ TEST(partition_restore, can_be_repeated_after_a_failed_rename)
     begin(1);
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_RENAME, .name = "orders-0"});
 
-    CHECK_INT(shard_case_restore(&life, shard_case_name(0), NULL), PYR_ERR_IO);
-    CHECK_INT(shard_case_restore(&life, shard_case_name(0), NULL), PYR_OK);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(0), nullptr), PYR_ERR_IO);
+    CHECK_INT(shard_case_restore(&life, shard_case_name(0), nullptr), PYR_OK);
 
     end(0);
 }

@@ -127,9 +127,9 @@ TEST(wal_dir, is_not_yet_moved_if_only_the_shard_count_changes)
     const struct dir_options options = {.path = "/data", .shards = 2, .wal_path = "/wal"};
     life_init(sim_disk_create());
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 8}, &life.loop), 0);
-    CHECK_INT(dir_open(life.loop, &options, &life.dir, NULL), PYR_OK);
+    CHECK_INT(dir_open(life.loop, &options, &life.dir, nullptr), PYR_OK);
 
-    CHECK_INT(dir_set_shards(&life.dir, 1, life.dir.wal_generation, NULL), PYR_OK);
+    CHECK_INT(dir_set_shards(&life.dir, 1, life.dir.wal_generation, nullptr), PYR_OK);
 
     CHECK(life.dir.is_moving_wal && !dir_has_wal_dir(&life.dir));
     dir_close(&life.dir);
@@ -145,7 +145,7 @@ TEST(wal_dir, without_the_files_of_a_shard_still_lets_the_checkpoint_be_read)
     life_init(life.disk);
     CHECK_INT(io_rename(life.io, "/wal/2.0", "/aside"), 0);
 
-    CHECK_INT(offline_open_in(life.io, "/data", &offline, NULL), PYR_OK);
+    CHECK_INT(offline_open_in(life.io, "/data", &offline, nullptr), PYR_OK);
 
     CHECK_INT(offline.logs[0].offset_end, 10);
     offline_close(&offline);
@@ -175,11 +175,11 @@ TEST(wal_dir, that_the_store_has_left_is_refused)
 /* A copy of a data directory shares the WAL directory with the original. */
 TEST(wal_dir, in_use_is_refused)
 {
-    struct io_file *lock = NULL;
-    struct io_loop *loop = NULL;
+    struct io_file *lock = nullptr;
+    struct io_loop *loop = nullptr;
     begin();
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 8}, &loop), 0);
-    CHECK_INT(marked_dir_lock(loop, "/wal", &lock, NULL), PYR_OK);
+    CHECK_INT(marked_dir_lock(loop, "/wal", &lock, nullptr), PYR_OK);
     io_loop_destroy(loop);
 
     CHECK_INT(try_offline(), PYR_ERR_LOCKED);
@@ -208,7 +208,7 @@ TEST(wal_dir, on_a_read_only_device_can_only_be_read)
 TEST(wal_dir, is_refused_by_an_embedded_store)
 {
     begin();
-    life.wal_path = NULL;
+    life.wal_path = nullptr;
 
     expect_refusal(PYR_ERR_UNSUPPORTED, "keeps its WAL in '/wal'");
 

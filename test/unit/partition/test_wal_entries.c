@@ -36,9 +36,9 @@ TEST(bypass_read, reads_nothing_for_an_impossible_reference)
                                         .segment = rows[row].ref,
                                         .parts[0] = {payload, rows[row].payload_bytes}};
         struct bypass_read read;
-        CHECK_INT(bypass_read(io, case_dir(), &entry, 0, &read, NULL), PYR_OK);
+        CHECK_INT(bypass_read(io, case_dir(), &entry, 0, &read, nullptr), PYR_OK);
         CHECK(!read.is_complete);
-        CHECK_INT(read.memory != NULL, row == 0);
+        CHECK_INT(read.memory != nullptr, row == 0);
         io_free(io, read.memory);
     }
     io_destroy(io);
@@ -57,9 +57,9 @@ TEST(bypass_read, stops_at_a_batch_with_another_offset_or_epoch)
     struct builder builder;
     sim_fault_add(sim, &(struct sim_fault){SIM_OPEN, .times = UINT64_MAX});
     builder_init(&builder, (struct bytes_mut){data, sizeof data});
-    CHECK_INT(
-        builder_add(&builder, &(struct record){.value = {payload, BLOCK_BYTES + HEAD_BYTES}}, NULL),
-        PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){.value = {payload, BLOCK_BYTES + HEAD_BYTES}},
+                          nullptr),
+              PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     const struct wal_entry entry = {
         .segment = {0, BLOCK_BYTES - HEAD_BYTES, (uint32_t)batch.count, 1},
@@ -68,7 +68,7 @@ TEST(bypass_read, stops_at_a_batch_with_another_offset_or_epoch)
     for (size_t row = 0; row < COUNT_OF(rows); row++) {
         struct bypass_read read;
         batch_set_offset_and_epoch(batch, rows[row][0], rows[row][1]);
-        CHECK_INT(bypass_read(sim_io(sim), "/log", &entry, 0, &read, NULL), PYR_OK);
+        CHECK_INT(bypass_read(sim_io(sim), "/log", &entry, 0, &read, nullptr), PYR_OK);
         CHECK_INT(read.is_complete, row == 0);
         io_free(sim_io(sim), read.memory);
     }

@@ -17,8 +17,8 @@ __attribute__((noinline)) static void planted_hot_function(void)
 
 int main(void)
 {
-    struct pyr_profile *profile = NULL;
-    if (pyr_profile_start(NULL, &profile, NULL) != PYR_OK) {
+    struct pyr_profile *profile = nullptr;
+    if (pyr_profile_start(nullptr, &profile, nullptr) != PYR_OK) {
         return 1;
     }
     planted_hot_function();
@@ -26,7 +26,7 @@ int main(void)
         for (volatile int step = 0; step < 1000000; step++) {
         }
     }
-    enum pyr_err err = pyr_profile_write(profile, PYR_PROFILE_PPROF, stdout, NULL);
+    enum pyr_err err = pyr_profile_write(profile, PYR_PROFILE_PPROF, stdout, nullptr);
     pyr_profile_stop(profile);
     return err != PYR_OK;
 }

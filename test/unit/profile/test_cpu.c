@@ -43,31 +43,31 @@ __attribute__((noinline)) static void *planted_caller(void *is_done)
     while (!atomic_load((atomic_bool *)is_done)) {
         planted_hot_function(10);
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct pyr_profile *start(uint32_t hz)
 {
-    struct pyr_profile *profile = NULL;
+    struct pyr_profile *profile = nullptr;
     struct pyr_profile_options options;
     pyr_profile_options_init(&options);
     options.hz = hz;
-    CHECK_INT(pyr_profile_start(&options, &profile, NULL), PYR_OK);
+    CHECK_INT(pyr_profile_start(&options, &profile, nullptr), PYR_OK);
     return profile;
 }
 
 /* Return the number of samples in the stacks that contain @part. */
 static long samples_with(struct pyr_profile *profile, const char *part)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     FILE *out = open_memstream(&text, &bytes);
-    CHECK_INT(pyr_profile_write(profile, PYR_PROFILE_COLLAPSED, out, NULL), PYR_OK);
+    CHECK_INT(pyr_profile_write(profile, PYR_PROFILE_COLLAPSED, out, nullptr), PYR_OK);
     CHECK_INT(fclose(out), 0);
     long count = 0;
-    char *rest = NULL;
-    for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
-        count += strstr(line, part) ? strtol(strrchr(line, ' '), NULL, 10) : 0;
+    char *rest = nullptr;
+    for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(nullptr, "\n", &rest)) {
+        count += strstr(line, part) ? strtol(strrchr(line, ' '), nullptr, 10) : 0;
     }
     free(text);
     return count;
@@ -76,7 +76,7 @@ static long samples_with(struct pyr_profile *profile, const char *part)
 static bool has_handler(void)
 {
     struct sigaction action;
-    CHECK_INT(sigaction(SIGPROF, NULL, &action), 0);
+    CHECK_INT(sigaction(SIGPROF, nullptr, &action), 0);
     return action.sa_handler != SIG_DFL;
 }
 
@@ -107,7 +107,7 @@ TEST(cpu, samples_a_library_thread_that_starts_later)
         (void)usleep(50000);
     }
     atomic_store(&is_done, true);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK(samples_with(profile, "late;") >= 20);
     CHECK(samples_with(profile, ";planted_caller") > 0);
     pyr_profile_stop(profile);
@@ -130,7 +130,7 @@ SLOW_TEST(cpu, overhead_limit_lowers_and_restores_the_rate_and_keeps_the_totals)
     static struct sampler sampler;
     struct profile_table *before = profile_table_create();
     struct profile_table *lowered = profile_table_create();
-    CHECK_INT(sampler_open(&sampler, NS_PER_MS, before, NULL), PYR_OK);
+    CHECK_INT(sampler_open(&sampler, NS_PER_MS, before, nullptr), PYR_OK);
     work_until_weight(&sampler, 1, 8);
     int64_t start_ms = cpu_ms();
     sampler_set_table(&sampler, lowered);
@@ -161,13 +161,13 @@ TEST(cpu, refuses_what_it_cannot_do)
                                                   {.hz = 1, .name = "a/b"},
                                                   {.hz = 1, .name = "a", .interval_ms = 999}};
     for (size_t index = 0; index < sizeof invalid / sizeof *invalid; index++) {
-        CHECK_INT(pyr_profile_start(&invalid[index], profiles, NULL), PYR_ERR_INVALID);
+        CHECK_INT(pyr_profile_start(&invalid[index], profiles, nullptr), PYR_ERR_INVALID);
     }
     CHECK(signal(SIGPROF, on_signal) == SIG_DFL);
-    CHECK_INT(pyr_profile_start(NULL, profiles, NULL), PYR_ERR_EXISTS);
+    CHECK_INT(pyr_profile_start(nullptr, profiles, nullptr), PYR_ERR_EXISTS);
     CHECK(signal(SIGPROF, SIG_DFL) == on_signal);
     for (size_t index = 0; index < 9; index++) {
-        CHECK_INT(pyr_profile_start(NULL, &profiles[index], NULL),
+        CHECK_INT(pyr_profile_start(nullptr, &profiles[index], nullptr),
                   index < 8 ? PYR_OK : PYR_ERR_BUSY);
     }
     for (size_t index = 0; index < 9; index++) {
@@ -191,14 +191,14 @@ static void on_export(void *ctx, const void *data, size_t bytes, const struct py
 
 static struct pyr_profile *start_exporting(const char *directory, struct exports *exports)
 {
-    struct pyr_profile *profile = NULL;
+    struct pyr_profile *profile = nullptr;
     struct pyr_profile_options options;
     pyr_profile_options_init(&options);
     options.interval_ms = 1000;
     options.directory = directory;
     options.on_export = on_export;
     options.ctx = exports;
-    CHECK_INT(pyr_profile_start(&options, &profile, NULL), PYR_OK);
+    CHECK_INT(pyr_profile_start(&options, &profile, nullptr), PYR_OK);
     return profile;
 }
 
@@ -207,7 +207,7 @@ static void create_file(const char *directory, const char *name, time_t age_s)
     char path[4096];
     (void)snprintf(path, sizeof path, "%s/%s", directory, name);
     int fd = creat(path, 0600);
-    const struct timespec then = {time(NULL) - age_s, 0};
+    const struct timespec then = {time(nullptr) - age_s, 0};
     CHECK_INT(futimens(fd, (struct timespec[]){then, then}), 0);
     CHECK_INT(close(fd), 0);
 }
@@ -217,7 +217,7 @@ static size_t files_matching(const char *directory, const char *pattern)
     char path[4096];
     (void)snprintf(path, sizeof path, "%s/%s", directory, pattern);
     glob_t found = {0};
-    size_t count = glob(path, 0, NULL, &found) == 0 ? found.gl_pathc : 0;
+    size_t count = glob(path, 0, nullptr, &found) == 0 ? found.gl_pathc : 0;
     globfree(&found);
     return count;
 }

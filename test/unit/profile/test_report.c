@@ -24,9 +24,9 @@ static char *report_of(struct profile_table *table,
                        enum pyr_profile_format format,
                        size_t *ret_bytes)
 {
-    char *text = NULL;
+    char *text = nullptr;
     FILE *out = open_memstream(&text, ret_bytes);
-    CHECK_INT(profile_write(table, &info, format, out, NULL), PYR_OK);
+    CHECK_INT(profile_write(table, &info, format, out, nullptr), PYR_OK);
     CHECK_INT(fclose(out), 0);
     profile_table_destroy(table);
     return text;
@@ -83,7 +83,7 @@ TEST(report, fails_if_the_output_is_full)
 {
     struct profile_table *table = example();
     FILE *out = fopen("/dev/full", "we");
-    CHECK_INT(profile_write(table, &info, PYR_PROFILE_SVG, out, NULL), PYR_ERR_IO);
+    CHECK_INT(profile_write(table, &info, PYR_PROFILE_SVG, out, nullptr), PYR_ERR_IO);
     (void)fclose(out);
     profile_table_destroy(table);
 }
@@ -111,7 +111,7 @@ TEST(stacks, walk_survives_any_frame_pointer)
     size_t bytes = (size_t)sysconf(_SC_PAGESIZE);
     size_t count = bytes / sizeof(uintptr_t);
     uintptr_t *words =
-        mmap(NULL, 2 * bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, 2 * bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     CHECK_INT(mprotect(words + count, bytes, PROT_NONE), 0);
     for (size_t index = 0; index < count; index += 2) {
         words[index] = (uintptr_t)&words[index + 2];

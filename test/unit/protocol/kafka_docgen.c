@@ -65,7 +65,7 @@ int main(int argc, char **argv)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     struct region region = {.bytes_max = SIZE_MAX};
-    if (argc != 2 || io_create(&options, &region.io, NULL) != PYR_OK) {
+    if (argc != 2 || io_create(&options, &region.io, nullptr) != PYR_OK) {
         return 2;
     }
     bool is_markdown = strcmp(argv[1], "markdown") == 0;

@@ -26,7 +26,7 @@ static void begin(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     region = (struct region){.bytes_max = 128 * MIB};
-    CHECK_INT(io_create(&options, &region.io, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &region.io, nullptr), PYR_OK);
 }
 
 static void end(void)
@@ -40,7 +40,7 @@ static struct bytes from_hex(const char *hex)
     uint8_t *data = region_alloc(&region, strlen(hex), 1);
     size_t count = 0;
     for (hex += strspn(hex, " \n"); *hex; hex += 2 + strspn(hex + 2, " \n")) {
-        data[count++] = (uint8_t)strtoul((char[]){hex[0], hex[1], 0}, NULL, 16);
+        data[count++] = (uint8_t)strtoul((char[]){hex[0], hex[1], 0}, nullptr, 16);
     }
     return (struct bytes){data, count};
 }
@@ -59,8 +59,8 @@ static struct bytes encode(const struct message *message)
     struct kafka_frame frame = {0};
     CHECK_INT(
         message->is_request
-            ? kafka_encode_request(&message->header, &message->request, &region, &frame, NULL)
-            : kafka_encode_response(&message->header, &message->response, &region, &frame, NULL),
+            ? kafka_encode_request(&message->header, &message->request, &region, &frame, nullptr)
+            : kafka_encode_response(&message->header, &message->response, &region, &frame, nullptr),
         PYR_OK);
     return kafka_join(&frame, &region);
 }
@@ -92,7 +92,7 @@ static struct message golden(const char *start)
         char *rest = line;
         struct message message = {.header.key = key_of(strsep(&rest, " ")),
                                   .header.correlation_id = 1};
-        message.header.version = (int16_t)strtol(strsep(&rest, " "), NULL, 10);
+        message.header.version = (int16_t)strtol(strsep(&rest, " "), nullptr, 10);
         message.is_request = strcmp(strsep(&rest, " "), "request") == 0;
         struct bytes frame = from_hex(rest);
         CHECK_INT(decode(frame, &message), PYR_OK);
@@ -240,13 +240,13 @@ TEST(kafka_encode_response, refers_to_the_records_and_rejects_what_does_not_fit)
     topic->partitions[0].records = (struct kafka_records){pieces, 2};
     struct kafka_frame frame = {0};
 
-    CHECK_INT(kafka_encode_response(&message.header, &message.response, &region, &frame, NULL),
+    CHECK_INT(kafka_encode_response(&message.header, &message.response, &region, &frame, nullptr),
               PYR_OK);
     CHECK_INT(frame.piece_count, 4);
     CHECK(frame.pieces[1].data == pieces[0].data && frame.pieces[2].data == pieces[1].data);
 
     pieces[0].count = INT32_MAX;
-    CHECK_INT(kafka_encode_response(&message.header, &message.response, &region, &frame, NULL),
+    CHECK_INT(kafka_encode_response(&message.header, &message.response, &region, &frame, nullptr),
               PYR_ERR_TOO_LARGE);
     pieces[0].count = 1;
     topic->topic.count = INT16_MAX + 1;

@@ -55,7 +55,7 @@ struct io_loop *broker_loop(const struct broker_shard *)
 
 const struct broker_node *broker_node_of(const struct broker_shard *)
 {
-    return NULL;
+    return nullptr;
 }
 
 uint32_t broker_index(const struct broker_shard *)
@@ -89,7 +89,7 @@ void session_deinit(struct session *)
 
 bool session_is_logged_in(const struct session *session)
 {
-    return session != NULL;
+    return session != nullptr;
 }
 
 enum pyr_err status_error(enum status status)
@@ -133,7 +133,7 @@ uint32_t session_throttle_ms(const struct session *session)
 
 const char *const *session_mechanisms(const struct session *)
 {
-    static const char *const none[] = {NULL};
+    static const char *const none[] = {nullptr};
     return none;
 }
 
@@ -301,9 +301,9 @@ static void begin(kafka_step_fn *handler)
     budget_configure(sim_io(world.sim), (struct budget_options){MEMORY_BYTES, .is_exact = true});
     CHECK_INT(
         io_loop_create(sim_io(world.sim), &(struct io_loop_options){.ops_max = 1}, &world.loop), 0);
-    CHECK_INT(io_create(&options, &world.client_io, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &world.client_io, nullptr), PYR_OK);
     world.region = (struct region){.io = world.client_io, .bytes_max = SIZE_MAX};
-    world.session = protocol_kafka.open(NULL, &host, NULL, "client:1");
+    world.session = protocol_kafka.open(nullptr, &host, nullptr, "client:1");
 }
 
 /* Close the connection, and check that nothing is left. */
@@ -342,7 +342,7 @@ static struct bytes_mut encode(int16_t key, int16_t version, union kafka_request
     struct kafka_header *header = &world.headers[world.request_count];
     *header = (struct kafka_header){key, version, world.request_count++, bytes_of_text("app")};
     struct kafka_frame frame = {0};
-    CHECK_INT(kafka_encode_request(header, &request, &world.region, &frame, NULL), PYR_OK);
+    CHECK_INT(kafka_encode_request(header, &request, &world.region, &frame, nullptr), PYR_OK);
     return (struct bytes_mut){bytes_unconst(kafka_join(&frame, &world.region).data), frame.bytes};
 }
 
@@ -374,7 +374,7 @@ static struct bytes_mut api_versions(const char *software)
 static void complete(int index, enum status status)
 {
     struct op *op = world.ops[index];
-    world.ops[index] = NULL;
+    world.ops[index] = nullptr;
     op->status = status;
     op->done(op);
 }
@@ -387,9 +387,9 @@ static union kafka_response take_response(int index, int number)
     const struct kafka_frame frame = {sent->pieces, sent->piece_count, sent->bytes};
     union kafka_response response;
     CHECK_INT(kafka_decode_response(kafka_join(&frame, &world.region), &world.headers[number],
-                                    &world.region, &response, NULL),
+                                    &world.region, &response, nullptr),
               PYR_OK);
-    world.responses[index] = NULL;
+    world.responses[index] = nullptr;
     sent->release(sent);
     return response;
 }
@@ -567,7 +567,7 @@ TEST(kafka_session, builds_a_large_response_only_when_there_is_memory)
     for (int index = 0; index < 2; index++) {
         struct metadata_op *turn = (struct metadata_op *)world.ops[index];
         take_other_memory(index == 0 ? RESERVE_ONLY : 0);
-        turn->read(turn, NULL);
+        turn->read(turn, nullptr);
         complete(index, STATUS_OK);
         CHECK_INT(world.response_count, index);
         take_other_memory(0);
@@ -604,7 +604,7 @@ TEST(kafka_session, cancels_everything_but_writes_without_acks_when_the_client_c
     ask(KAFKA_API_ListOffsets);
 
     protocol_kafka.close(world.session);
-    world.session = NULL;
+    world.session = nullptr;
 
     CHECK_INT(world.op_count, 2);
     CHECK(world.is_canceled[0] && !world.is_canceled[1]);
@@ -699,7 +699,7 @@ TEST(kafka_session, responds_or_disconnects_whichever_allocation_fails)
         }
 
         has_failed = world.response_count < 2;
-        CHECK(has_failed == (strstr(world.reason, "memory") != NULL));
+        CHECK(has_failed == (strstr(world.reason, "memory") != nullptr));
         CHECK(has_failed || nth > 4);
         end();
     }
@@ -722,7 +722,7 @@ TEST(kafka_frame_bytes, recognizes_clients_of_other_protocols)
               PYR_OK);
         CHECK(strstr(error.message, cases[index][1]));
     }
-    CHECK_INT(protocol_kafka.frame_bytes((const uint8_t *)"\x01\x80\x00\x00", &bytes, NULL),
+    CHECK_INT(protocol_kafka.frame_bytes((const uint8_t *)"\x01\x80\x00\x00", &bytes, nullptr),
               PYR_OK);
     CHECK_INT(bytes, KAFKA_REQUEST_BYTES_MAX + 4);
     CHECK(bytes <= FRAME_BYTES_MAX); /* The host accepts it too. */
@@ -730,7 +730,7 @@ TEST(kafka_frame_bytes, recognizes_clients_of_other_protocols)
 
 TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use)
 {
-    begin(NULL);
+    begin(nullptr);
     deliver(api_versions("apache-kafka-java"));
     deliver(api_versions("trailing-"));
     struct bytes_mut newer = api_versions("kcat");
@@ -753,7 +753,7 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
 
 TEST(kafka_security, refuses_sasl_without_authentication)
 {
-    begin(NULL);
+    begin(nullptr);
 
     ask(KAFKA_API_SaslHandshake);
 

@@ -58,7 +58,7 @@ struct quorum_set make_quorum_set(const char *voters,
         to = make_config(next, next_write_quorum);
     }
     struct quorum_set set;
-    quorum_set_init(&set, &from, next ? &to : NULL);
+    quorum_set_init(&set, &from, next ? &to : nullptr);
     return set;
 }
 
@@ -139,7 +139,7 @@ static struct quorum_config random_config(struct prng *prng, int32_t label_count
             make_config_from_mask(mask, (int32_t)prng_between(prng, 1, count));
         config.rules.read_quorum = (int32_t)prng_between(prng, 1, count);
         config.rules.unclean_election = prng_chance(prng, 1, UNCLEAN_IN);
-        if (quorum_config_check(&config, NULL) == PYR_OK) {
+        if (quorum_config_check(&config, nullptr) == PYR_OK) {
             return config;
         }
     }
@@ -158,5 +158,5 @@ void reference_generate(struct prng *prng,
     }
     reference_fill(reference);
     quorum_set_init(set, &reference->configs[0],
-                    reference->half_count == 2 ? &reference->configs[1] : NULL);
+                    reference->half_count == 2 ? &reference->configs[1] : nullptr);
 }

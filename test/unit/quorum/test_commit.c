@@ -17,26 +17,26 @@ TEST(quorum_commit_offset, matches_hand_written_cases)
         int64_t own_first, commit_end, expected;
     } cases[] = {
         /* A sole voter. */
-        {"A", NULL, 1, 0, "7", 0, 0, 7},
+        {"A", nullptr, 1, 0, "7", 0, 0, 7},
         /* A and C have both reached 7. */
-        {"ABC", NULL, 2, 0, "759", 0, 0, 7},
+        {"ABC", nullptr, 2, 0, "759", 0, 0, 7},
         /* B and C commit 6 without the leader's lagging disk. */
-        {"ABC", NULL, 2, 0, "266", 0, 2, 6},
+        {"ABC", nullptr, 2, 0, "266", 0, 2, 6},
         /* W = 1 and W = N. */
-        {"ABC", NULL, 1, 0, "759", 0, 0, 9},
-        {"ABC", NULL, 3, 0, "759", 0, 0, 5},
+        {"ABC", nullptr, 1, 0, "759", 0, 0, 9},
+        {"ABC", nullptr, 3, 0, "759", 0, 0, 5},
         /* Two of three voters are unknown. */
-        {"ABC", NULL, 2, 0, "9--", 0, 0, 0},
+        {"ABC", nullptr, 2, 0, "9--", 0, 0, 0},
         /* W = 4 of 5 waits for the fourth. */
-        {"ABCDE", NULL, 4, 0, "98652", 0, 0, 5},
+        {"ABCDE", nullptr, 4, 0, "98652", 0, 0, 5},
         /* The leader's epoch starts at 6, so offset 5 belongs to an older epoch. */
-        {"ABC", NULL, 2, 0, "955", 6, 3, 3},
+        {"ABC", nullptr, 2, 0, "955", 6, 3, 3},
         /* End offset 6 still covers only older entries. */
-        {"ABC", NULL, 2, 0, "966", 6, 3, 3},
+        {"ABC", nullptr, 2, 0, "966", 6, 3, 3},
         /* The first entry of the leader's epoch commits, and everything before it. */
-        {"ABC", NULL, 2, 0, "967", 6, 3, 7},
+        {"ABC", nullptr, 2, 0, "967", 6, 3, 7},
         /* The commit offset never decreases. */
-        {"ABC", NULL, 2, 0, "444", 0, 6, 6},
+        {"ABC", nullptr, 2, 0, "444", 0, 6, 6},
         /* During the change ABC -> CDE, the slower configuration sets the limit. */
         {"ABC", "CDE", 2, 2, "75921", 0, 0, 2},
         {"ABC", "CDE", 2, 2, "75981", 0, 0, 7},
@@ -127,7 +127,7 @@ TEST(quorum_commit_offset, needs_more_than_w_under_unclean_elections)
     config.rules.read_quorum = 1;
     config.rules.unclean_election = true;
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     CHECK(quorum_set_may_lose(&set));
     CHECK_INT(quorum_durable_offset(&set, (int64_t[]){9, 7, 5}), 9);
@@ -138,7 +138,7 @@ TEST(quorum_commit_offset, does_not_overflow_at_the_maximum_offset)
 {
     struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     CHECK_INT(quorum_commit_offset(&set, (int64_t[]){INT64_MAX, INT64_MAX, -1}, 0, 0), INT64_MAX);
     CHECK_INT(quorum_durable_offset(&set, (int64_t[]){-1, INT64_MAX, -1}), QUORUM_END_UNKNOWN);

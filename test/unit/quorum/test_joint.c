@@ -24,7 +24,7 @@ TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
     struct quorum_config to = make_config("DCbA", 3);
     struct quorum_set set;
 
-    quorum_set_init(&set, &from, NULL);
+    quorum_set_init(&set, &from, nullptr);
     CHECK_TEXT(labels_of(&set), "BAC");
     CHECK_INT(set.half_count, 1);
 
@@ -43,7 +43,7 @@ TEST(quorum_set_find, matches_voters_by_node_and_storage)
     config.learner_count = 1;
     config.learners[0] = make_member('D');
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     struct replica_id voter = make_member('C');
     struct replica_id replaced = make_member('c');
@@ -75,9 +75,9 @@ TEST(quorum_set_reads_allowed, only_if_both_configurations_allow_them)
     lossy.rules.unclean_election = true;
     struct quorum_set set;
 
-    quorum_set_init(&set, &good, NULL);
+    quorum_set_init(&set, &good, nullptr);
     CHECK(quorum_set_reads_allowed(&set));
-    quorum_set_init(&set, &lossy, NULL);
+    quorum_set_init(&set, &lossy, nullptr);
     CHECK(!quorum_set_reads_allowed(&set));
     quorum_set_init(&set, &good, &lossy);
     CHECK(!quorum_set_reads_allowed(&set));
@@ -88,7 +88,7 @@ TEST(quorum_set_reads_allowed, only_if_both_configurations_allow_them)
 static void init_unchecked(void *ctx)
 {
     struct quorum_config config = make_config("AAB", 2);
-    quorum_set_init(ctx, &config, NULL);
+    quorum_set_init(ctx, &config, nullptr);
 }
 
 TEST(quorum_set_init, aborts_on_an_invalid_configuration)
@@ -114,7 +114,7 @@ static int32_t fewest_copies(const struct quorum_rules *rules, uint32_t lost)
 static void check_exclusion(const struct quorum_config *config, uint32_t lost)
 {
     struct quorum_set set;
-    quorum_set_init(&set, config, NULL);
+    quorum_set_init(&set, config, nullptr);
     enum quorum_disk_loss outcome = quorum_set_judge_loss(&set, lost);
     int32_t copies = fewest_copies(&config->rules, lost);
     int32_t survivors = config->rules.voter_count - __builtin_popcount(lost);

@@ -20,18 +20,18 @@ TEST(quorum_lease_since_ns, matches_hand_written_cases)
         uint64_t lease, check_quorum;
     } cases[] = {
         /* A sole voter. */
-        {"A", NULL, 1, 0, "9", 9, 9},
+        {"A", nullptr, 1, 0, "9", 9, 9},
         /* W = 2, E = 2 of 3: the leader and one other voter. */
-        {"ABC", NULL, 2, 0, "900", 0, 0},
-        {"ABC", NULL, 2, 0, "950", 5, 5},
-        {"ABC", NULL, 2, 0, "957", 7, 7},
+        {"ABC", nullptr, 2, 0, "900", 0, 0},
+        {"ABC", nullptr, 2, 0, "950", 5, 5},
+        {"ABC", nullptr, 2, 0, "957", 7, 7},
         /* W = 1, E = 3 of 3: no election can succeed without the leader. */
-        {"ABC", NULL, 1, 0, "900", 9, 9},
+        {"ABC", nullptr, 1, 0, "900", 9, 9},
         /* W = 3, E = 1 of 3: any voter could be elected alone, so all must confirm. */
-        {"ABC", NULL, 3, 0, "957", 5, 5},
-        {"ABC", NULL, 3, 0, "950", 0, 0},
+        {"ABC", nullptr, 3, 0, "957", 5, 5},
+        {"ABC", nullptr, 3, 0, "950", 0, 0},
         /* W = 2, E = 4 of 5. */
-        {"ABCDE", NULL, 2, 0, "90700", 7, 7},
+        {"ABCDE", nullptr, 2, 0, "90700", 7, 7},
         /* The change ABC -> CDE needs both configurations, and A counts only in the old one. */
         {"ABC", "CDE", 2, 2, "97000", 0, 0},
         {"ABC", "CDE", 2, 2, "97530", 3, 3},
@@ -57,7 +57,7 @@ TEST(quorum_last_contact_ns, needs_a_majority_if_unclean_with_w_1)
     config.rules.read_quorum = 1;
     config.rules.unclean_election = true;
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     CHECK_INT(quorum_last_contact_ns(&set, (uint64_t[]){9, 7, 5, 0}), 5);
     CHECK_INT(quorum_lease_since_ns(&set, (uint64_t[]){9, 7, 5, 0}), 7);

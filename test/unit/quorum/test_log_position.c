@@ -35,7 +35,7 @@ TEST(quorum_read_target, is_the_highest_of_r_responses)
 {
     struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
     struct quorum_position responses[] = {{1025, 10},
                                           {0, QUORUM_END_UNKNOWN},
                                           {0, QUORUM_END_UNKNOWN}};

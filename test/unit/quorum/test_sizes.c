@@ -23,14 +23,14 @@ TEST(quorum_rules_check, reports_invalid_settings)
         {{3, 2, 4, true}, "read_quorum 4 must not exceed the number of voters, 3"},
         {{3, INT32_MAX, INT32_MAX, true},
          "write_quorum 2147483647 must not exceed the number of voters, 3"},
-        {{3, 1, 1, false}, NULL},
-        {{4, 2, 2, false}, NULL},
-        {{3, 1, 1, true}, NULL},
-        {{1, 1, 1, false}, NULL},
-        {{3, 2, 2, false}, NULL},
-        {{3, 1, 3, false}, NULL},
-        {{3, 3, 1, false}, NULL},
-        {{9, 5, 5, false}, NULL},
+        {{3, 1, 1, false}, nullptr},
+        {{4, 2, 2, false}, nullptr},
+        {{3, 1, 1, true}, nullptr},
+        {{1, 1, 1, false}, nullptr},
+        {{3, 2, 2, false}, nullptr},
+        {{3, 1, 3, false}, nullptr},
+        {{3, 3, 1, false}, nullptr},
+        {{9, 5, 5, false}, nullptr},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -131,7 +131,7 @@ TEST(quorum_rules, match_brute_force_search)
         rules.unclean_election = choice % 2;
         int32_t voters = rules.voter_count;
         bool is_valid = rules.write_quorum <= voters && rules.read_quorum <= voters;
-        CHECK_INT(quorum_rules_check(&rules, NULL) == PYR_OK, is_valid);
+        CHECK_INT(quorum_rules_check(&rules, nullptr) == PYR_OK, is_valid);
         if (is_valid) {
             check_numbers(&rules);
         }

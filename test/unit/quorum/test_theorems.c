@@ -75,7 +75,7 @@ TEST(quorum_theorem, write_and_election_quorums_intersect)
     for (size_t index = 0; index < count; index++) {
         struct quorum_set set;
         struct quorums quorums;
-        quorum_set_init(&set, &configs[index], NULL);
+        quorum_set_init(&set, &configs[index], nullptr);
         quorums_of(&set, &quorums);
         CHECK(all_intersect(quorums.acknowledges, quorums.elects));
         CHECK(all_intersect(quorums.commits, quorums.elects));
@@ -101,7 +101,7 @@ TEST(quorum_theorem, fails_exactly_where_records_may_be_lost)
         configs[index].rules.unclean_election = true;
         struct quorum_set set;
         struct quorums quorums;
-        quorum_set_init(&set, &configs[index], NULL);
+        quorum_set_init(&set, &configs[index], nullptr);
         quorums_of(&set, &quorums);
         CHECK_INT(all_intersect(quorums.acknowledges, quorums.elects),
                   !quorum_may_lose(&configs[index].rules));
@@ -118,7 +118,7 @@ TEST(quorum_theorem, holds_across_every_membership_change)
     size_t count = choices_fill(configs);
     for (size_t index = 0; index < count; index++) {
         struct quorum_set set;
-        quorum_set_init(&set, &configs[index], NULL);
+        quorum_set_init(&set, &configs[index], nullptr);
         quorums_of(&set, &alone[index]);
     }
 

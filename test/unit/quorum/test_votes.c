@@ -37,24 +37,24 @@ TEST(quorum_decide, matches_hand_written_cases)
         const char *responses, *expected;
     } cases[] = {
         /* W = 2, E = 2 of 3: two responses decide either way. */
-        {"ABC", NULL, 2, 0, "...", "oo"},
-        {"ABC", NULL, 2, 0, "+..", "oo"},
-        {"ABC", NULL, 2, 0, "+.+", "yy"},
-        {"ABC", NULL, 2, 0, "+-.", "oo"},
-        {"ABC", NULL, 2, 0, "--.", "nn"},
-        {"ABC", NULL, 2, 0, "+--", "nn"},
+        {"ABC", nullptr, 2, 0, "...", "oo"},
+        {"ABC", nullptr, 2, 0, "+..", "oo"},
+        {"ABC", nullptr, 2, 0, "+.+", "yy"},
+        {"ABC", nullptr, 2, 0, "+-.", "oo"},
+        {"ABC", nullptr, 2, 0, "--.", "nn"},
+        {"ABC", nullptr, 2, 0, "+--", "nn"},
         /* W = 4, E = 2 of 5: a pre-vote needs four responses, two of them grants. */
-        {"ABCDE", NULL, 4, 0, "++...", "oy"},
-        {"ABCDE", NULL, 4, 0, "++-..", "oy"},
-        {"ABCDE", NULL, 4, 0, "++--.", "yy"},
-        {"ABCDE", NULL, 4, 0, "+---.", "oo"},
-        {"ABCDE", NULL, 4, 0, "+----", "nn"},
+        {"ABCDE", nullptr, 4, 0, "++...", "oy"},
+        {"ABCDE", nullptr, 4, 0, "++-..", "oy"},
+        {"ABCDE", nullptr, 4, 0, "++--.", "yy"},
+        {"ABCDE", nullptr, 4, 0, "+---.", "oo"},
+        {"ABCDE", nullptr, 4, 0, "+----", "nn"},
         /* W = 1, E = 3 of 3: one rejection decides. */
-        {"ABC", NULL, 1, 0, "++.", "oo"},
-        {"ABC", NULL, 1, 0, "++-", "nn"},
+        {"ABC", nullptr, 1, 0, "++.", "oo"},
+        {"ABC", nullptr, 1, 0, "++-", "nn"},
         /* W = 3, E = 1 of 3: one grant elects. */
-        {"ABC", NULL, 3, 0, "+..", "oy"},
-        {"ABC", NULL, 3, 0, "+--", "yy"},
+        {"ABC", nullptr, 3, 0, "+..", "oy"},
+        {"ABC", nullptr, 3, 0, "+--", "yy"},
         /* The change ABC -> CDE needs both configurations; C counts in both. */
         {"ABC", "CDE", 2, 2, "++...", "oo"},
         {"ABC", "CDE", 2, 2, "+.+..", "oo"},
@@ -185,7 +185,7 @@ TEST(quorum_record_response, keeps_the_highest_precedence)
 {
     struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     enum quorum_response responses[3] = {QUORUM_RESPONSE_NONE};
 
@@ -216,7 +216,7 @@ TEST(quorum_record_response, aborts_on_a_non_voter)
 {
     struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
+    quorum_set_init(&set, &config, nullptr);
 
     EXPECT_ABORT(put_non_member, &set);
 }
@@ -248,16 +248,16 @@ TEST(quorum_enough_responded, needs_the_larger_of_e_and_w)
         bool expected;
     } cases[] = {
         /* A needs itself and one other of three. */
-        {"ABC", NULL, 2, 0, "+..", false},
-        {"ABC", NULL, 2, 0, "+-.", true},
-        {"ABC", NULL, 2, 0, "+.+", true},
+        {"ABC", nullptr, 2, 0, "+..", false},
+        {"ABC", nullptr, 2, 0, "+-.", true},
+        {"ABC", nullptr, 2, 0, "+.+", true},
         /* W = 4 of 5 needs four; W = 1 of 3 needs E = 3. */
-        {"ABCDE", NULL, 4, 0, "+++..", false},
-        {"ABCDE", NULL, 4, 0, "++++.", true},
-        {"ABC", NULL, 1, 0, "++.", false},
+        {"ABCDE", nullptr, 4, 0, "+++..", false},
+        {"ABCDE", nullptr, 4, 0, "++++.", true},
+        {"ABC", nullptr, 1, 0, "++.", false},
         /* A sole voter needs only itself. */
-        {"A", NULL, 1, 0, ".", false},
-        {"A", NULL, 1, 0, "+", true},
+        {"A", nullptr, 1, 0, ".", false},
+        {"A", nullptr, 1, 0, "+", true},
         /* A membership change needs both configurations. */
         {"ABC", "CDE", 2, 2, "++...", false},
         {"ABC", "CDE", 2, 2, "+.++.", true},

@@ -212,7 +212,7 @@ static int broker_connect(const char *address)
     CHECK(colon);
     struct sockaddr_in target = {
         .sin_family = AF_INET,
-        .sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10)),
+        .sin_port = htons((uint16_t)strtoul(colon + 1, nullptr, 10)),
         .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
     };
     int socket_fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -255,7 +255,7 @@ rd_kafka_t *broker_client(const struct broker *broker,
 struct broker broker_start(void)
 {
     struct broker broker = {.socket = -1};
-    broker.owner = broker_client(&broker, RD_KAFKA_PRODUCER, NULL, NULL);
+    broker.owner = broker_client(&broker, RD_KAFKA_PRODUCER, nullptr, nullptr);
     broker.cluster = rd_kafka_mock_cluster_new(broker.owner, 1);
     CHECK(broker.cluster);
     CHECK_INT(rd_kafka_mock_topic_create(broker.cluster, BROKER_TOPIC, 1, 1), 0);

@@ -45,7 +45,7 @@ static struct bytes field_draw(void)
 {
     uint64_t kind = prng_below(&maker.prng, 16);
     if (kind == 0) {
-        return (struct bytes){.data = NULL};
+        return (struct bytes){.data = nullptr};
     }
     /* Usually small, but occasionally large enough that a batch needs several LZ4 blocks. */
     size_t count = kind == 1 ? 0 : prng_below(&maker.prng, kind == 2 ? 9000 : 90);
@@ -69,7 +69,7 @@ static void record_draw(struct builder *builder, int64_t offset)
         headers[nth].key = (struct bytes){maker.noise, prng_below(&maker.prng, 70)};
         headers[nth].value = field_draw();
     }
-    CHECK_INT(builder_add(builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(builder, &record, nullptr), PYR_OK);
     (void)fprintf(maker.listing, "record %" PRId64 " %" PRId64, offset, record.timestamp);
     field_print(" ", record.key);
     field_print(" ", record.value);

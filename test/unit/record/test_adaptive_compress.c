@@ -112,7 +112,7 @@ static enum batch_codec codec_after(struct adaptive *adaptive, unsigned alphabet
         if (adaptive_record_attempt(adaptive, sizeof input, bytes, 0)) {
             codec = adaptive->codec;
             CHECK_INT(compress_decode(codec, (struct bytes){packed, bytes}, workspace,
-                                      (struct bytes_mut){output, sizeof output}, &bytes, NULL),
+                                      (struct bytes_mut){output, sizeof output}, &bytes, nullptr),
                       PYR_OK);
             CHECK_BYTES(output, input, sizeof input);
         }

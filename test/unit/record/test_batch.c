@@ -93,7 +93,7 @@ TEST(batch_header_read, recognizes_a_control_batch)
     CHECK(batch_is_transactional(&header));
     CHECK(!batch_has_append_time(&header));
     CHECK_INT(header.base_offset, 10);
-    CHECK_INT(batch_check_produced(&header, NULL), PYR_ERR_INVALID);
+    CHECK_INT(batch_check_produced(&header, nullptr), PYR_ERR_INVALID);
 }
 
 /* A reader at the end of a file must be able to distinguish an incomplete batch from a corrupt
@@ -107,7 +107,7 @@ TEST(batch_header_read, reports_every_truncation_as_incomplete)
         memcpy(data, golden_batch1, count);
         struct batch_header header = {.bytes = 77};
 
-        enum pyr_err err = batch_header_read((struct bytes){data, count}, &header, NULL);
+        enum pyr_err err = batch_header_read((struct bytes){data, count}, &header, nullptr);
 
         CHECK_INT(err, PYR_ERR_OUT_OF_RANGE);
         CHECK_INT(header.bytes, 77);
@@ -138,7 +138,7 @@ TEST(batch_header_read, refuses_lengths_out_of_bounds)
         put_be32(data + BATCH_LENGTH_POSITION, cases[index].length);
         struct batch_header header;
 
-        enum pyr_err err = batch_header_read((struct bytes){data, sizeof data}, &header, NULL);
+        enum pyr_err err = batch_header_read((struct bytes){data, sizeof data}, &header, nullptr);
 
         CHECK_INT(err, cases[index].expected);
     }
@@ -240,7 +240,7 @@ TEST(batch_check_produced, applies_stricter_rules_to_producers)
     cases[7].header.producer_epoch = 0;
     cases[7].header.base_sequence = 0;
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        CHECK_INT(batch_check_produced(&cases[index].header, NULL), cases[index].expected);
+        CHECK_INT(batch_check_produced(&cases[index].header, nullptr), cases[index].expected);
     }
 }
 

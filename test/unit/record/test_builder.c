@@ -28,8 +28,8 @@ static struct fixture *fixture_new(void)
 static struct record_iter iterate_batch(struct bytes_mut batch, struct batch_header *ret_header)
 {
     struct bytes data = {.data = batch.data, .count = batch.count};
-    CHECK_INT(batch_header_read(data, ret_header, NULL), PYR_OK);
-    CHECK_INT(batch_verify(data, ret_header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(data, ret_header, nullptr), PYR_OK);
+    CHECK_INT(batch_verify(data, ret_header, nullptr), PYR_OK);
     struct record_iter iter;
     record_iter_init(&iter, ret_header, batch_records(data, ret_header));
     return iter;
@@ -44,8 +44,8 @@ static void add_batch1_records(struct builder *builder)
                            .headers = &header,
                            .header_count = 1};
     struct record second = {.timestamp = GOLDEN_TIMESTAMP + 5, .value = bytes_of_text("world!")};
-    CHECK_INT(builder_add(builder, &first, NULL), PYR_OK);
-    CHECK_INT(builder_add(builder, &second, NULL), PYR_OK);
+    CHECK_INT(builder_add(builder, &first, nullptr), PYR_OK);
+    CHECK_INT(builder_add(builder, &second, nullptr), PYR_OK);
 }
 
 static void seal_without_records(void *ctx)
@@ -80,7 +80,7 @@ TEST(builder_add_control, gives_the_golden_marker)
                                       .is_transactional = true};
 
     CHECK_INT(builder_add_control(&fixture->builder, 0, (struct bytes){value, sizeof value},
-                                  GOLDEN_TIMESTAMP + 10, NULL),
+                                  GOLDEN_TIMESTAMP + 10, nullptr),
               PYR_OK);
     struct bytes_mut batch = builder_seal(&fixture->builder, &identity);
 
@@ -101,7 +101,7 @@ TEST(builder_add, is_unchanged_by_a_record_that_does_not_fit)
         builder_init(&builder, (struct bytes_mut){memory, BATCH_HEADER_BYTES + capacity});
 
         size_t count = 0;
-        while (builder_add(&builder, &record, NULL) == PYR_OK) {
+        while (builder_add(&builder, &record, nullptr) == PYR_OK) {
             count++;
         }
 
@@ -137,11 +137,11 @@ TEST(builder_record_bytes_max, is_an_upper_bound)
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         struct record record = {.timestamp = 0, .value = {value, counts[index]}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         size_t before = builder_bytes(&builder);
         record.timestamp = INT64_MIN; /* The longest delta. */
 
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
 
         CHECK(builder_bytes(&builder) - before <= builder_record_bytes_max(&record));
     }
@@ -175,7 +175,7 @@ TEST(builder_seal, writes_the_producer_fields)
     CHECK_INT(header.base_offset, INT64_MAX - 2);
     CHECK_INT(header.epoch, INT32_MAX);
     CHECK(batch_is_transactional(&header));
-    CHECK_INT(batch_check_produced(&header, NULL), PYR_OK);
+    CHECK_INT(batch_check_produced(&header, nullptr), PYR_OK);
 }
 
 /* -- builder_init_from, builder_add_encoded -- */
@@ -193,12 +193,12 @@ static struct bytes_mut compact(struct builder *builder,
     struct record_view view;
     while (record_iter_next(&iter, &view)) {
         if (kept_bits >> view.offset_delta & 1U) {
-            CHECK_INT(
-                builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp, NULL),
-                PYR_OK);
+            CHECK_INT(builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp,
+                                          nullptr),
+                      PYR_OK);
         }
     }
-    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
     return builder_seal(builder, &BATCH_IDENTITY_NONE);
 }
 
@@ -223,6 +223,6 @@ TEST(builder_add_encoded, preserves_offsets_and_timestamps)
             CHECK(kept_bits >> view.offset_delta & 1U);
             CHECK_INT(view.timestamp, GOLDEN_TIMESTAMP + INT64_C(5) * view.offset_delta);
         }
-        CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+        CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
     }
 }

@@ -92,7 +92,7 @@ static void round_trip(enum pack_format format, struct bytes_mut text)
     struct bytes_mut compressed = pack(format, view(text));
     enum batch_codec codec = (enum batch_codec)pack_codec(format);
     size_t capacity = 0;
-    CHECK_INT(compress_decoded_bytes_max(codec, view(compressed), &capacity, NULL), PYR_OK);
+    CHECK_INT(compress_decoded_bytes_max(codec, view(compressed), &capacity, nullptr), PYR_OK);
     CHECK(capacity >= text.count);
     CHECK_INT(decompress(codec, view(compressed), capacity, view(text)), PYR_OK);
     if (text.count > 1) {
@@ -120,14 +120,14 @@ TEST(compress_decode, reads_the_golden_batch)
 {
     struct bytes data = {golden_batch_lz4, sizeof golden_batch_lz4};
     struct batch_header header;
-    CHECK_INT(batch_header_read(data, &header, NULL), PYR_OK);
-    CHECK_INT(batch_verify(data, &header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(data, &header, nullptr), PYR_OK);
+    CHECK_INT(batch_verify(data, &header, nullptr), PYR_OK);
     uint8_t records[96];
     size_t bytes = 0;
 
     CHECK_INT(compress_decode(batch_codec(&header), batch_records(data, &header),
-                              (struct bytes_mut){.data = NULL},
-                              (struct bytes_mut){records, sizeof records}, &bytes, NULL),
+                              (struct bytes_mut){.data = nullptr},
+                              (struct bytes_mut){records, sizeof records}, &bytes, nullptr),
               PYR_OK);
 
     CHECK_INT(bytes, 96);
@@ -141,7 +141,7 @@ TEST(compress_decode, reads_the_golden_batch)
         CHECK_INT(record.timestamp, GOLDEN_TIMESTAMP + record.offset);
         expected[sizeof expected - 2]++;
     }
-    CHECK_INT(record_iter_end(&walk, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&walk, nullptr), PYR_OK);
     CHECK_TEXT(expected, "pyralog-pyralog-pyralog-3");
 }
 
@@ -168,8 +168,9 @@ TEST(compress_decode, rejects_trailing_and_missing_bytes)
             uint8_t *cut = malloc(count + 1);
             CHECK(cut);
             memcpy(cut, compressed.data, count);
-            enum pyr_err err = decompress(codec, (struct bytes){cut, count}, 200000,
-                                          is_between ? (struct bytes){.data = NULL} : view(text));
+            enum pyr_err err =
+                decompress(codec, (struct bytes){cut, count}, 200000,
+                           is_between ? (struct bytes){.data = nullptr} : view(text));
             CHECK_INT(err, is_between ? PYR_OK : PYR_ERR_CORRUPT);
             free(cut);
         }
@@ -186,7 +187,7 @@ static void decompress_corrupt(enum batch_codec codec,
                                struct bytes_mut out)
 {
     size_t bytes = 0;
-    if (compress_decode(codec, compressed, workspace, out, &bytes, NULL) == PYR_OK) {
+    if (compress_decode(codec, compressed, workspace, out, &bytes, nullptr) == PYR_OK) {
         CHECK(bytes <= out.count);
     }
 }
@@ -224,7 +225,7 @@ SLOW_TEST(compress_decode, refuses_bombs)
         enum batch_codec codec = (enum batch_codec)pack_codec(format);
         size_t capacity = 0;
 
-        enum pyr_err err = compress_decoded_bytes_max(codec, view(compressed), &capacity, NULL);
+        enum pyr_err err = compress_decoded_bytes_max(codec, view(compressed), &capacity, nullptr);
 
         bool is_declared =
             format != PACK_ZSTD_STREAM && format != PACK_LZ4_JAVA && format != PACK_LZ4_DEFAULTS;
@@ -317,7 +318,7 @@ TEST(compress_records, produces_frames_that_liblz4_decodes)
         for (unsigned noise_share = 0; noise_share <= 8; noise_share += 4) {
             struct bytes_mut text = text_make(sizes[nth], nth, noise_share);
             struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
-            struct bytes_mut out = guarded(LZ4F_compressFrameBound(text.count, NULL));
+            struct bytes_mut out = guarded(LZ4F_compressFrameBound(text.count, nullptr));
             size_t bytes = 0;
 
             bytes = compress_records(BATCH_CODEC_LZ4, view(text), workspace, out);
@@ -329,11 +330,12 @@ TEST(compress_records, produces_frames_that_liblz4_decodes)
                                  view(text)),
                       PYR_OK);
             struct bytes_mut back = guarded(text.count);
-            LZ4F_dctx *decoder = NULL;
+            LZ4F_dctx *decoder = nullptr;
             CHECK(!LZ4F_isError(LZ4F_createDecompressionContext(&decoder, LZ4F_VERSION)));
             size_t back_bytes = back.count;
             size_t taken = bytes;
-            CHECK_INT(LZ4F_decompress(decoder, back.data, &back_bytes, out.data, &taken, NULL), 0);
+            CHECK_INT(LZ4F_decompress(decoder, back.data, &back_bytes, out.data, &taken, nullptr),
+                      0);
             CHECK_INT(taken, bytes);
             CHECK(bytes_equal((struct bytes){back.data, back_bytes}, view(text)));
             CHECK_INT(LZ4F_freeDecompressionContext(decoder), 0);
@@ -351,7 +353,7 @@ static void compress_with_every_capacity(unsigned noise_share)
 {
     struct bytes_mut text = text_make(70000, 3, noise_share);
     struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
-    struct bytes_mut whole = guarded(LZ4F_compressFrameBound(text.count, NULL));
+    struct bytes_mut whole = guarded(LZ4F_compressFrameBound(text.count, nullptr));
     size_t needed = 0;
     needed = compress_records(BATCH_CODEC_LZ4, view(text), workspace, whole);
     CHECK(needed > 0);
@@ -388,7 +390,7 @@ static size_t compress_one_record(enum batch_codec codec, struct bytes value)
     struct bytes_mut memory = guarded(value.count + 1024);
     struct builder builder;
     builder_init(&builder, memory);
-    CHECK_INT(builder_add(&builder, &(struct record){.value = value}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){.value = value}, nullptr), PYR_OK);
     struct bytes batch = view(builder_seal(&builder, &identity));
     struct bytes_mut workspace = guarded(compress_copy_workspace_bytes(codec));
     struct bytes_mut out = guarded(batch.count);
@@ -399,8 +401,8 @@ static size_t compress_one_record(enum batch_codec codec, struct bytes value)
         struct bytes copy = {out.data, bytes};
         struct batch_header header;
         CHECK(bytes < batch.count);
-        CHECK_INT(batch_header_read(copy, &header, NULL), PYR_OK);
-        CHECK_INT(batch_verify(copy, &header, NULL), PYR_OK);
+        CHECK_INT(batch_header_read(copy, &header, nullptr), PYR_OK);
+        CHECK_INT(batch_verify(copy, &header, nullptr), PYR_OK);
         CHECK_INT(batch_codec(&header), codec);
         CHECK_INT(header.producer_id, 7);
         CHECK_INT(header.base_sequence, 9);

@@ -25,8 +25,8 @@ static struct bytes_mut build(uint8_t *memory,
 static bool parse(struct bytes batch, struct control *ret_control)
 {
     struct batch_header header;
-    assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
-    assert_int_equal(batch_verify(batch, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(batch, &header, nullptr), PYR_OK);
+    assert_int_equal(batch_verify(batch, &header, nullptr), PYR_OK);
     return control_read(batch, &header, ret_control);
 }
 
@@ -118,7 +118,7 @@ TEST(control_read, ignores_unknown_batches)
         uint8_t memory[CONTROL_BATCH_BYTES_MAX];
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        assert_int_equal(builder_add_control(&builder, rows[row].type, rows[row].value, 1, NULL),
+        assert_int_equal(builder_add_control(&builder, rows[row].type, rows[row].value, 1, nullptr),
                          PYR_OK);
         const struct batch_identity identity = BATCH_IDENTITY_NONE;
         struct bytes_mut batch = builder_seal(&builder, &identity);

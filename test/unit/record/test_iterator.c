@@ -18,8 +18,8 @@ enum { ROUNDS = 3000, RECORDS_MAX = 40, HEADERS_MAX = 3, MEMORY_BYTES = 1 << 18 
 
 static struct record_iter iterate_batch(struct bytes data, struct batch_header *ret_header)
 {
-    CHECK_INT(batch_header_read(data, ret_header, NULL), PYR_OK);
-    CHECK_INT(batch_verify(data, ret_header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(data, ret_header, nullptr), PYR_OK);
+    CHECK_INT(batch_verify(data, ret_header, nullptr), PYR_OK);
     struct record_iter iter;
     record_iter_init(&iter, ret_header, batch_records(data, ret_header));
     return iter;
@@ -37,7 +37,7 @@ static struct bytes random_field(struct prng *prng, const uint8_t *noise)
 {
     uint64_t kind = prng_below(prng, 20);
     if (kind == 0) {
-        return (struct bytes){.data = NULL};
+        return (struct bytes){.data = nullptr};
     }
     size_t count = kind == 1 ? 0 : prng_below(prng, kind == 2 ? 9000 : kind < 6 ? 200 : 20);
     return (struct bytes){.data = noise + prng_below(prng, 1000), .count = count};
@@ -80,7 +80,7 @@ TEST(iter, reads_the_golden_records)
     CHECK_INT(view.header_count, 0);
 
     CHECK(!record_iter_next(&iter, &view));
-    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
 }
 
 TEST(iter, uses_log_append_time_if_set)
@@ -96,7 +96,7 @@ TEST(iter, uses_log_append_time_if_set)
         CHECK_INT(view.timestamp, 77);
     }
 
-    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
 }
 
 /* -- Round trips -- */
@@ -127,7 +127,7 @@ static void oracle_draw(struct oracle *oracle, struct prng *prng, struct builder
             headers[nth].key = (struct bytes){oracle->noise, prng_below(prng, 100)};
             headers[nth].value = random_field(prng, oracle->noise);
         }
-        if (builder_add(builder, record, NULL) != PYR_OK) {
+        if (builder_add(builder, record, nullptr) != PYR_OK) {
             return;
         }
         if (record->timestamp > oracle->max_timestamp) {
@@ -143,7 +143,7 @@ static void check_record(const struct record_view *view, const struct record *re
     check_field(view->value, record->value);
     CHECK_INT(view->header_count, record->header_count);
     struct bytes rest = view->headers;
-    struct record_header field = {.key = {.data = NULL}};
+    struct record_header field = {.key = {.data = nullptr}};
     size_t nth = 0;
     for (; record_header_next(&rest, &field); nth++) {
         check_field(field.key, record->headers[nth].key);
@@ -174,7 +174,7 @@ TEST(iter, returns_the_records_added_to_the_builder)
             CHECK_INT(view.offset, 1000 * round + (int64_t)seen);
             check_record(&view, &oracle.records[seen]);
         }
-        CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+        CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
         CHECK_INT(seen, oracle.count);
         CHECK_INT(header.max_timestamp, oracle.max_timestamp);
     }
@@ -206,7 +206,7 @@ TEST(iter, stays_in_bounds_for_every_flipped_bit)
             steps++;
         }
         CHECK(steps <= 2);
-        refused += record_iter_end(&iter, NULL) == PYR_ERR_CORRUPT;
+        refused += record_iter_end(&iter, nullptr) == PYR_ERR_CORRUPT;
         free(data);
     }
     /* Flips in lengths and counts are rejected; flips in payloads and deltas may not be. */
@@ -227,7 +227,7 @@ TEST(iter, refuses_every_truncation)
         while (record_iter_next(&iter, &view)) {
         }
 
-        CHECK_INT(record_iter_end(&iter, NULL), PYR_ERR_CORRUPT);
+        CHECK_INT(record_iter_end(&iter, nullptr), PYR_ERR_CORRUPT);
         CHECK(!record_iter_next(&iter, &view));
         free(data);
     }
@@ -279,7 +279,7 @@ TEST(iter, rejects_malformed_records)
         while (record_iter_next(&iter, &view)) {
         }
 
-        enum pyr_err err = record_iter_end(&iter, NULL);
+        enum pyr_err err = record_iter_end(&iter, nullptr);
 
         if (err != cases[index].expected) {
             print_message("case '%s'\n", cases[index].name);
@@ -321,7 +321,7 @@ TEST(record_ttl_ms, reads_decimal_milliseconds)
         {"999999999999999999", 999999999999999999},
         {"9999999999999999999", -1},
         {"", -1},
-        {NULL, -1},
+        {nullptr, -1},
         {"-1", -1},
         {"12a", -1},
         {" 12", -1},
@@ -342,7 +342,7 @@ TEST(record_ttl_ms, reads_decimal_milliseconds)
             headers[1].value = bytes_of_text(cases[index].text);
         }
         struct record record = {.headers = headers, .header_count = 3};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct batch_header header;
         struct record_iter iter = iterate_batch((struct bytes){batch.data, batch.count}, &header);

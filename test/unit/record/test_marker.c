@@ -17,7 +17,7 @@ TEST(marker, has_the_key_and_value_of_kafka)
     struct record_view view;
     struct marker read = {0};
 
-    CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+    CHECK_INT(batch_read_verified(batch, &header, nullptr), PYR_OK);
     CHECK_INT(header.attributes, 0x30);
     CHECK_INT(header.base_sequence, -1);
     CHECK_INT(batch_internal_count(memory), 0);

@@ -44,8 +44,8 @@ static void sample_make(struct sample *sample, int64_t number)
     sample->headers[1].key = bytes_of_text("nothing");
     sample->record = (struct record){
         .timestamp = TIMESTAMP + number * 7 % 1000,
-        .key = number % 5 == 0 ? (struct bytes){.data = NULL} : bytes_of_text(sample->key),
-        .value = number % 11 == 3 ? (struct bytes){.data = NULL} : bytes_of_text(sample->value),
+        .key = number % 5 == 0 ? (struct bytes){.data = nullptr} : bytes_of_text(sample->key),
+        .value = number % 11 == 3 ? (struct bytes){.data = nullptr} : bytes_of_text(sample->value),
         .headers = sample->headers,
         .header_count = (size_t)(number % 3),
     };
@@ -105,25 +105,26 @@ static int64_t check_rdkafka_batch(struct bytes data,
                                    int *compressed_count)
 {
     struct batch_header header;
-    CHECK_INT(batch_header_read(data, &header, NULL), PYR_OK);
-    CHECK_INT(batch_verify(data, &header, NULL), PYR_OK);
-    CHECK_INT(batch_check_produced(&header, NULL), PYR_OK);
+    CHECK_INT(batch_header_read(data, &header, nullptr), PYR_OK);
+    CHECK_INT(batch_verify(data, &header, nullptr), PYR_OK);
+    CHECK_INT(batch_check_produced(&header, nullptr), PYR_OK);
     CHECK(batch_codec(&header) == codec || batch_codec(&header) == BATCH_CODEC_NONE);
     CHECK_INT(header.base_offset, number);
     *compressed_count += batch_codec(&header) == codec;
     codec = batch_codec(&header);
 
     struct bytes records = batch_records(data, &header);
-    struct bytes_mut decompressed = {.data = NULL};
+    struct bytes_mut decompressed = {.data = nullptr};
     struct bytes_mut workspace = {.count = compress_decode_workspace_bytes(codec)};
     workspace.data = malloc(workspace.count + 1);
     CHECK(workspace.data);
     if (codec != BATCH_CODEC_NONE) {
-        CHECK_INT(compress_decoded_bytes_max(codec, records, &decompressed.count, NULL), PYR_OK);
+        CHECK_INT(compress_decoded_bytes_max(codec, records, &decompressed.count, nullptr), PYR_OK);
         decompressed.data = malloc(decompressed.count);
         CHECK(decompressed.data);
         size_t bytes = 0;
-        CHECK_INT(compress_decode(codec, records, workspace, decompressed, &bytes, NULL), PYR_OK);
+        CHECK_INT(compress_decode(codec, records, workspace, decompressed, &bytes, nullptr),
+                  PYR_OK);
         records = (struct bytes){decompressed.data, bytes};
     }
     struct record_iter iter;
@@ -145,7 +146,7 @@ static int64_t check_rdkafka_batch(struct bytes data,
         }
         number++;
     }
-    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, nullptr), PYR_OK);
     free(workspace.data);
     free(decompressed.data);
     return number;
@@ -163,7 +164,7 @@ static void check_decodes_rdkafka(const char *name, enum batch_codec codec)
         for (size_t position = 0; position < records.count;) {
             struct bytes rest = {records.data + position, records.count - position};
             struct batch_header header;
-            CHECK_INT(batch_header_read(rest, &header, NULL), PYR_OK);
+            CHECK_INT(batch_header_read(rest, &header, nullptr), PYR_OK);
             number = check_rdkafka_batch(rest, codec, number, &compressed_count);
             position += header.bytes;
         }
@@ -217,15 +218,15 @@ static void rdkafka_consume(const struct broker *broker, int64_t count)
         struct sample sample;
         sample_make(&sample, number);
         CHECK_INT(message->offset, number);
-        CHECK_INT(rd_kafka_message_timestamp(message, NULL), sample.record.timestamp);
+        CHECK_INT(rd_kafka_message_timestamp(message, nullptr), sample.record.timestamp);
         check_field((struct bytes){message->key, message->key_len}, sample.record.key);
         check_field((struct bytes){message->payload, message->len}, sample.record.value);
-        rd_kafka_headers_t *headers = NULL;
+        rd_kafka_headers_t *headers = nullptr;
         (void)rd_kafka_message_headers(message, &headers); /* Fails if there are no headers. */
         CHECK_INT(headers ? rd_kafka_header_cnt(headers) : 0, sample.record.header_count);
         for (size_t nth = 0; nth < sample.record.header_count; nth++) {
-            const char *name = NULL;
-            const void *value = NULL;
+            const char *name = nullptr;
+            const void *value = nullptr;
             size_t value_bytes = 0;
             CHECK_INT(rd_kafka_header_get_all(headers, nth, &name, &value, &value_bytes), 0);
             check_field(bytes_of_text(name), sample.headers[nth].key);
@@ -252,7 +253,7 @@ static void check_rdkafka_consumes(int64_t batch_count,
         for (int64_t added = 0; added < batch_count; added++) {
             struct sample sample;
             sample_make(&sample, number++);
-            CHECK_INT(builder_add(&builder, &sample.record, NULL), PYR_OK);
+            CHECK_INT(builder_add(&builder, &sample.record, nullptr), PYR_OK);
         }
         struct bytes_mut sealed = seal(&builder);
         CHECK_INT(broker_produce(&broker, (struct bytes){sealed.data, sealed.count}), base_offset);
@@ -273,8 +274,8 @@ static struct bytes_mut seal_plain(struct builder *builder)
 static struct bytes_mut seal_lz4(struct builder *builder)
 {
     struct bytes records = builder_records(builder);
-    struct bytes_mut out = {.count =
-                                BATCH_HEADER_BYTES + LZ4F_compressFrameBound(records.count, NULL)};
+    struct bytes_mut out = {.count = BATCH_HEADER_BYTES +
+                                     LZ4F_compressFrameBound(records.count, nullptr)};
     out.data = malloc(out.count);
     struct bytes_mut workspace = {malloc(compress_encode_workspace_bytes()),
                                   compress_encode_workspace_bytes()};
@@ -328,8 +329,8 @@ TEST(partitioner, agrees_with_librdkafka)
 
         int32_t partition = partitioner_partition((struct bytes){key, count}, partition_count);
 
-        CHECK_INT(partition,
-                  rd_kafka_msg_partitioner_murmur2(NULL, key, count, partition_count, NULL, NULL));
+        CHECK_INT(partition, rd_kafka_msg_partitioner_murmur2(nullptr, key, count, partition_count,
+                                                              nullptr, nullptr));
     }
 }
 
@@ -344,6 +345,6 @@ TEST(partitioner, crc32_agrees_with_librdkafka)
 
         CHECK_INT(
             partitioner_table_partition(PYR_TABLE_CRC32, (struct bytes){key, count}, partitions),
-            rd_kafka_msg_partitioner_consistent(NULL, key, count, partitions, NULL, NULL));
+            rd_kafka_msg_partitioner_consistent(nullptr, key, count, partitions, nullptr, nullptr));
     }
 }

@@ -67,8 +67,8 @@ TEST(batch_validate, accepts_a_correct_batch_in_every_format)
     const struct sample keyed = {RECORDS(FIRST), .count = 1, .max_timestamp = 100,
                                  .require_keys = true};
     for (int format = 0; format <= UNCOMPRESSED; format++) {
-        CHECK_INT(validate(&both, format, NULL), PYR_OK);
-        CHECK_INT(validate(&keyed, format, NULL), PYR_OK);
+        CHECK_INT(validate(&both, format, nullptr), PYR_OK);
+        CHECK_INT(validate(&keyed, format, nullptr), PYR_OK);
     }
 }
 
@@ -78,7 +78,7 @@ TEST(batch_validate, corrects_the_max_timestamp_in_every_format)
     for (size_t index = 0; index < sizeof declared / sizeof declared[0]; index++) {
         const struct sample sample = {RECORDS(FIRST SECOND), 2, .max_timestamp = declared[index]};
         for (int format = 0; format <= UNCOMPRESSED; format++) {
-            CHECK_INT(validate(&sample, format, NULL), PYR_OK);
+            CHECK_INT(validate(&sample, format, nullptr), PYR_OK);
         }
     }
 }
@@ -110,7 +110,7 @@ TEST(batch_validate, rejects_a_truncated_or_extended_stream)
     for (int format = 0; format < UNCOMPRESSED; format++) {
         for (int added = -1; added <= 1; added += 2) {
             const struct sample sample = {RECORDS(FIRST), 1, 100, .stream_bytes_added = added};
-            enum pyr_err err = validate(&sample, format, NULL);
+            enum pyr_err err = validate(&sample, format, nullptr);
             CHECK(err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE);
         }
     }
@@ -129,7 +129,7 @@ TEST(batch_validate, limits_the_decompressed_size_on_a_compacted_topic)
             .is_compacted = true};
         uint8_t *scratch = malloc(validation.scratch_bytes);
         /* Within the limit, validation goes on to find that zeros are not records. */
-        CHECK_INT(batch_validate_records(&validation, scratch, NULL),
+        CHECK_INT(batch_validate_records(&validation, scratch, nullptr),
                   excess ? PYR_ERR_TOO_LARGE : PYR_ERR_INVALID);
         free(scratch);
         free(packed.data);
@@ -140,7 +140,7 @@ TEST(batch_validate, limits_the_decompressed_size_on_a_compacted_topic)
 TEST(batch_validate, rejects_transactions_without_a_producer_and_unknown_codecs)
 {
     struct sample sample = {RECORDS(FIRST), 1, 100, .attributes = BATCH_ATTRIBUTE_TRANSACTIONAL};
-    CHECK_INT(validate(&sample, UNCOMPRESSED, NULL), PYR_ERR_INVALID);
+    CHECK_INT(validate(&sample, UNCOMPRESSED, nullptr), PYR_ERR_INVALID);
     sample.attributes = BATCH_CODEC_ZSTD + 1;
-    CHECK_INT(validate(&sample, UNCOMPRESSED, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(validate(&sample, UNCOMPRESSED, nullptr), PYR_ERR_UNSUPPORTED);
 }

@@ -357,7 +357,7 @@ static void step(struct model *model,
     /* No APPENDED event is outstanding. */
     bool is_up_to_date = node->log.offset_end == node->consensus.epochs.offset_end;
     if (is_up_to_date && model_config_event(model, number, &change)) {
-        (void)step_one(model, number, &change, NULL);
+        (void)step_one(model, number, &change, nullptr);
     }
     if (has_promised && model_chance(model, model->weights.crash_after_promise)) {
         model_crash(model, number, (uint32_t)prng_below(&model->prng, node->op_count + 1));
@@ -380,7 +380,7 @@ void model_dispatch(struct model *model,
             queued.event.members = UINT32_C(1) << (queued.event.member & 31);
         }
         if (node->is_up && (queued.peer < 0 || queued.event.member != QUORUM_NO_MEMBER)) {
-            step(model, queued.number, queued.event, NULL);
+            step(model, queued.number, queued.event, nullptr);
         }
     }
     const struct model_node *node = &model->nodes[number];
@@ -419,7 +419,7 @@ void model_start(struct model *model, int32_t number)
         .config = &model->configs[node->config_index].config,
         .config_next = model->configs[node->config_index].is_joint
                            ? &model->configs[node->config_index].next
-                           : NULL,
+                           : nullptr,
         .config_end = node->config_end,
         .timeout_ns = MODEL_TIMEOUT_NS,
         .seed = prng_next(&model->prng),
@@ -446,7 +446,7 @@ void model_flush(struct model *model, int32_t number, uint32_t op_count)
     struct consensus_event event = {.kind = CONSENSUS_EVENT_DURABLE,
                                     .offset_end = durable_end(node),
                                     .epoch = node->image.promised_epoch};
-    model_dispatch(model, number, event, NULL);
+    model_dispatch(model, number, event, nullptr);
 }
 
 void model_deliver(struct model *model, uint64_t index, bool is_kept)
@@ -525,7 +525,7 @@ bool model_propose(struct model *model, int32_t number)
                    (struct consensus_event){.kind = CONSENSUS_EVENT_APPENDED,
                                             .offset_end = node->log.offset_end,
                                             .durable = is_flushed ? durable_end(node) : 0},
-                   NULL);
+                   nullptr);
     return true;
 }
 

@@ -37,11 +37,12 @@ bool model_config_event(struct model *model, int32_t number, struct consensus_ev
     node->config_index = index;
     node->config_end = end;
     const struct model_config *config = &model->configs[index];
-    *ret_event = (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
-                                          .now_ns = model->now_ns,
-                                          .offset_end = end,
-                                          .config = &config->config,
-                                          .config_next = config->is_joint ? &config->next : NULL};
+    *ret_event =
+        (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
+                                 .now_ns = model->now_ns,
+                                 .offset_end = end,
+                                 .config = &config->config,
+                                 .config_next = config->is_joint ? &config->next : nullptr};
     return true;
 }
 
@@ -86,7 +87,7 @@ bool model_change(struct model *model, int32_t number, const struct quorum_confi
     model_dispatch(model, number,
                    (struct consensus_event){.kind = CONSENSUS_EVENT_APPENDED,
                                             .offset_end = node->log.offset_end},
-                   NULL);
+                   nullptr);
     return true;
 }
 

@@ -66,7 +66,7 @@ void model_reads_drop(struct model *model, int32_t number)
 
 const char *model_reads_check(struct model *model)
 {
-    const char *violation = NULL;
+    const char *violation = nullptr;
     uint32_t kept = 0;
     for (uint32_t index = 0; index < model->read_count; index++) {
         struct model_read read = model->reads[index];
@@ -97,5 +97,5 @@ const char *model_leases_check(const struct model *model)
             return "a lease read missed committed records";
         }
     }
-    return NULL;
+    return nullptr;
 }

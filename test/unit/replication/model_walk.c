@@ -17,7 +17,7 @@ static void advance_time(struct model *model)
                 model, number,
                 (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
                                          .flush_age_ns = hangs ? 2 * MODEL_TIMEOUT_NS : 0},
-                NULL);
+                nullptr);
         }
         if (node->is_up && node->consensus.role == CONSENSUS_LEADER &&
             prng_below(&model->prng, 4) == 0) {
@@ -54,7 +54,7 @@ static void inject_faults(struct model *model, int32_t number)
         model_dispatch(
             model, number,
             (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = other},
-            NULL);
+            nullptr);
     }
 }
 

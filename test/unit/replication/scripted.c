@@ -296,7 +296,7 @@ static void do_look(struct scripted *scripted, const struct scripted_step *step)
     model_dispatch(&scripted->model, step->from,
                    (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
                                             .flush_age_ns = step->number * (MODEL_TIMEOUT_NS / 10)},
-                   NULL);
+                   nullptr);
 }
 
 static void do_stand(struct scripted *scripted, const struct scripted_step *step)
@@ -323,7 +323,7 @@ static void do_hand(struct scripted *scripted, const struct scripted_step *step)
     model_dispatch(
         &scripted->model, step->from,
         (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = step->to},
-        NULL);
+        nullptr);
 }
 
 static void do_members(struct scripted *scripted, const struct scripted_step *step)

@@ -46,7 +46,7 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
     CHECK_INT(survivor.consensus.role, CONSENSUS_FOLLOWER);
 
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_OK);
     CHECK_INT(missing, PREVIOUS_END - END);
     advance_time(&survivor);
@@ -57,7 +57,7 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
     CHECK_INT(force_reconfigure_fenced_epoch(&survivor.consensus), EPOCH_NONE);
 
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_ERR_CONDITION); /* There is a leader. */
 }
 
@@ -83,7 +83,7 @@ TEST(force_reconfigure, elects_a_candidate_that_awaits_the_lost_voters)
     CHECK(survivor.consensus.campaign.has_sent_request);
 
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_OK);
     advance_time(&survivor);
 
@@ -95,7 +95,7 @@ static enum pyr_err force(struct voter_case *survivor, struct consensus_force_re
     int64_t missing = 0;
 
     return consensus_force_reconfigure(&survivor->consensus, &request, survivor->now_ns, &missing,
-                                       NULL);
+                                       nullptr);
 }
 
 /* Replica A of A, B, C, which has lost nothing. A write needs all three. */
@@ -211,11 +211,11 @@ TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
     survivor_init(&survivor);
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
                                           &(struct consensus_force_request){others, 1, 0, false},
-                                          survivor.now_ns, &missing, NULL),
+                                          survivor.now_ns, &missing, nullptr),
               PYR_ERR_CONDITION);
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
                                           &(struct consensus_force_request){&self, 1, 0, false},
-                                          survivor.now_ns, &missing, NULL),
+                                          survivor.now_ns, &missing, nullptr),
               PYR_ERR_INVALID);
     CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
     CHECK_INT(survivor.consensus.rollback.previous_log_end.end, PREVIOUS_END);
@@ -237,7 +237,7 @@ TEST(force_reconfigure, without_accepted_loss_is_rejected_whether_or_not_a_quoru
                                               &missing, &error),
                   PYR_ERR_CONDITION);
 
-        CHECK_INT(strstr(error.message, "--accept-loss") != NULL, count == 2);
+        CHECK_INT(strstr(error.message, "--accept-loss") != nullptr, count == 2);
         CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
     }
 }
@@ -249,7 +249,7 @@ TEST(force_reconfigure, excludes_disks_not_nodes)
     int64_t missing = 0;
     survivor_init(&survivor);
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_OK);
     CHECK_INT(survivor.consensus.set.halves[0].voter_count, 1);
 
@@ -286,9 +286,9 @@ TEST(force_reconfigure, excludes_only_unresponsive_disks_of_a_node)
     const struct consensus_force_request request = {.nodes = others,
                                                     .node_count = 2,
                                                     .alive = 1U << 3};
-    CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing, NULL),
-        PYR_OK);
+    CHECK_INT(consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing,
+                                          nullptr),
+              PYR_OK);
     CHECK_INT(survivor.consensus.set.halves[0].voter_count, 1);
     /* The new configuration still has a quorum. */
     CHECK_INT(survivor.consensus.set.halves[1].voter_count, 3);
@@ -296,11 +296,11 @@ TEST(force_reconfigure, excludes_only_unresponsive_disks_of_a_node)
     /* Exclude the last new disk too. The earlier exclusions remain in effect. */
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
                                           &(struct consensus_force_request){others, 1, 0, false},
-                                          survivor.now_ns, &missing, NULL),
+                                          survivor.now_ns, &missing, nullptr),
               PYR_OK);
     CHECK_INT(survivor.consensus.set.halves[1].voter_count, 1);
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_OK);
 }
 
@@ -311,7 +311,7 @@ TEST(force_reconfigure, lets_the_survivor_add_learners)
     int64_t missing = 0;
     survivor_init(&survivor);
     CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, nullptr),
         PYR_OK);
     advance_time(&survivor);
     advance_time(&survivor);
@@ -366,13 +366,13 @@ TEST(force_reconfigure, is_rejected_if_a_non_member_is_ahead)
     struct consensus_force_request request = both;
     for (; request.node_count < 4; request.node_count++) {
         CHECK_INT(consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns,
-                                              &missing, NULL),
+                                              &missing, nullptr),
                   PYR_ERR_CONDITION);
         CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
     }
-    CHECK_INT(
-        consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing, NULL),
-        PYR_OK);
+    CHECK_INT(consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing,
+                                          nullptr),
+              PYR_OK);
 }
 
 TEST(force_reconfigure, remembers_a_limited_number_of_non_members)

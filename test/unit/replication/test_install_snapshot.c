@@ -51,7 +51,7 @@ static const struct replica_effect *effect_of(const struct voter_case *lagging,
             return &lagging->effects[index];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* RPL-10, RPL-2: the log is reset once, and the reset is acknowledged only when it is durable. */
@@ -61,15 +61,15 @@ TEST(install_snapshot, resets_the_log_and_acknowledges_when_durable)
     lagging_init(&lagging);
 
     deliver_snapshot(&lagging, LOG_START);
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) != NULL);
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) != nullptr);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == nullptr);
     struct quorum_position position = epochs_position(&lagging.consensus.epochs);
     CHECK_INT(position.end, LOG_START);
     CHECK_INT(position.epoch, epoch_at(2));
     CHECK_INT(lagging.consensus.committed, LOG_START);
 
     report_durable(&lagging, 0); /* Only the promised epoch is durable. */
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == nullptr);
     report_durable(&lagging, LOG_START);
     const struct replica_effect *response = effect_of(&lagging, CONSENSUS_EFFECT_SEND);
     if (!response) {
@@ -81,7 +81,7 @@ TEST(install_snapshot, resets_the_log_and_acknowledges_when_durable)
     CHECK_INT(response->message.as.response.durable, LOG_START);
 
     deliver_snapshot(&lagging, LOG_START); /* A late duplicate. */
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == nullptr);
     CHECK_INT(epochs_position(&lagging.consensus.epochs).end, LOG_START);
 }
 
@@ -93,8 +93,8 @@ TEST(install_snapshot, never_discards_conflicting_committed_data)
 
     deliver_snapshot(&lagging, COMMITTED);
 
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_STOP) != NULL);
-    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_STOP) != nullptr);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == nullptr);
     CHECK_INT(lagging.consensus.role, CONSENSUS_STOPPED);
 }
 

@@ -99,22 +99,22 @@ TEST(peers, are_numbered_voters_first)
         int32_t number; /* The index of A. */
         int32_t peer;
     } table[] = {
-        {"ABC", "", NULL, "", "ABC", 0, 0},
-        {"BCA", "DE", NULL, "", "BCADE", 2, 2},
-        {"BC", "DA", NULL, "", "BCDA", QUORUM_NO_MEMBER, 3},
-        {"BC", "D", NULL, "", "BCD", QUORUM_NO_MEMBER, QUORUM_NO_MEMBER},
+        {"ABC", "", nullptr, "", "ABC", 0, 0},
+        {"BCA", "DE", nullptr, "", "BCADE", 2, 2},
+        {"BC", "DA", nullptr, "", "BCDA", QUORUM_NO_MEMBER, 3},
+        {"BC", "D", nullptr, "", "BCD", QUORUM_NO_MEMBER, QUORUM_NO_MEMBER},
         {"ABC", "DE", "BCD", "", "ABCD", 0, 0},
         {"ABC", "DE", "BCD", "AE", "ABCDE", 0, 0},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         struct quorum_config config = config_of(table[row].voters, table[row].learners);
-        bool is_joint = table[row].next_voters != NULL;
+        bool is_joint = table[row].next_voters != nullptr;
         struct quorum_config next = config;
         if (is_joint) {
             next = config_of(table[row].next_voters, table[row].next_learners);
         }
-        init_leader(&config, is_joint ? &next : NULL);
+        init_leader(&config, is_joint ? &next : nullptr);
         CHECK_TEXT(peers_text(), table[row].peers);
         CHECK_INT(fixture.consensus.number, table[row].number);
         CHECK_INT(fixture.consensus.peer, table[row].peer);
@@ -165,7 +165,7 @@ TEST(peers, keep_their_state_when_indexes_change)
         struct quorum_config old = random_config(&prng);
         struct quorum_config next = random_config(&prng);
         bool ends = prng_below(&prng, 2) == 0;
-        init_leader(&old, ends ? &next : NULL);
+        init_leader(&old, ends ? &next : nullptr);
         bool was_peer[NODES + 1] = {false};
         for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {
             int32_t node = consensus_peer(&fixture.consensus, peer)->node.value;
@@ -176,7 +176,7 @@ TEST(peers, keep_their_state_when_indexes_change)
         }
         fixture.consensus.committed = LOG_END;
 
-        apply_config(ends ? &next : &old, ends ? NULL : &next);
+        apply_config(ends ? &next : &old, ends ? nullptr : &next);
 
         for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {
             const struct replica_id *member = consensus_peer(&fixture.consensus, peer);
@@ -212,7 +212,7 @@ TEST(peers, change_only_after_the_previous_change_commits)
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         struct quorum_config config = config_of("ABC", "");
         struct quorum_config next = config_of("ABD", "");
-        init_leader(&config, table[row].is_joint ? &next : NULL);
+        init_leader(&config, table[row].is_joint ? &next : nullptr);
         fixture.consensus.config_end = 95;
         fixture.consensus.role = table[row].role;
         fixture.consensus.leadership.epoch_start = table[row].epoch_start;
@@ -224,7 +224,7 @@ TEST(peers, change_only_after_the_previous_change_commits)
 
 static void apply_final_config(void *ctx)
 {
-    apply_config(ctx, NULL);
+    apply_config(ctx, nullptr);
 }
 
 /* Learners count toward no quorum, so changing them needs no joint configuration. */
@@ -233,10 +233,10 @@ TEST(peers, skip_joint_consensus_only_for_learners)
     struct quorum_config config = config_of("ABC", "D");
     struct quorum_config learners = config_of("ABC", "EF");
     struct quorum_config voters = config_of("ABD", "");
-    init_leader(&config, NULL);
+    init_leader(&config, nullptr);
     fixture.consensus.committed = LOG_END;
 
-    apply_config(&learners, NULL);
+    apply_config(&learners, nullptr);
 
     CHECK_TEXT(peers_text(), "ABCEF");
     EXPECT_ABORT(apply_final_config, &voters); /* RPL-9 */
@@ -251,7 +251,7 @@ TEST(peers, are_the_same_voters_only_with_the_same_quorums)
         {.voter_count = 3, .write_quorum = 3, .read_quorum = 2},
     };
     struct quorum_config config = config_of("ABC", "");
-    init_leader(&config, NULL);
+    init_leader(&config, nullptr);
 
     for (size_t row = 0; row < COUNT_OF(rows); row++) {
         config.rules = rows[row];
@@ -300,7 +300,7 @@ TEST(peers, serve_non_members)
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         struct quorum_config config = config_of("ABC", "");
-        init_leader(&config, NULL);
+        init_leader(&config, nullptr);
         fixture.consensus.role = CONSENSUS_FOLLOWER;
         struct consensus_envelope envelope = {.from = table[row].from};
         consensus_step(&fixture.consensus,
@@ -322,7 +322,7 @@ TEST(leader, steps_down_after_a_failed_transfer_if_it_cannot_campaign)
     const struct quorum_config config = config_of("ABC", "");
 
     for (uint32_t epochs_max = 1; epochs_max <= 2; epochs_max++) {
-        init_leader(&config, NULL);
+        init_leader(&config, nullptr);
         fixture.consensus.epochs.count_max = epochs_max;
         fixture.consensus.leadership.successor = 1;
         fixture.consensus.leadership.has_sent_timeout_now = true;

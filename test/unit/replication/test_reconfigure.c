@@ -226,10 +226,10 @@ TEST(members, disk_on_another_node_does_not_campaign)
                                     .config = &model.configs[0].config,
                                     .offset_end = 1};
 
-    model_dispatch(&model, rules.voter_count, event, NULL);
+    model_dispatch(&model, rules.voter_count, event, nullptr);
     CHECK(peers_can_campaign(consensus));
 
     event.has_node_id_mismatch = true;
-    model_dispatch(&model, rules.voter_count, event, NULL);
+    model_dispatch(&model, rules.voter_count, event, nullptr);
     CHECK(!peers_can_campaign(consensus));
 }

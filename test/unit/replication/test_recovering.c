@@ -193,11 +193,11 @@ TEST(recovering, skips_voters_declared_lost)
     init(B, true);
     CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
                                           &(struct consensus_force_request){&other, 1, 0, false},
-                                          fixture.now_ns, &missing, NULL),
+                                          fixture.now_ns, &missing, nullptr),
               PYR_ERR_CONDITION);
     CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
                                           &(struct consensus_force_request){&led, 1, 0, false},
-                                          fixture.now_ns, &missing, NULL),
+                                          fixture.now_ns, &missing, nullptr),
               PYR_OK);
     /* Two voters are a quorum, so none is excluded. */
     CHECK_INT(fixture.consensus.set.halves[0].voter_count, 3);
@@ -221,7 +221,7 @@ TEST(recovering, lets_a_non_voter_skip_voters_declared_lost)
 
         CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
                                               &(struct consensus_force_request){&led, 1, 0, false},
-                                              fixture.now_ns, &missing, NULL),
+                                              fixture.now_ns, &missing, nullptr),
                   is_recovering ? PYR_OK : PYR_ERR_CONDITION);
 
         CHECK_INT(consensus_awaited_voters(&fixture.consensus), is_recovering ? 1 << B : 0);

@@ -32,7 +32,7 @@ static void fixture_init_with(struct voter_case *fixture,
 
 static void fixture_init(struct voter_case *fixture)
 {
-    fixture_init_with(fixture, NULL, 1);
+    fixture_init_with(fixture, nullptr, 1);
 }
 
 static void advance_time(struct voter_case *fixture, uint64_t ns)
@@ -108,7 +108,7 @@ TEST(rollback_check, ignores_responses_to_an_earlier_assignment)
                                              .message = &asker.effects[0].message});
     const struct consensus_message late = other.effects[0].message;
 
-    fixture_init_with(&other, NULL, 2);
+    fixture_init_with(&other, nullptr, 2);
     deliver(&other, 0, &late);
     deliver(&asker, 0, &late);
 
@@ -342,7 +342,7 @@ static void apply_config(struct voter_case *fixture,
                                              .now_ns = fixture->now_ns,
                                              .offset_end = END,
                                              .config = is_ending ? &fixture->config : next,
-                                             .config_next = is_ending ? next : NULL,
+                                             .config_next = is_ending ? next : nullptr,
                                              .includes_removed_voters = is_ending});
 }
 
@@ -576,9 +576,9 @@ TEST(rollback_check, with_an_unknown_loss_ends_once_the_other_voters_are_declare
     advance_time(&fixture, 20 * TIMEOUT_NS);
     CHECK(fixture.consensus.rollback.is_checking);
 
-    CHECK_INT(
-        consensus_force_reconfigure(&fixture.consensus, &request, fixture.now_ns, &missing, NULL),
-        PYR_OK);
+    CHECK_INT(consensus_force_reconfigure(&fixture.consensus, &request, fixture.now_ns, &missing,
+                                          nullptr),
+              PYR_OK);
     advance_time(&fixture, TIMEOUT_NS);
     advance_time(&fixture, TIMEOUT_NS);
 

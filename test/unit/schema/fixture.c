@@ -51,7 +51,7 @@ static struct json_node *run_job(struct fixture *fixture,
     const struct check_options options = {fixture->region.io, FIXTURE_BYTES_MAX,
                                           pyr_protobuf_compile};
     struct outbuf job = {.io = options.io, .bytes_max = FIXTURE_BYTES_MAX};
-    struct json_node *result = NULL;
+    struct json_node *result = nullptr;
 
     outbuf_put_text(&job, "{\"backward\":true,\"schema\":");
     put_schema(fixture, &job, format, schema);
@@ -66,7 +66,7 @@ static struct json_node *run_job(struct fixture *fixture,
     outbuf_free(&job);
     if (fixture->error.code == PYR_OK) {
         CHECK_INT(json_tree_parse(region_copy(&fixture->region, outbuf_bytes(&fixture->result)),
-                                  &fixture->region, &result, NULL),
+                                  &fixture->region, &result, nullptr),
                   PYR_OK);
     }
     return result;
@@ -74,7 +74,7 @@ static struct json_node *run_job(struct fixture *fixture,
 
 enum pyr_err fixture_compile(struct fixture *fixture, enum schema_format format, const char *schema)
 {
-    const struct json_node *result = run_job(fixture, format, schema, NULL);
+    const struct json_node *result = run_job(fixture, format, schema, nullptr);
 
     if (!result) {
         return fixture->error.code;

@@ -16,28 +16,28 @@
 TEST(avro, encodes_each_type)
 {
     static const struct sample samples[] = {
-        {"'long'", "-9223372036854775808", "ffffffffffffffffff01", NULL},
-        {"'int'", "64", "8001", NULL},
-        {"'float'", "0.1", "cdcccc3d", NULL},
-        {"'double'", "'-Infinity'", "000000000000f0ff", NULL},
+        {"'long'", "-9223372036854775808", "ffffffffffffffffff01", nullptr},
+        {"'int'", "64", "8001", nullptr},
+        {"'float'", "0.1", "cdcccc3d", nullptr},
+        {"'double'", "'-Infinity'", "000000000000f0ff", nullptr},
         {"'string'", "'\\ud83d\\ude00\\n'", "0af09f98800a", "'\xf0\x9f\x98\x80\\n'"},
-        {"'bytes'", "'AP8='", "0400ff", NULL},
-        {"{'type':'enum','name':'E','symbols':['A','B']}", "'B'", "02", NULL},
-        {"{'type':'array','items':'long'}", "[3,27]", "04063600", NULL},
-        {"{'type':'map','values':'boolean'}", "{'a':true}", "0202610100", NULL},
-        {"['null','string']", "'a'", "020261", NULL},
-        {"['float','long']", "16777217", "0282808010", NULL},
+        {"'bytes'", "'AP8='", "0400ff", nullptr},
+        {"{'type':'enum','name':'E','symbols':['A','B']}", "'B'", "02", nullptr},
+        {"{'type':'array','items':'long'}", "[3,27]", "04063600", nullptr},
+        {"{'type':'map','values':'boolean'}", "{'a':true}", "0202610100", nullptr},
+        {"['null','string']", "'a'", "020261", nullptr},
+        {"['float','long']", "16777217", "0282808010", nullptr},
         {"[{'type':'map','values':'int'}," RECORD("") "]", "{'R':{}}", "02", "{}"},
-        {"['int','long']", "2147483648", "028080808010", NULL},
+        {"['int','long']", "2147483648", "028080808010", nullptr},
         {RECORD("{'name':'a','type':'long'},{'name':'b','type':'string'}"), "{'b':'foo','a':27}",
          "3606666f6f", "{'a':27,'b':'foo'}"},
         {LIST, "{'next':{}}", "0200", "{'next':{'next':null}}"},
-        {LOGICAL("int", "date"), "'1969-12-31'", "01", NULL},
-        {LOGICAL("int", "time-millis"), "'00:00:00.001'", "02", NULL},
+        {LOGICAL("int", "date"), "'1969-12-31'", "01", nullptr},
+        {LOGICAL("int", "time-millis"), "'00:00:00.001'", "02", nullptr},
         {LOGICAL("long", "timestamp-micros"), "'1970-01-01T01:00:00+01:00'", "00",
          "'1970-01-01T00:00:00.000000Z'"},
-        {DECIMAL, "-1.28", "0280", NULL},
-        {DECIMAL, "184467440737095516.16", "12010000000000000000", NULL},
+        {DECIMAL, "-1.28", "0280", nullptr},
+        {DECIMAL, "184467440737095516.16", "12010000000000000000", nullptr},
     };
 
     check_samples(SCHEMA_AVRO, samples, COUNT_OF(samples));
@@ -46,13 +46,13 @@ TEST(avro, encodes_each_type)
 TEST(avro, refuses_values_that_would_change)
 {
     static const struct sample samples[] = {
-        {"'int'", "2147483648", NULL, "integer"},
-        {"'long'", "1.5", NULL, "integer"},
-        {DECIMAL, "0.001", NULL, "digits"},
-        {LOGICAL("int", "date"), "'2027-02-30'", NULL, "2027-01-31"},
-        {"{'type':'fixed','name':'F','size':3}", "'AP8='", NULL, "3"},
-        {RECORD("{'name':'a','type':'int'}"), "{'a':1,'typo':2}", NULL, "typo"},
-        {RECORD("{'name':'a','type':{'type':'array','items':'int'}}"), "{'a':[1,true]}", NULL,
+        {"'int'", "2147483648", nullptr, "integer"},
+        {"'long'", "1.5", nullptr, "integer"},
+        {DECIMAL, "0.001", nullptr, "digits"},
+        {LOGICAL("int", "date"), "'2027-02-30'", nullptr, "2027-01-31"},
+        {"{'type':'fixed','name':'F','size':3}", "'AP8='", nullptr, "3"},
+        {RECORD("{'name':'a','type':'int'}"), "{'a':1,'typo':2}", nullptr, "typo"},
+        {RECORD("{'name':'a','type':{'type':'array','items':'int'}}"), "{'a':[1,true]}", nullptr,
          "a[1]"},
     };
 
@@ -68,7 +68,7 @@ TEST(avro, bounds_the_work_for_hostile_data) /* REG-4 */
 
     CHECK_INT(fixture_compile(&fixture, SCHEMA_AVRO, "{'type':'array','items':'null'}"), PYR_OK);
     CHECK(codec_decode(&fixture.layout, (struct bytes){many, sizeof many}, &steps, &fixture.result,
-                       NULL) != PYR_OK);
+                       nullptr) != PYR_OK);
     CHECK_INT(fixture_compile(&fixture, SCHEMA_AVRO, LIST), PYR_OK);
     memset(deep, 2, sizeof deep);
     CHECK_INT(codec_decode(&fixture.layout, (struct bytes){deep, sizeof deep}, &steps,
@@ -77,7 +77,7 @@ TEST(avro, bounds_the_work_for_hostile_data) /* REG-4 */
     CHECK(strstr(fixture.error.message, "nested"));
     for (size_t count = 0; count < fixture.stored.count; count++) {
         CHECK(layout_get((struct bytes){fixture.stored.data, count}, &fixture.region,
-                         &fixture.layout, NULL) != PYR_OK);
+                         &fixture.layout, nullptr) != PYR_OK);
     }
     fixture_close(&fixture);
 }

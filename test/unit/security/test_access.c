@@ -47,16 +47,16 @@ TEST(acls, are_evaluated_as_in_kafka)
         {"ann", "app.x", "", ACL_READ, false},
         {"ann", "app.log", "", ACL_WRITE, false},
         {"ann", "app.log", "", ACL_DESCRIBE, true}, /* Only a grant implies Describe. */
-        {"ann", NULL, "", ACL_WRITE, true},
+        {"ann", nullptr, "", ACL_WRITE, true},
         {"an", "app.x", "", ACL_WRITE, false},
         {"anna", "x", "", ACL_DELETE, true},
         {"anna", "secrets", "", ACL_DESCRIBE, false},
         {"bob", "a", "", ACL_DESCRIBE_CONFIGS, true},
         {"bob", "a", "", ACL_DESCRIBE, false},
         {"bob", "b", "", ACL_DESCRIBE, false},
-        {"bob", NULL, "", ACL_WRITE, false},
-        {"cy", NULL, "", ACL_WRITE, false}, /* Each grant is overridden by a denial. */
-        {"di", NULL, "", ACL_WRITE, true},
+        {"bob", nullptr, "", ACL_WRITE, false},
+        {"cy", nullptr, "", ACL_WRITE, false}, /* Each grant is overridden by a denial. */
+        {"di", nullptr, "", ACL_WRITE, true},
         {"bob", "near", "10.0.0.1:5", ACL_READ, true},
         {"bob", "near", "[::ffff:a00:1]:5", ACL_READ, true},
         {"bob", "near", "10.0.0.11:5", ACL_READ, false},
@@ -91,10 +91,10 @@ TEST(access_entries, are_validated)
     bad[6] = (struct wire_access){.kind = ACCESS_QUOTA, .user = good.user};
     bad[7] = (struct wire_access){.kind = ACCESS_CREDENTIAL, .user = good.user, .type = 1};
 
-    CHECK_INT(access_check(&good, NULL), PYR_OK);
+    CHECK_INT(access_check(&good, nullptr), PYR_OK);
     for (size_t index = 0; index < 8; index++) {
         bool is_kafka_only = index == 2 || index == 4;
-        CHECK_INT(access_check(&bad[index], NULL), is_kafka_only ? PYR_OK : PYR_ERR_INVALID);
-        CHECK_INT(access_check_native(&bad[index], NULL), PYR_ERR_INVALID);
+        CHECK_INT(access_check(&bad[index], nullptr), is_kafka_only ? PYR_OK : PYR_ERR_INVALID);
+        CHECK_INT(access_check_native(&bad[index], nullptr), PYR_ERR_INVALID);
     }
 }

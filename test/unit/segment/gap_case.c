@@ -75,7 +75,7 @@ static void read_step(struct log_case *log,
     struct segment_run run;
     struct segment_gap gap;
 
-    CHECK_INT(segment_log_view(log->log, *offset, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(log->log, *offset, &view, nullptr), PYR_OK);
     enum pyr_err err = segment_view_read(&view, &want, &run, &log->error);
     if (err == PYR_OK) {
         *count += gap_case_check(run.data, *offset);
@@ -83,7 +83,7 @@ static void read_step(struct log_case *log,
         *offset = run.offset_next;
     } else {
         CHECK_INT(err, PYR_ERR_CORRUPT);
-        CHECK_INT(segment_gap_find(&view, *offset, &gap, NULL), PYR_OK);
+        CHECK_INT(segment_gap_find(&view, *offset, &gap, nullptr), PYR_OK);
         CHECK_INT(gap.offset, *offset);
         segment_loss_add(loss, &gap, (struct record_offset){0});
         *offset = gap.offset_end;
@@ -113,7 +113,7 @@ struct segment_loss gap_case_survey(struct gap_case *fixture)
 enum segment_compact_step gap_case_compact(struct gap_case *fixture,
                                            struct segment_compact_options options)
 {
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
 
     options.offset_limit = fixture->log.recovery_point.segment;
     if (segment_compact_create(fixture->log.log, &options, &compaction, &fixture->log.error) !=
@@ -180,7 +180,7 @@ static void rewind_no_copies(void *)
 
 void gap_case_checkpoint(struct gap_case *fixture)
 {
-    static const struct segment_copies copies = {NULL, next_of_no_copies, rewind_no_copies};
+    static const struct segment_copies copies = {nullptr, next_of_no_copies, rewind_no_copies};
     const struct segment_log *log = fixture->log.log;
     const struct segment_end end = fixture->log.recovery_point;
 

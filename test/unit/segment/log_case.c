@@ -58,7 +58,7 @@ enum pyr_err log_case_open(struct log_case *subject)
 void log_case_close(struct log_case *subject)
 {
     segment_log_close(subject->log);
-    subject->log = NULL;
+    subject->log = nullptr;
     file_cache_deinit(&subject->files);
 }
 
@@ -92,7 +92,7 @@ struct bytes log_case_batch(struct log_case *subject, struct bytes_mut memory, i
             .key = subject->key ? bytes_of_text(subject->key) : (struct bytes){0},
             .value = {.data = (const uint8_t *)value, .count = bytes},
         };
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     struct batch_identity stamp = BATCH_IDENTITY_NONE;
     stamp.base_offset = offset;
@@ -195,8 +195,8 @@ int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, si
     struct record_view view;
     int64_t count = 0;
 
-    assert_int_equal(batch_header_read(data, &header, NULL), PYR_OK);
-    assert_int_equal(batch_verify(data, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(data, &header, nullptr), PYR_OK);
+    assert_int_equal(batch_verify(data, &header, nullptr), PYR_OK);
     record_iter_init(&walk, &header, batch_records(data, &header));
     while (record_iter_next(&walk, &view)) {
         /* Expect the text for this offset and epoch, followed only by padding. */
@@ -208,7 +208,7 @@ int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, si
         }
         count += view.offset >= offset && view.offset < offset_end;
     }
-    assert_int_equal(record_iter_end(&walk, NULL), PYR_OK);
+    assert_int_equal(record_iter_end(&walk, nullptr), PYR_OK);
     *ret_bytes = header.bytes;
     return count;
 }
@@ -262,10 +262,10 @@ const char *log_case_path(struct log_case *subject, int64_t base, enum segment_k
 
 uint8_t *log_case_load(struct io *io, const char *path, size_t *ret_count)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     int64_t bytes = 0;
     if (io_open(io, path, IO_OPEN_READ, &file) != 0) {
-        return NULL;
+        return nullptr;
     }
     assert_int_equal(io_bytes(io, file, &bytes), 0);
     uint8_t *data = malloc((size_t)bytes + 1);
@@ -280,7 +280,7 @@ uint8_t *log_case_load(struct io *io, const char *path, size_t *ret_count)
 
 void log_case_poke(struct io *io, const char *path, int64_t position, struct bytes data)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     assert_int_equal(io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
     if (data.count > 0) {
         assert_int_equal(io_write_whole(io, file, data, position, false), 0);

@@ -88,7 +88,7 @@ TEST(segment_chain, refuses_a_batch_that_ends_past_four_gibibytes)
         struct digest_entry entry = {
             .position = (uint32_t)(SEGMENT_BYTES_MAX - (int64_t)data.count) + excess};
         struct segment_batch batch;
-        const char *why = NULL;
+        const char *why = nullptr;
         CHECK_INT(segment_chain_step(&info, data.data, (int64_t)data.count, &entry, &batch, &why),
                   excess == 0 ? PYR_OK : PYR_ERR_CORRUPT);
     }
@@ -111,7 +111,7 @@ TEST(segment_batch_peek, refuses_offsets_that_are_negative_or_overflow)
         struct segment_batch batch;
         put_be64(memory + BATCH_OFFSET_POSITION, (uint64_t)rows[row].offset);
         put_be32(memory + BATCH_LAST_OFFSET_DELTA_POSITION, (uint32_t)rows[row].delta);
-        CHECK_INT(segment_batch_peek(memory, (int64_t)data.count, &batch) == NULL, row == 0);
+        CHECK_INT(segment_batch_peek(memory, (int64_t)data.count, &batch) == nullptr, row == 0);
     }
 }
 
@@ -151,8 +151,8 @@ TEST(segment_writer, refuses_more_internal_entries_than_a_hole_has_offsets)
     struct segment_info info = {.end = {.offset = 10, .internal_count = 2}};
     struct segment_writer writer = {.info = &info};
 
-    CHECK_INT(segment_writer_pad(&writer, 13, 1, NULL), PYR_ERR_CORRUPT);
-    CHECK_INT(segment_writer_pad(&writer, 13, 6, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_writer_pad(&writer, 13, 1, nullptr), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_writer_pad(&writer, 13, 6, nullptr), PYR_ERR_CORRUPT);
     CHECK_INT(info.end.offset, 10);
 }
 
@@ -307,10 +307,10 @@ TEST(segment_append, refuses_bytes_that_are_no_batch)
     struct log_case subject;
     setup(&subject, GIB);
 
-    CHECK_INT(segment_append_plan(subject.log, &job, &part, 1, 0, NULL), PYR_OK);
+    CHECK_INT(segment_append_plan(subject.log, &job, &part, 1, 0, nullptr), PYR_OK);
     segment_append_run(&job);
 
-    CHECK_INT(segment_append_apply(subject.log, &job, NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_append_apply(subject.log, &job, nullptr), PYR_ERR_INVALID);
     CHECK_INT(log_case_append(&subject, 1), PYR_OK);
     teardown(&subject);
 }

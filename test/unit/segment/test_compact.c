@@ -85,7 +85,7 @@ static void append_bytes(struct fixture *fixture, struct bytes batch)
     uint64_t taken = 0;
     while (taken < batch.count) {
         assert_int_equal(
-            segment_append_plan(fixture->log.log, &job, &batch, 1, fixture->log.clock_ms, NULL),
+            segment_append_plan(fixture->log.log, &job, &batch, 1, fixture->log.clock_ms, nullptr),
             PYR_OK);
         segment_append_run(&job);
         assert_int_equal(segment_append_apply(fixture->log.log, &job, &fixture->log.error), PYR_OK);
@@ -109,7 +109,7 @@ static void add_keyed(struct fixture *fixture, struct builder *builder)
     if (!fixture->is_null[offset]) {
         row.value = (struct bytes){(const uint8_t *)value, value_text(offset, value)};
     }
-    assert_int_equal(builder_add(builder, &row, NULL), PYR_OK);
+    assert_int_equal(builder_add(builder, &row, nullptr), PYR_OK);
     fixture->count++;
 }
 
@@ -153,7 +153,7 @@ static struct segment_compact_options options_up_to(struct fixture *fixture, int
 static struct segment_compact_report compact(struct fixture *fixture,
                                              const struct segment_compact_options *options)
 {
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
     struct segment_compact_report report = {0};
     assert_int_equal(
         segment_compact_create(fixture->log.log, options, &compaction, &fixture->log.error),
@@ -221,14 +221,14 @@ static void check_batch(const struct fixture *fixture, struct bytes data, bool *
     struct batch_header header;
     struct record_iter walk;
     struct record_view view;
-    assert_int_equal(batch_header_read(data, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(data, &header, nullptr), PYR_OK);
     struct bytes records = batch_records(data, &header);
     if (batch_codec(&header) != BATCH_CODEC_NONE) {
         size_t count = 0;
         assert_int_equal(compress_decode(batch_codec(&header), records,
                                          (struct bytes_mut){workspace, sizeof workspace},
                                          (struct bytes_mut){unpacked, sizeof unpacked}, &count,
-                                         NULL),
+                                         nullptr),
                          PYR_OK);
         records = (struct bytes){unpacked, count};
     }
@@ -236,7 +236,7 @@ static void check_batch(const struct fixture *fixture, struct bytes data, bool *
     while (record_iter_next(&walk, &view)) {
         check_record(fixture, &view, seen);
     }
-    assert_int_equal(record_iter_end(&walk, NULL), PYR_OK);
+    assert_int_equal(record_iter_end(&walk, nullptr), PYR_OK);
 }
 
 /* Read the whole log and note which offsets are there. */
@@ -252,14 +252,14 @@ static void read_all(struct fixture *fixture, bool *seen)
                                     .offset_end = INT64_MAX,
                                     .bytes_max = 4000,
                                     .buffer = {memory, sizeof memory}};
-        assert_int_equal(segment_log_view(fixture->log.log, offset, &view, NULL), PYR_OK);
+        assert_int_equal(segment_log_view(fixture->log.log, offset, &view, nullptr), PYR_OK);
         enum pyr_err err = segment_view_read(&view, &want, &run, &fixture->log.error);
         segment_log_view_release(fixture->log.log, &view);
         assert_int_equal(err, PYR_OK);
         for (size_t used = 0; used < run.data.count;) {
             struct batch_header header;
             struct bytes rest = {run.data.data + used, run.data.count - used};
-            assert_int_equal(batch_header_read(rest, &header, NULL), PYR_OK);
+            assert_int_equal(batch_header_read(rest, &header, nullptr), PYR_OK);
             check_batch(fixture, (struct bytes){rest.data, header.bytes}, seen);
             used += header.bytes;
         }
@@ -401,7 +401,7 @@ static void append_one(struct fixture *fixture, int key, bool is_null)
         row.value = (struct bytes){(const uint8_t *)value, value_text(offset, value)};
     }
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    assert_int_equal(builder_add(&builder, &row, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &row, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &stamp);
     append_bytes(fixture, (struct bytes){batch.data, batch.count});
 }
@@ -449,7 +449,7 @@ static int count_text(struct fixture *fixture, const char *text)
         for (size_t step = 0; step < index; step++) {
             base = segment_log_segment_of(fixture->log.log, base);
             struct segment_view view;
-            assert_int_equal(segment_log_view(fixture->log.log, base, &view, NULL), PYR_OK);
+            assert_int_equal(segment_log_view(fixture->log.log, base, &view, nullptr), PYR_OK);
             base = view.info.end.offset;
             segment_log_view_release(fixture->log.log, &view);
         }
@@ -473,7 +473,7 @@ static struct bytes one_record(struct builder *builder,
 {
     builder_init(builder, memory);
     struct record row = {.timestamp = 5, .key = bytes_of_text(key), .value = bytes_of_text(value)};
-    assert_int_equal(builder_add(builder, &row, NULL), PYR_OK);
+    assert_int_equal(builder_add(builder, &row, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(builder, stamp);
     return (struct bytes){batch.data, batch.count};
 }
@@ -510,7 +510,7 @@ TEST(segment_compact, keeps_special_batches)
     struct bytes batch = one_record(&builder, space, &stamp, "a", "undecodable");
     memory[BATCH_HEADER_BYTES] = 0x7f;
     struct batch_header header;
-    assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read(batch, &header, nullptr), PYR_OK);
     batch_seal((struct bytes_mut){memory, batch.count}, &header);
     append_bytes(&fixture, batch);
     stamp.base_offset = 2;
@@ -553,7 +553,7 @@ TEST(segment_compact, keeps_special_batches)
     bool has_header = false;
     for (size_t used = 0; used < bytes;) {
         assert_int_equal(
-            batch_header_read((struct bytes){data + used, bytes - used}, &header, NULL), PYR_OK);
+            batch_header_read((struct bytes){data + used, bytes - used}, &header, nullptr), PYR_OK);
         has_header = has_header || (header.producer_id == 55 && header.record_count == 0 &&
                                     header.base_offset == 4);
         used += header.bytes;
@@ -586,7 +586,7 @@ static struct builder build_large(int count, struct bytes value)
     for (int key = 0; key < count; key++) {
         char text[32];
         struct record row = {.key = {(const uint8_t *)text, key_text(key, text)}, .value = value};
-        assert_int_equal(builder_add(&builder, &row, NULL), PYR_OK);
+        assert_int_equal(builder_add(&builder, &row, nullptr), PYR_OK);
     }
     return builder;
 }
@@ -624,7 +624,7 @@ static struct batch_header first_header(struct fixture *fixture)
     struct batch_header header;
     uint8_t *data =
         log_case_load(fixture->io, log_case_path(&fixture->log, 0, SEGMENT_KIND_LOG), &bytes);
-    assert_int_equal(batch_header_read((struct bytes){data, bytes}, &header, NULL), PYR_OK);
+    assert_int_equal(batch_header_read((struct bytes){data, bytes}, &header, nullptr), PYR_OK);
     free(data);
     return header;
 }
@@ -727,14 +727,14 @@ TEST(segment_compact, fails_without_the_memory_to_decompress_a_batch)
     uint64_t dropped = 0;
 
     for (uint64_t nth = 1; step == SEGMENT_COMPACT_FAILED; nth++) {
-        struct segment_compact *compaction = NULL;
-        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+        struct segment_compact *compaction = nullptr;
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, nullptr), PYR_OK);
         io_testing_fail_allocation(fixture.io, nth);
         while ((step = segment_compact_next(compaction)) == SEGMENT_COMPACT_RUN) {
             segment_compact_run(compaction, 500);
         }
         io_testing_fail_allocation(fixture.io, 0);
-        CHECK_INT(segment_compact_error(compaction, NULL),
+        CHECK_INT(segment_compact_error(compaction, nullptr),
                   step == SEGMENT_COMPACT_DONE ? PYR_OK : PYR_ERR_NO_MEMORY);
         dropped += segment_compact_report(compaction).records_dropped;
         segment_compact_destroy(compaction);
@@ -807,7 +807,7 @@ static void check_stored_uncompressed(size_t period)
     }
     struct builder builder = build_large(1, (struct bytes){noise, VALUE_BYTES});
     const struct record small = {.key = bytes_of_text("key-7"), .value = bytes_of_text("old")};
-    assert_int_equal(builder_add(&builder, &small, NULL), PYR_OK);
+    assert_int_equal(builder_add(&builder, &small, nullptr), PYR_OK);
     append_large(&fixture, &builder, BATCH_CODEC_LZ4);
     append_one(&fixture, 7, true);
     struct segment_compact_options options = seal_all(&fixture);
@@ -917,8 +917,8 @@ TEST(segment_compact, drops_more_aborts_than_one_pass_can_list)
     struct segment_compact_report report = {0};
     for (int pass = 0; pass < 4; pass++) {
         struct segment_compact_options options = options_up_to(&fixture, report.offset_end);
-        struct segment_compact *job = NULL;
-        CHECK_INT(segment_compact_create(fixture.log.log, &options, &job, NULL), PYR_OK);
+        struct segment_compact *job = nullptr;
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &job, nullptr), PYR_OK);
         segment_compact_aborts(job)->count_max = 6;
         while (segment_compact_next(job) == SEGMENT_COMPACT_RUN) {
             segment_compact_run(job, 1 << 20);
@@ -940,7 +940,7 @@ TEST(segment_compact, lets_readers_finish)
     static struct fixture fixture;
     struct segment_view opened;
     struct segment_view unopened;
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
     static uint8_t memory[BATCH_CAPACITY];
     struct segment_run run;
     struct segment_read want = {.offset_end = INT64_MAX,
@@ -952,13 +952,13 @@ TEST(segment_compact, lets_readers_finish)
     log_case_close(&fixture.log);
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
     struct segment_compact_options options = options_up_to(&fixture, 0);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &unopened, NULL), PYR_OK);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &opened, NULL), PYR_OK);
-    CHECK_INT(segment_view_read(&opened, &want, &run, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &unopened, nullptr), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &opened, nullptr), PYR_OK);
+    CHECK_INT(segment_view_read(&opened, &want, &run, nullptr), PYR_OK);
     segment_log_view_release(fixture.log.log, &opened);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &opened, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &opened, nullptr), PYR_OK);
     CHECK(opened.was_open);
-    CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+    CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, nullptr), PYR_OK);
 
     enum segment_compact_step step = segment_compact_next(compaction);
     while (step == SEGMENT_COMPACT_RUN) {
@@ -976,7 +976,7 @@ TEST(segment_compact, lets_readers_finish)
     segment_compact_destroy(compaction);
 
     want.offset = run.offset_next;
-    CHECK_INT(segment_view_read(&opened, &want, &run, NULL), PYR_OK);
+    CHECK_INT(segment_view_read(&opened, &want, &run, nullptr), PYR_OK);
     CHECK(run.batches > 0);
     segment_log_view_release(fixture.log.log, &opened);
     teardown(&fixture);

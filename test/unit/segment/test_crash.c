@@ -90,7 +90,7 @@ static bool compact(struct workload *workload)
     struct segment_compact_options options = {.offset_limit = workload->log.recovery_point.offset,
                                               .map_bytes = 1 << 16,
                                               .seed = 3};
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
     workload->dropped_max = KEYED_RECORDS - 1;
     checkpoint(workload);
     if (!succeeds(workload, segment_compact_create(workload->log.log, &options, &compaction,
@@ -152,7 +152,7 @@ static void run_workload(struct workload *workload)
     if (!append_and_sync(workload, 20)) {
         return;
     }
-    workload->log.key = NULL;
+    workload->log.key = nullptr;
     if (!append_and_sync(workload, 20) || !compact(workload) || !remove_below(workload, 70)) {
         return;
     }
@@ -306,11 +306,11 @@ static size_t count_logs_after_swap(const struct sim_disk *image, bool loses_dig
     size_t count = 0;
 
     log_init(&log, sim, false);
-    CHECK_INT(io_dir_list(log.io, log.dir, &entries, NULL), PYR_OK);
-    CHECK_INT(segment_finish_swaps(log.io, log.dir, &log.options.log, &entries, NULL), PYR_OK);
+    CHECK_INT(io_dir_list(log.io, log.dir, &entries, nullptr), PYR_OK);
+    CHECK_INT(segment_finish_swaps(log.io, log.dir, &log.options.log, &entries, nullptr), PYR_OK);
     io_entries_free(log.io, &entries);
 
-    CHECK_INT(io_dir_list(log.io, log.dir, &entries, NULL), PYR_OK);
+    CHECK_INT(io_dir_list(log.io, log.dir, &entries, nullptr), PYR_OK);
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
         count += segment_name_base(name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE) >= 0;
@@ -476,8 +476,8 @@ TEST(segment_failure, of_an_allocation_refuses_a_reset_in_advance)
 
     io_testing_fail_allocation(workload.log.io, 1);
 
-    CHECK_INT(segment_log_reset_check(workload.log.log, NULL), PYR_ERR_NO_MEMORY);
-    CHECK_INT(segment_log_reset_check(workload.log.log, NULL), PYR_OK);
+    CHECK_INT(segment_log_reset_check(workload.log.log, nullptr), PYR_ERR_NO_MEMORY);
+    CHECK_INT(segment_log_reset_check(workload.log.log, nullptr), PYR_OK);
     teardown(&workload);
 }
 
@@ -492,7 +492,7 @@ static enum pyr_err write_file(struct io_loop *loop, struct file_write **slot)
     enum pyr_err err = PYR_ERR_BUSY;
 
     while (err == PYR_ERR_BUSY) {
-        err = file_write_poll(slot, &options, bytes_of_text("text"), NULL);
+        err = file_write_poll(slot, &options, bytes_of_text("text"), nullptr);
         io_loop_wait(loop, io_now_mono_ns(io) + (10 * NS_PER_S));
         (void)io_loop_dispatch(loop);
     }
@@ -502,8 +502,8 @@ static enum pyr_err write_file(struct io_loop *loop, struct file_write **slot)
 TEST(file_write, reports_a_failure_and_can_be_repeated)
 {
     static struct workload workload;
-    struct file_write *slot = NULL;
-    struct io_loop *loop = NULL;
+    struct file_write *slot = nullptr;
+    struct io_loop *loop = nullptr;
     setup(&workload);
     struct io *io = workload.log.io;
     CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 8}, &loop), 0);
@@ -514,7 +514,7 @@ TEST(file_write, reports_a_failure_and_can_be_repeated)
     CHECK_INT(write_file(loop, &slot), PYR_ERR_DISK_FULL);
     /* The result that the slot keeps is not that of another file. */
     const struct file_write_options other = {.loop = loop, .dir = "/log", .name = "other"};
-    CHECK_INT(file_write_poll(&slot, &other, bytes_of_text("text"), NULL), PYR_OK);
+    CHECK_INT(file_write_poll(&slot, &other, bytes_of_text("text"), nullptr), PYR_OK);
     CHECK_INT(write_file(loop, &slot), PYR_OK);
 
     CHECK_INT(io_stat(io, "/new/file", &(struct io_stat){0}), 0);

@@ -33,7 +33,7 @@ static void compact_below(struct log_case *log, int64_t limit)
     struct segment_compact_options options = {.offset_limit = limit,
                                               .map_bytes = 1 << 16,
                                               .seed = 3};
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
     CHECK_INT(segment_compact_create(log->log, &options, &compaction, &log->error), PYR_OK);
     assert_non_null(compaction);
     enum segment_compact_step step = segment_compact_next(compaction);
@@ -62,7 +62,7 @@ static struct sample_log sample_log_create(void)
     CHECK_INT(log_case_append(&log, 7), PYR_OK);
     CHECK_INT(log_case_sync(&log), PYR_OK);
     compact_below(&log, 14); /* Leaves one record of the key. */
-    log.key = NULL;
+    log.key = nullptr;
     log.epoch = 4;
     log.value_bytes = 400; /* Several digest entries per segment. */
     log_case_close(&log);
@@ -304,7 +304,7 @@ static void plain_log_destroy(struct plain_log *plain)
 
 static void remove_segment(struct log_case *log, int64_t base)
 {
-    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, nullptr), PYR_OK);
 }
 
 static void expect_open_error(struct log_case *log, enum pyr_err err, const char *text)
@@ -323,7 +323,7 @@ static struct segment_finding expect_finding(struct log_case *log, const char *t
                                             .has_end_digest = true,
                                             .digest = log->recovery_point.digest};
 
-    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_OK);
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, nullptr), PYR_OK);
     if (result.finding_count == 0 || !strstr(result.findings[0].text, text)) {
         fail_msg("expected '%s' in: %s", text, result.findings[0].text);
     }
@@ -624,20 +624,20 @@ TEST(segment_quarantine, leaves_a_file_in_place_if_it_has_no_place_for_it)
     log_case_poke(io, "/log/odd", 0, bytes_of_text("mold"));
     memset(long_dir, 'x', sizeof long_dir - 1);
 
-    CHECK_INT(segment_quarantine(io, long_dir, "odd", NULL), PYR_ERR_INVALID);
-    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_quarantine(io, long_dir, "odd", nullptr), PYR_ERR_INVALID);
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", nullptr), PYR_ERR_INVALID);
     long_dir[sizeof long_dir - sizeof SEGMENT_QUARANTINE_NAME] =
         '\0'; /* Only the last path is too long. */
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = EEXIST});
-    CHECK_INT(segment_quarantine(io, long_dir, "longer", NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_quarantine(io, long_dir, "longer", nullptr), PYR_ERR_INVALID);
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .error = ENOSPC});
-    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_DISK_FULL);
+    CHECK_INT(segment_quarantine(io, "/log", "odd", nullptr), PYR_ERR_DISK_FULL);
     /* No name is known to be free. */
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_STAT, .times = UINT64_MAX});
-    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_ERR_EXISTS);
+    CHECK_INT(segment_quarantine(io, "/log", "odd", nullptr), PYR_ERR_EXISTS);
     sim_faults_clear(plain.sim);
 
-    CHECK_INT(segment_quarantine(io, "/log", "odd", NULL), PYR_OK);
+    CHECK_INT(segment_quarantine(io, "/log", "odd", nullptr), PYR_OK);
     plain_log_destroy(&plain);
 }
 
@@ -736,17 +736,17 @@ TEST(segment_verify, has_no_findings_in_a_shortage)
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         sim_sweep_arm(&sweep, plain.sim);
-        enum pyr_err err = segment_verify_dir(log->io, log->dir, &expected, &result, NULL);
+        enum pyr_err err = segment_verify_dir(log->io, log->dir, &expected, &result, nullptr);
         sim_sweep_disarm(&sweep, plain.sim);
         CHECK(err == PYR_OK ? result.finding_count == 0 : err_is_shortage(err));
     }
 
     /* A read error says nothing about the hash either. The last reads are of the second scan. */
     uint64_t reads = sim_count(plain.sim, SIM_READ);
-    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_OK);
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, nullptr), PYR_OK);
     reads = sim_count(plain.sim, SIM_READ) - reads;
     sim_fault_add(plain.sim, &(struct sim_fault){.kind = SIM_READ, .nth = reads - 1, .times = 2});
-    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, NULL), PYR_ERR_IO);
+    CHECK_INT(segment_verify_dir(log->io, log->dir, &expected, &result, nullptr), PYR_ERR_IO);
     plain_log_destroy(&plain);
 }
 

@@ -146,7 +146,7 @@ TEST(data_writer, writes_each_part_in_place_with_one_write)
     static uint8_t data[] = "abcdefghi";
     struct fixture fixture;
     setup(&fixture, 1);
-    fixture.start.direct = NULL;
+    fixture.start.direct = nullptr;
     uint64_t writes = backend_is_real() ? 0 : sim_count(sim_of(fixture.io), SIM_WRITE);
 
     CHECK_INT(append(&fixture, (struct bytes[]){{data, 4}, {data + 5, 4}}, 2), 0);
@@ -191,7 +191,7 @@ TEST(data_writer, writes_back_each_chunk)
     static uint8_t data[2 * SEGMENT_WRITE_BACK_BYTES];
     struct fixture fixture;
     setup(&fixture, 10);
-    fixture.start.direct = NULL;
+    fixture.start.direct = nullptr;
 
     CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), 0);
     for (int round = 0; round < 3; round++) {
@@ -206,7 +206,7 @@ TEST(data_writer, writes_back_each_chunk)
         struct sim *sim = sim_of(fixture.io);
         CHECK_INT(sim_count(sim, SIM_WRITE_BACK), 4);
         sim_fault_add(sim, &(struct sim_fault){.kind = SIM_WRITE_BACK, .error = ENOSPC});
-        fixture.start.direct = NULL;
+        fixture.start.direct = nullptr;
         CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), EIO);
     }
     teardown(&fixture);

@@ -46,7 +46,7 @@ static void remove_file(int64_t base, enum segment_kind kind)
 
 static void remove_segment(int64_t base)
 {
-    CHECK_INT(segment_files_remove(fixture.log.io, "/log", base, SEGMENT_SUFFIX_NONE, NULL),
+    CHECK_INT(segment_files_remove(fixture.log.io, "/log", base, SEGMENT_SUFFIX_NONE, nullptr),
               PYR_OK);
 }
 
@@ -269,7 +269,7 @@ static enum pyr_err overwrite_last_interval(void)
     struct segment_repair repair;
     struct segment_view view;
 
-    CHECK_INT(segment_log_view(fixture.log.log, SECOND, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, SECOND, &view, nullptr), PYR_OK);
     enum pyr_err err =
         segment_repair_find(&view, THIRD - 1, SEGMENT_REPAIR_END_FINAL, &repair, error);
     if (err == PYR_OK) {
@@ -318,9 +318,9 @@ static enum pyr_err install_copy(void)
         TRY(err);
     }
     log_case_close(&fixture.log);
-    enum pyr_err err = segment_install_finish(fixture.log.io, "/log", &manifest, NULL);
+    enum pyr_err err = segment_install_finish(fixture.log.io, "/log", &manifest, nullptr);
     TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
-    TRY(segment_install_forget(fixture.log.io, "/log", NULL));
+    TRY(segment_install_forget(fixture.log.io, "/log", nullptr));
     return restart();
 }
 

@@ -45,7 +45,7 @@ static struct bytes_mut build_compressed(const char *key)
     for (size_t index = 0; index < COUNT_OF(keys); index++) {
         const struct record record = {.key = bytes_of_text(keys[index]),
                                       .value = {zeros, sizeof zeros}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     size_t count = compress_records(
         BATCH_CODEC_LZ4, builder_records(&builder), (struct bytes_mut){workspace, sizeof workspace},

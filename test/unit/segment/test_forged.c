@@ -88,11 +88,11 @@ static void read_batch(int64_t offset)
     struct segment_run run;
     struct segment_gap gap;
 
-    CHECK_INT(segment_log_view(fixture.log.log, offset, &view, NULL), PYR_OK);
-    enum pyr_err err = segment_view_read(&view, &want, &run, NULL);
+    CHECK_INT(segment_log_view(fixture.log.log, offset, &view, nullptr), PYR_OK);
+    enum pyr_err err = segment_view_read(&view, &want, &run, nullptr);
     if (err == PYR_OK) {
         (void)gap_case_check(run.data, offset);
-    } else if (segment_gap_find(&view, offset, &gap, NULL) == PYR_OK) {
+    } else if (segment_gap_find(&view, offset, &gap, nullptr) == PYR_OK) {
         CHECK(gap.offset <= offset && offset < gap.offset_end);
     }
     CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
@@ -120,10 +120,10 @@ static void try_forgery(size_t index, uint32_t slot, struct forgery forgery)
 
     forge_entry(&info.identity, MIN(slot, info.entry_count - 1), forgery);
 
-    CHECK_INT(segment_verify_dir(io, "/log", &fixture.point, &result, NULL), PYR_OK);
-    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, NULL);
+    CHECK_INT(segment_verify_dir(io, "/log", &fixture.point, &result, nullptr), PYR_OK);
+    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, nullptr);
     CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
-    err = segment_tail_verify(io, "/log", &info.identity, &info.end, NULL);
+    err = segment_tail_verify(io, "/log", &info.identity, &info.end, nullptr);
     CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
     for (int turn = 0; turn < 2; turn++) {
         read_segment(&info);

@@ -87,12 +87,12 @@ TEST(segment_gap, is_not_reported_for_a_shortage)
     struct segment_view view;
     gap_case_init(&fixture);
     CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         struct segment_gap gap;
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = segment_gap_find(&view, BATCH_RECORDS, &gap, NULL);
+        enum pyr_err err = segment_gap_find(&view, BATCH_RECORDS, &gap, nullptr);
         sim_sweep_disarm(&sweep, fixture.sim);
         CHECK(err == PYR_OK ? gap.offset_end == gap.offset + BATCH_RECORDS : err_is_shortage(err));
     }
@@ -280,7 +280,7 @@ static void reopen_without_digests(struct gap_case *fixture)
     struct log_case *log = &fixture->log;
     gap_case_checkpoint(fixture);
     fixture->point.is_only_copy = false;
-    fixture->point.epochs = NULL;
+    fixture->point.epochs = nullptr;
     fixture->point.epoch_count = 0;
 
     for (size_t index = 0; index < 2; index++) {
@@ -347,7 +347,7 @@ static void delete_segment(struct gap_case *fixture, int64_t base)
     struct segment_log *log = fixture->log.log;
 
     file_cache_evict(log->files, log->rows[segment_log_index_of(log, base)]);
-    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, nullptr), PYR_OK);
     log->files->recreates_files = true;
     segment_recreate_request(log);
 }
@@ -389,7 +389,7 @@ TEST(segment_recreate, seals_a_lost_active_segment_and_appends_after_it)
     CHECK_INT(fixture.log.recovery_point.segment, RECORDS);
     CHECK_INT(gap_case_survey(&fixture).record_count, RECORDS - base);
     const struct recovery_point expected = {.offset_end = RECORDS + BATCH_RECORDS};
-    CHECK_INT(segment_verify_dir(fixture.log.io, "/log", &expected, &result, NULL), PYR_OK);
+    CHECK_INT(segment_verify_dir(fixture.log.io, "/log", &expected, &result, nullptr), PYR_OK);
     CHECK_INT(result.finding_count, 1);
     CHECK(strstr(result.findings[0].text, "to 179 are lost"));
     gap_case_deinit(&fixture);
@@ -409,7 +409,7 @@ TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
     segment_recreate_request(fixture.log.log);
     CHECK_INT(recreate_step(&fixture), PYR_OK);
     CHECK_INT(recreate_step(&fixture), PYR_OK);
-    CHECK_INT(io_dir_list(io, "/log", &entries, NULL), PYR_OK);
+    CHECK_INT(io_dir_list(io, "/log", &entries, nullptr), PYR_OK);
     for (size_t index = 0; index < entries.count; index++) {
         segment_path_join(path, "/log", entries.rows[index].name);
         CHECK_INT(io_remove(io, path), 0);
@@ -434,7 +434,7 @@ TEST(segment_recreate, ends_if_the_log_is_reset_during_the_pass)
     struct segment_log *log = fixture.log.log;
     delete_segment(&fixture, 0);
     CHECK_INT(recreate_step(&fixture), PYR_OK);
-    CHECK_INT(segment_log_reset_check(log, NULL), PYR_OK);
+    CHECK_INT(segment_log_reset_check(log, nullptr), PYR_OK);
     segment_log_reset(log, &(struct segment_end){.segment = RECORDS, .offset = RECORDS});
 
     CHECK(!segment_recreate_plan(log, &(struct segment_recreate){0}));
@@ -579,7 +579,7 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
     static uint8_t memory[BLOCK_BYTES];
 
     for (int64_t batch = 1; batch <= 2; batch++) {
-        struct segment_compact *compaction = NULL;
+        struct segment_compact *compaction = nullptr;
         struct gap_case fixture;
         gap_case_init(&fixture);
         CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 1));
@@ -589,7 +589,7 @@ TEST(segment_gap, filling_changes_nothing_if_the_segment_would_overflow)
         const struct segment_compact_options options = {.drop = &permit,
                                                         .offset_limit =
                                                             fixture.log.recovery_point.segment};
-        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, nullptr), PYR_OK);
 
         run_with_output_full_at(compaction, batch * BATCH_RECORDS);
 
@@ -635,19 +635,19 @@ TEST(fill_file, is_read_back_or_reports_a_shortage_and_is_removed_after_a_failed
     const struct bytes batch =
         log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory}, 0);
     const int64_t end = (int64_t)batch.count;
-    CHECK_INT(fill_file_write(io, "/log", 0, batch, NULL), PYR_OK);
+    CHECK_INT(fill_file_write(io, "/log", 0, batch, nullptr), PYR_OK);
 
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         struct bytes_mut found = {0};
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = fill_file_read(io, "/log", 0, end, &found, NULL);
+        enum pyr_err err = fill_file_read(io, "/log", 0, end, &found, nullptr);
         sim_sweep_disarm(&sweep, fixture.sim);
         CHECK(err == PYR_OK ? found.count == batch.count : err_is_shortage(err));
         io_free(io, found.data);
     }
     sim_fault_add(fixture.sim, &(struct sim_fault){.kind = SIM_WRITE, .error = ENOSPC});
 
-    CHECK_INT(fill_file_write(io, "/log", end, batch, NULL), PYR_ERR_DISK_FULL);
+    CHECK_INT(fill_file_write(io, "/log", end, batch, nullptr), PYR_ERR_DISK_FULL);
     CHECK_INT(io_stat(io, "/log/" SEGMENT_FILL_FILE_NAME, &(struct io_stat){0}), ENOENT);
     gap_case_deinit(&fixture);
 }
@@ -664,8 +664,8 @@ TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
     struct segment_view view;
     struct segment_gap gap;
 
-    CHECK_INT(segment_log_view(fixture.log.log, RECORDS - 1, &view, NULL), PYR_OK);
-    CHECK_INT(segment_gap_find(&view, RECORDS - 1, &gap, NULL), PYR_ERR_BUSY);
+    CHECK_INT(segment_log_view(fixture.log.log, RECORDS - 1, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_gap_find(&view, RECORDS - 1, &gap, nullptr), PYR_ERR_BUSY);
 
     segment_log_view_release(fixture.log.log, &view);
     gap_case_deinit(&fixture);
@@ -692,8 +692,8 @@ static enum pyr_err read_limited(struct gap_case *fixture,
 {
     struct segment_view view;
 
-    CHECK_INT(segment_log_view(fixture->log.log, want.offset, &view, NULL), PYR_OK);
-    enum pyr_err err = segment_view_read(&view, &want, ret_run, NULL);
+    CHECK_INT(segment_log_view(fixture->log.log, want.offset, &view, nullptr), PYR_OK);
+    enum pyr_err err = segment_view_read(&view, &want, ret_run, nullptr);
     segment_log_view_release(fixture->log.log, &view);
     return err;
 }
@@ -742,7 +742,7 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
     const struct segment_end end = fixture.log.recovery_point;
     struct mirror_startup startup = {.io = io, .dir = "/log", .end = end};
     struct segment_metadata metadata;
-    CHECK_INT(segment_log_identify(io, "/log", &metadata, NULL), PYR_OK);
+    CHECK_INT(segment_log_identify(io, "/log", &metadata, nullptr), PYR_OK);
     startup.log = metadata.log;
     log_case_close(&fixture.log);
     uint8_t *original = log_case_load(io, gap_case_path(&fixture, end.segment), &count);
@@ -757,10 +757,10 @@ TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
         CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, end.segment), 100, 0));
 
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = segment_mirror_restore(&startup, NULL);
+        enum pyr_err err = segment_mirror_restore(&startup, nullptr);
         sim_sweep_disarm(&sweep, fixture.sim);
 
-        CHECK_INT(err_is_shortage(err) ? segment_mirror_restore(&startup, NULL) : err, PYR_OK);
+        CHECK_INT(err_is_shortage(err) ? segment_mirror_restore(&startup, nullptr) : err, PYR_OK);
         uint8_t *restored = log_case_load(io, gap_case_path(&fixture, end.segment), &count);
         CHECK_BYTES(restored, original, (size_t)end.bytes);
         free(restored);

@@ -39,7 +39,8 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
                                          .cleaned_to = end.offset};
     log_case_close(&fixture.log);
 
-    CHECK_INT(segment_log_open(&fixture.log.options, &point, NULL, &fixture.log.log, NULL), PYR_OK);
+    CHECK_INT(segment_log_open(&fixture.log.options, &point, nullptr, &fixture.log.log, nullptr),
+              PYR_OK);
 
     struct segment_log *log = fixture.log.log;
     CHECK_INT(segment_log_segments(log), 3 + 3);
@@ -261,7 +262,7 @@ TEST(segment_install, keeps_the_old_segments_if_its_manifest_is_damaged)
     CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
     CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
     put_le32(data + 4, checksum_crc32c(0, (struct bytes){data, 4}));
-    CHECK_INT(state_file_write(io, "/log", SEGMENT_INSTALL_FILE_NAME, mold, NULL), PYR_OK);
+    CHECK_INT(state_file_write(io, "/log", SEGMENT_INSTALL_FILE_NAME, mold, nullptr), PYR_OK);
     CHECK_INT(segment_install_finish(io, "/log", &manifest, &fixture.log.error), PYR_ERR_CORRUPT);
 
     CHECK(strstr(fixture.log.error.message, SEGMENT_INSTALL_FILE_NAME));
@@ -319,10 +320,10 @@ TEST(segment_install, waits_for_reads_and_fails_the_log_if_it_cannot_rename)
     struct segment_log *log = fixture.log.log;
     uint8_t *manifest = install_begin(&fixture, &install);
 
-    CHECK_INT(segment_log_view(log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_BUSY);
+    CHECK_INT(segment_log_view(log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_ERR_BUSY);
     segment_log_view_release(log, &view);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_OK);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_OK);
     segment_install_apply(&install, log, false);
 
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
@@ -341,7 +342,7 @@ TEST(segment_install, counts_as_a_rewrite)
     uint64_t rewrite_id = segment_log_rewrite_id(log);
     uint8_t *manifest = install_begin(&fixture, &install);
     CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, RECORDS), PYR_OK);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_OK);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_OK);
 
     segment_install_apply(&install, log, true);
 
@@ -361,7 +362,7 @@ TEST(segment_install, does_not_start_without_memory_for_the_new_segments)
     log->capacity = log->count;
 
     io_testing_fail_allocation(fixture.log.io, 1);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_ERR_NO_MEMORY);
 
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     segment_install_deinit(&install);
@@ -541,10 +542,10 @@ TEST(segment_install, waits_for_other_jobs_and_for_memory_for_the_epochs)
     uint8_t *manifest = install_begin(&source, &install);
 
     segment_job_begin(log, SEGMENT_JOB_SYNC);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_BUSY);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_ERR_BUSY);
     segment_job_end(log, SEGMENT_JOB_SYNC);
     io_testing_fail_allocation(log->io, 2);
-    CHECK_INT(segment_install_plan(&install, log, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(segment_install_plan(&install, log, nullptr), PYR_ERR_NO_MEMORY);
 
     segment_install_deinit(&install);
     io_free(source.log.io, manifest);

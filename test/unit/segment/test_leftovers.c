@@ -36,7 +36,8 @@ static const char *digest_path(int64_t base)
 
 static void remove_segment(int64_t base)
 {
-    CHECK_INT(segment_files_remove(subject->io, "/log", base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    CHECK_INT(segment_files_remove(subject->io, "/log", base, SEGMENT_SUFFIX_NONE, nullptr),
+              PYR_OK);
 }
 
 static bool exists(const char *path)
@@ -63,9 +64,9 @@ TEST(fill_file, reports_a_failed_open_and_a_damaged_header)
     const struct bytes mold = bytes_of_text("mold");
     gap_case_init_empty(&fixture);
 
-    CHECK_INT(fill_file_write(subject->io, "/other", 0, mold, NULL), PYR_ERR_NOT_FOUND);
-    CHECK_INT(fill_file_write(subject->io, "/log", 0, mold, NULL), PYR_OK);
-    CHECK_INT(fill_file_read(subject->io, "/log", 0, MIB, &(struct bytes_mut){0}, NULL),
+    CHECK_INT(fill_file_write(subject->io, "/other", 0, mold, nullptr), PYR_ERR_NOT_FOUND);
+    CHECK_INT(fill_file_write(subject->io, "/log", 0, mold, nullptr), PYR_OK);
+    CHECK_INT(fill_file_read(subject->io, "/log", 0, MIB, &(struct bytes_mut){0}, nullptr),
               PYR_ERR_CORRUPT);
 
     gap_case_reopen(&fixture);
@@ -91,7 +92,7 @@ static bool repairs_metadata(struct io *io, const struct segment_metadata *metad
 {
     bool is_repaired = false;
 
-    CHECK_INT(segment_log_repair_metadata(io, "/log", metadata, &is_repaired, NULL), PYR_OK);
+    CHECK_INT(segment_log_repair_metadata(io, "/log", metadata, &is_repaired, nullptr), PYR_OK);
     return is_repaired;
 }
 
@@ -103,7 +104,7 @@ TEST(segment_metadata, is_not_repaired_if_it_may_have_a_newer_format)
     log_case_poke(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME, 20, (struct bytes){0});
 
     CHECK(!repairs_metadata(subject->io, &metadata));
-    fail_next(SIM_STAT, NULL, EIO);
+    fail_next(SIM_STAT, nullptr, EIO);
     CHECK(!repairs_metadata(subject->io, &metadata));
     gap_case_deinit(&fixture);
 }
@@ -231,7 +232,7 @@ TEST(segment_recover, keeps_a_lone_copy_only_if_its_segment_is_needed)
                                      .first_segment = SECOND,
                                      .end = subject->recovery_point};
 
-    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+    CHECK_INT(segment_mirror_restore(&startup, nullptr), PYR_OK);
     gap_case_reopen(&fixture);
 
     CHECK(!startup.has_repaired);
@@ -313,7 +314,7 @@ TEST(segment_dir_cleanup, removes_an_index_without_a_log_at_the_end_of_the_listi
     log_case_poke(subject->io, digest_path(0), 0, (struct bytes){0});
 
     CHECK_INT(segment_dir_cleanup(subject->log, &(struct recovery_point){0}, &subject->report,
-                                  &bases, NULL),
+                                  &bases, nullptr),
               PYR_OK);
 
     CHECK(!exists(digest_path(0)));
@@ -334,7 +335,7 @@ static enum pyr_err rebuild_last(const struct digest_entry *start,
                                       .known_end = known_end,
                                       .passes_damage = true};
 
-    return segment_rebuild(&rebuild, NULL);
+    return segment_rebuild(&rebuild, nullptr);
 }
 
 TEST(segment_rebuild, passes_damage_only_in_the_last_interval_of_its_own_index)
@@ -367,7 +368,7 @@ TEST(segment_probe, refuses_a_compacted_index_without_the_original_hash)
     log_case_poke(subject->io, digest_path(0), 0, (struct bytes){data, sizeof data});
 
     CHECK_INT(segment_probe_digest(subject->io, "/log", &header.identity, SEGMENT_SUFFIX_NONE,
-                                   &info, NULL),
+                                   &info, nullptr),
               PYR_ERR_CORRUPT);
     gap_case_deinit(&fixture);
 }
@@ -384,7 +385,7 @@ TEST(segment_tail, restores_nothing_from_a_short_backup_or_without_both_files)
 
     for (enum segment_kind kind = 0; kind <= SEGMENT_KIND_COUNT; kind++) {
         CHECK_INT(
-            segment_tail_restore(subject->io, "/log", &identity, sequence, &has_changed, NULL),
+            segment_tail_restore(subject->io, "/log", &identity, sequence, &has_changed, nullptr),
             PYR_OK);
         CHECK(!has_changed);
         (void)!io_remove(subject->io, log_case_path(subject, THIRD, kind % SEGMENT_KIND_COUNT));
@@ -412,7 +413,7 @@ TEST(segment_tail, restores_a_block_that_is_cut_off_while_it_is_compared)
 
     subject->io->ops = &ops;
     CHECK_INT(segment_tail_restore(subject->io, "/log", &identity, subject->log->tail_sequence,
-                                   &has_changed, NULL),
+                                   &has_changed, nullptr),
               PYR_OK);
     subject->io->ops = real_ops;
 
@@ -432,7 +433,7 @@ TEST(segment_rebuild, refuses_a_log_that_ends_before_its_trusted_index)
         .offset_end = BATCH_RECORDS};
     CHECK(sim_disk_truncate(fixture.disk, gap_case_path(&fixture, 0), 1000));
 
-    CHECK_INT(segment_rebuild(&rebuild, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_rebuild(&rebuild, nullptr), PYR_ERR_CORRUPT);
 
     gap_case_deinit(&fixture);
 }
@@ -461,7 +462,7 @@ TEST(segment_versions_check, accepts_a_log_that_has_grown_by_a_merge)
     segment_log_configure(subject->log, 4 * (int64_t)SEGMENT_BYTES, 0, false);
     compact_and_revert_index(2);
 
-    CHECK_INT(segment_versions_check(subject->log, 0, &is_stale, NULL), PYR_OK);
+    CHECK_INT(segment_versions_check(subject->log, 0, &is_stale, nullptr), PYR_OK);
 
     CHECK(!is_stale);
     gap_case_deinit(&fixture);
@@ -510,11 +511,11 @@ TEST(segment_reconstruct_sealed, keeps_a_valid_index_unless_the_log_has_just_its
         struct segment_info info;
 
         CHECK_INT(segment_reconstruct_sealed(subject->log, &fixture.point, &original.start,
-                                             &offset_end, NULL),
+                                             &offset_end, nullptr),
                   PYR_OK);
 
         CHECK_INT(segment_probe_digest(subject->io, "/log", &original.identity, SEGMENT_SUFFIX_NONE,
-                                       &info, NULL),
+                                       &info, nullptr),
                   PYR_OK);
         CHECK(!info.is_cleaned && offset_end == SECOND);
         gap_case_deinit(&fixture);
@@ -529,12 +530,12 @@ TEST(segment_gap, is_not_found_in_the_removed_offsets_after_a_lost_batch)
     gap_case_init_empty(&fixture);
     batch_build_lost(&(struct batch_lost){.offset_count = 1}, data);
     CHECK_INT(log_case_append_batch(subject, (struct bytes_mut){data, sizeof data}), PYR_OK);
-    CHECK_INT(segment_log_view(subject->log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(subject->log, 0, &view, nullptr), PYR_OK);
     view.info.is_cleaned = true;
     view.info.end.offset = 2;
 
     for (int64_t offset = 0; offset < 2; offset++) {
-        CHECK_INT(segment_gap_find_next(&view, offset, &gap, NULL), PYR_OK);
+        CHECK_INT(segment_gap_find_next(&view, offset, &gap, nullptr), PYR_OK);
         CHECK(gap.offset == 2 * offset && gap.offset_end == offset + 1);
     }
 
@@ -567,19 +568,19 @@ TEST(mirror_file, refuses_an_index_of_another_format_or_without_an_end)
     struct segment_info wanted = subject->log->rows[0]->info;
     const struct mirror_file file = {subject->io, "/log", &wanted, SEGMENT_KIND_DIGEST};
 
-    fail_next(SIM_OPEN, NULL, EINVAL); /* The file system has no direct I/O. */
-    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    fail_next(SIM_OPEN, nullptr, EINVAL); /* The file system has no direct I/O. */
+    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, nullptr), PYR_OK);
     wanted.is_cleaned = true;
-    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, nullptr), PYR_ERR_CORRUPT);
     wanted = subject->log->rows[2]->info;
-    CHECK_INT(mirror_file_describe(&file, SEGMENT_SUFFIX_NONE, false, &info, NULL),
+    CHECK_INT(mirror_file_describe(&file, SEGMENT_SUFFIX_NONE, false, &info, nullptr),
               PYR_ERR_CORRUPT);
 
     CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.keyless_end = 1}),
               SEGMENT_COMPACT_DONE);
     wanted = subject->log->rows[0]->info;
     wanted.end.digest++;
-    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, nullptr), PYR_ERR_CORRUPT);
     gap_case_deinit(&fixture);
 }
 
@@ -596,7 +597,7 @@ TEST(segment_mirror, restores_a_last_segment_that_was_compacted)
               SEGMENT_COMPACT_DONE);
     CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), 600, 0));
 
-    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+    CHECK_INT(segment_mirror_restore(&startup, nullptr), PYR_OK);
 
     gap_case_reopen(&fixture);
     CHECK_INT(log_case_read(subject, 0, 1), RECORDS - 1);
@@ -608,9 +609,9 @@ TEST(segment_salvage, works_without_direct_io)
     bool is_replaced = false;
     gap_case_init(&fixture);
     CHECK(sim_disk_break_sector(fixture.disk, digest_path(0), 0));
-    fail_next(SIM_OPEN, NULL, EINVAL);
+    fail_next(SIM_OPEN, nullptr, EINVAL);
 
-    CHECK_INT(segment_salvage(subject->io, "/log", THIRD, &is_replaced, NULL), PYR_OK);
+    CHECK_INT(segment_salvage(subject->io, "/log", THIRD, &is_replaced, nullptr), PYR_OK);
 
     CHECK(is_replaced);
     gap_case_deinit(&fixture);
@@ -625,7 +626,7 @@ TEST(segment_salvage, replaces_nothing_if_a_path_is_too_long)
     memset(dir, '/', sizeof dir - 10);
     memcpy(dir + sizeof dir - 10, "log", sizeof "log");
 
-    CHECK_INT(segment_salvage(subject->io, dir, THIRD, &is_replaced, NULL), PYR_OK);
+    CHECK_INT(segment_salvage(subject->io, dir, THIRD, &is_replaced, nullptr), PYR_OK);
 
     CHECK(!is_replaced);
     gap_case_deinit(&fixture);
@@ -639,16 +640,16 @@ TEST(segment_recreate, fails_the_log_if_it_cannot_create_the_directory)
     CHECK_INT(io_remove(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME), 0);
     subject->files.recreates_files = true;
     segment_recreate_request(subject->log);
-    fail_next(SIM_MAKE_DIR, NULL, ENOENT);
+    fail_next(SIM_MAKE_DIR, nullptr, ENOENT);
 
     CHECK(segment_recreate_plan(subject->log, &job));
     segment_recreate_run(&job);
 
-    CHECK_INT(segment_recreate_apply(subject->log, &job, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(segment_recreate_apply(subject->log, &job, nullptr), PYR_ERR_NOT_FOUND);
     CHECK(subject->log->has_failed);
     const struct segment_file_name name = {"/other", 0, SEGMENT_KIND_INDEX};
     CHECK_INT(segment_file_open(subject->io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE,
-                                &(struct io_file *){NULL}, NULL),
+                                &(struct io_file *){nullptr}, nullptr),
               PYR_ERR_NOT_FOUND);
     gap_case_deinit(&fixture);
 }
@@ -677,7 +678,7 @@ static const struct segment_verify_result *verify(int64_t offset_end)
     static struct segment_verify_result result;
     const struct recovery_point expected = {.offset_end = offset_end};
 
-    CHECK_INT(segment_verify_dir(subject->io, "/log", &expected, &result, NULL), PYR_OK);
+    CHECK_INT(segment_verify_dir(subject->io, "/log", &expected, &result, nullptr), PYR_OK);
     return &result;
 }
 

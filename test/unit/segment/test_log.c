@@ -182,9 +182,9 @@ TEST(segment_append, rejects_an_offset_gap)
     struct bytes part =
         log_case_batch(&fixture.log, (struct bytes_mut){.data = memory, .count = sizeof memory}, 7);
 
-    CHECK_INT(segment_append_plan(fixture.log.log, &job, &part, 1, 0, NULL), PYR_OK);
+    CHECK_INT(segment_append_plan(fixture.log.log, &job, &part, 1, 0, nullptr), PYR_OK);
     segment_append_run(&job);
-    CHECK_INT(segment_append_apply(fixture.log.log, &job, NULL), PYR_ERR_INVALID);
+    CHECK_INT(segment_append_apply(fixture.log.log, &job, nullptr), PYR_ERR_INVALID);
 
     CHECK_INT(log_case_end(&fixture.log), 6);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
@@ -230,11 +230,11 @@ TEST(segment_prepare, remembers_a_file_that_was_prepared_during_an_append)
         &fixture.log, (struct bytes_mut){memory, sizeof memory}, log_case_end(&fixture.log));
 
     CHECK(segment_prepare_plan(log, &job));
-    CHECK_INT(segment_append_plan(log, &append, &batch, 1, 0, NULL), PYR_OK);
+    CHECK_INT(segment_append_plan(log, &append, &batch, 1, 0, nullptr), PYR_OK);
     segment_prepare_run(&job);
     segment_prepare_apply(log, &job);
     segment_append_run(&append);
-    CHECK_INT(segment_append_apply(log, &append, NULL), PYR_OK);
+    CHECK_INT(segment_append_apply(log, &append, nullptr), PYR_OK);
     CHECK(segment_log_preallocated_bytes(log) >= 4096);
     CHECK(!segment_prepare_plan(log, &job));
     teardown(&fixture);
@@ -252,12 +252,12 @@ TEST(segment_view, finds_by_time)
 
     for (int64_t batch = 0; batch < 200; batch += 7) {
         int64_t timestamp = 1000 + 10 * batch;
-        CHECK_INT(segment_log_view_time(fixture.log.log, timestamp - 4, &view, NULL), PYR_OK);
-        CHECK_INT(segment_view_find_time(&view, timestamp - 4, &offset, NULL), PYR_OK);
+        CHECK_INT(segment_log_view_time(fixture.log.log, timestamp - 4, &view, nullptr), PYR_OK);
+        CHECK_INT(segment_view_find_time(&view, timestamp - 4, &offset, nullptr), PYR_OK);
         segment_log_view_release(fixture.log.log, &view);
         CHECK_INT(offset, batch * 3);
     }
-    CHECK_INT(segment_log_view_time(fixture.log.log, 1000 + 10 * 200, &view, NULL),
+    CHECK_INT(segment_log_view_time(fixture.log.log, 1000 + 10 * 200, &view, nullptr),
               PYR_ERR_NOT_FOUND);
     teardown(&fixture);
 }
@@ -274,8 +274,8 @@ TEST(segment_view, reports_the_required_buffer)
     setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
 
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_read(&view, &want, &run, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_read(&view, &want, &run, nullptr), PYR_ERR_TOO_LARGE);
     segment_log_view_release(fixture.log.log, &view);
 
     CHECK(run.bytes_needed > 100 && run.bytes_needed < 300);
@@ -335,14 +335,14 @@ TEST(segment_view, stops_at_the_offset_limit)
     setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 5), PYR_OK);
 
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_read(&view, &want, &run, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_read(&view, &want, &run, nullptr), PYR_OK);
     segment_log_view_release(fixture.log.log, &view);
 
     CHECK_INT(run.batches, 2);
     CHECK_INT(run.records, 6);
     CHECK_INT(run.offset_next, 6);
-    CHECK_INT(segment_log_view(fixture.log.log, 15, &view, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(segment_log_view(fixture.log.log, 15, &view, nullptr), PYR_ERR_OUT_OF_RANGE);
     teardown(&fixture);
 }
 
@@ -544,7 +544,7 @@ static void remove_below_start(struct fixture *fixture)
     struct segment_removal job;
     while (segment_removal_plan(fixture->log.log, &job)) {
         segment_removal_run(&job);
-        CHECK_INT(segment_removal_apply(fixture->log.log, &job, NULL), PYR_OK);
+        CHECK_INT(segment_removal_apply(fixture->log.log, &job, nullptr), PYR_OK);
         segment_removal_run(&job);
     }
 }
@@ -568,7 +568,7 @@ TEST(segment_removal, removes_whole_segments_below_the_start)
     CHECK(io_stat(fixture.io, first, &stat) != 0);
     CHECK_INT(log_case_read(&fixture.log, 500, 4096), 400);
     struct segment_view view;
-    CHECK_INT(segment_log_view(fixture.log.log, 499, &view, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(segment_log_view(fixture.log.log, 499, &view, nullptr), PYR_ERR_OUT_OF_RANGE);
     reopen(&fixture);
     CHECK_INT(fixture.log.report.bytes_truncated, 0);
     CHECK_INT(log_case_read(&fixture.log, 500, 4096), 400);
@@ -581,7 +581,7 @@ static size_t count_deleted(struct fixture *fixture)
     size_t count = 0;
     CHECK_INT(io_list(fixture->io, fixture->log.dir, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
-        count += strstr(entries.rows[index].name, ".deleted") != NULL;
+        count += strstr(entries.rows[index].name, ".deleted") != nullptr;
     }
     io_entries_free(fixture->io, &entries);
     return count;
@@ -755,7 +755,7 @@ TEST(segment_removal, waits_for_the_seal_and_for_the_new_log_start)
 
     segment_log_set_start(log, 3);
     CHECK(!segment_removal_plan(log, &job));
-    CHECK_INT(segment_log_reset_check(log, NULL), PYR_OK);
+    CHECK_INT(segment_log_reset_check(log, nullptr), PYR_OK);
     segment_log_reset(log, &(struct segment_end){.segment = 10, .offset = 10});
     CHECK(!segment_removal_plan(log, &job));
 

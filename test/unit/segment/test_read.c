@@ -267,7 +267,7 @@ static void poke_batch(struct fixture *fixture, int64_t offset, size_t at, uint8
     while (header.base_offset != offset) {
         position += header.bytes;
         struct bytes rest = {data + position, count - position};
-        CHECK_INT(batch_header_read(rest, &header, NULL), PYR_OK);
+        CHECK_INT(batch_header_read(rest, &header, nullptr), PYR_OK);
     }
     log_case_poke(sim_io(fixture->sim), path, (int64_t)(position + at), (struct bytes){&value, 1});
     free(data);
@@ -388,8 +388,9 @@ static void expect_repair_range(struct fixture *fixture, int64_t offset)
     struct segment_view view;
     struct segment_repair repair;
 
-    CHECK_INT(segment_log_view(fixture->log.log, offset, &view, NULL), PYR_OK);
-    CHECK_INT(segment_repair_find(&view, offset, SEGMENT_REPAIR_END_PAUSED, &repair, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture->log.log, offset, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_repair_find(&view, offset, SEGMENT_REPAIR_END_PAUSED, &repair, nullptr),
+              PYR_OK);
     CHECK(repair.before.offset <= offset && offset < repair.after.offset);
     segment_log_view_release(fixture->log.log, &view);
 }
@@ -421,8 +422,8 @@ TEST(digest_index, finds_a_ceiling_in_a_run_of_corrupt_entries_or_fails)
     struct segment_view view;
     struct fixture fixture;
     setup_filled(&fixture, BATCHES, 1500);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_open(&view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_open(&view, nullptr), PYR_OK);
     const struct digest_index index = {.io = view.io,
                                        .digest = view.handle->digest,
                                        .info = &view.info};
@@ -432,7 +433,8 @@ TEST(digest_index, finds_a_ceiling_in_a_run_of_corrupt_entries_or_fails)
         for (uint32_t batch = FIRST - 2; batch < last; batch += 9) {
             const uint32_t position = batch * (view.info.end.position / BATCHES);
             struct digest_entry found;
-            enum pyr_err err = digest_index_ceiling(&index, position, &(uint32_t){0}, &found, NULL);
+            enum pyr_err err =
+                digest_index_ceiling(&index, position, &(uint32_t){0}, &found, nullptr);
             CHECK(err == PYR_OK ? found.position >= position : err == PYR_ERR_CORRUPT);
             CHECK(err == PYR_OK || last - FIRST >= 16);
         }
@@ -450,8 +452,8 @@ TEST(digest_index, falls_back_to_the_segment_end_as_a_ceiling)
     struct segment_view view;
     struct fixture fixture;
     setup_filled(&fixture, BATCHES, 1500);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_open(&view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_open(&view, nullptr), PYR_OK);
     const struct digest_index index = {.io = view.io,
                                        .digest = view.handle->digest,
                                        .info = &view.info};
@@ -460,7 +462,7 @@ TEST(digest_index, falls_back_to_the_segment_end_as_a_ceiling)
         corrupt_entry(&fixture, slot);
     }
 
-    CHECK_INT(digest_index_ceiling(&index, position, &(uint32_t){0}, &found, NULL), PYR_OK);
+    CHECK_INT(digest_index_ceiling(&index, position, &(uint32_t){0}, &found, nullptr), PYR_OK);
 
     CHECK_INT(found.position, view.info.end.position);
     segment_log_view_release(fixture.log.log, &view);
@@ -498,8 +500,8 @@ TEST(segment_read, does_not_trust_an_index_entry_that_is_out_of_order)
         CHECK_INT(read_at(&fixture, offset, 1), PYR_ERR_CORRUPT);
         CHECK(strstr(fixture.log.error.message, "points past the segment's end"));
     }
-    CHECK_INT(segment_log_view(fixture.log.log, 9, &view, NULL), PYR_OK);
-    CHECK_INT(segment_gap_find(&view, 9, &(struct segment_gap){0}, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_log_view(fixture.log.log, 9, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_gap_find(&view, 9, &(struct segment_gap){0}, nullptr), PYR_ERR_CORRUPT);
     segment_log_view_release(fixture.log.log, &view);
 
     forge_entry(&fixture, 5, 1);
@@ -513,7 +515,7 @@ static enum pyr_err find_time(struct fixture *fixture, int64_t timestamp_ms, int
 {
     struct segment_view view;
 
-    CHECK_INT(segment_log_view(fixture->log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture->log.log, 0, &view, nullptr), PYR_OK);
     enum pyr_err err = segment_view_find_time(&view, timestamp_ms, ret_offset, &fixture->log.error);
     segment_log_view_release(fixture->log.log, &view);
     return err;
@@ -669,7 +671,7 @@ TEST(segment_read, copies_from_a_mapping_only_if_its_pages_are_resident)
     setup_mapped(&fixture, &guard);
 
     for (int is_cold = 0; is_cold < 2; is_cold++) {
-        fixture.miss = NULL;
+        fixture.miss = nullptr;
         expect_at(&fixture, 0, 1); /* With the cursor, the next read does not need the index. */
         fixture.miss = &miss;
         sim_set_cold(fixture.sim, is_cold);
@@ -718,7 +720,7 @@ static void racer_on_alloc(struct io_block_watch *watch, struct bytes_mut)
     struct fixture *fixture = racer->fixture;
 
     if (fixture) {
-        racer->fixture = NULL;
+        racer->fixture = nullptr;
         fixture->log.log->rows[0]->handle->search_count--; /* The index is due for both. */
         expect_at(fixture, 0, 1);
     }
@@ -741,7 +743,7 @@ static void race_for_allocation(struct fixture *fixture)
         CHECK(turn < 1000);
         expect_at(fixture, 0, 1);
     }
-    io->block_watch = NULL;
+    io->block_watch = nullptr;
     CHECK_INT(io_testing_allocations_live(io), live + 1);
 }
 
@@ -776,9 +778,9 @@ TEST(segment_repair, finds_no_range_at_the_end_of_a_large_index)
     struct segment_view view;
     struct fixture fixture;
     setup_filled(&fixture, 100, 1500);
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
 
-    CHECK_INT(segment_repair_find(&view, 300, SEGMENT_REPAIR_END_PAUSED, &repair, NULL),
+    CHECK_INT(segment_repair_find(&view, 300, SEGMENT_REPAIR_END_PAUSED, &repair, nullptr),
               PYR_ERR_UNSUPPORTED);
 
     segment_log_view_release(fixture.log.log, &view);

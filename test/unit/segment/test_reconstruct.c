@@ -127,11 +127,11 @@ static void copies_rewind(void *)
 /* Check that a reassembly from the copies fails in @pass, and leaves the segment as it was. */
 static void expect_refusal_in(enum pass pass)
 {
-    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_copies copies = {nullptr, copies_next, copies_rewind};
     const struct segment_remains remains = {.outline = fixture.outline, .copies = &copies};
     struct segment_reassembled segment;
 
-    CHECK_INT(segment_reassemble(&remains, &segment, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_reassemble(&remains, &segment, nullptr), PYR_ERR_CORRUPT);
     CHECK_INT(fixture.pass, pass + 1); /* The last rewind releases the copies. */
     check_and_teardown();
 }
@@ -189,7 +189,7 @@ TEST(segment_reassemble, uses_no_copy_unless_its_epoch_is_known_to_be_right)
  * entry, and only the count that comes with the copies says where. */
 TEST(segment_reassemble, keeps_copies_between_gaps_only_with_a_possible_internal_count)
 {
-    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_copies copies = {nullptr, copies_next, copies_rewind};
 
     for (uint16_t bits = 0; bits <= 2; bits++) {
         struct segment_reassembled segment;
@@ -201,7 +201,7 @@ TEST(segment_reassemble, keeps_copies_between_gaps_only_with_a_possible_internal
         fixture.outline.end.internal_count = 1;
         const struct segment_remains remains = {.outline = fixture.outline, .copies = &copies};
 
-        CHECK_INT(segment_reassemble(&remains, &segment, NULL), PYR_OK);
+        CHECK_INT(segment_reassemble(&remains, &segment, nullptr), PYR_OK);
 
         CHECK_INT(segment.info.end.position > fixture.file_bytes - fixture.lost_bytes, bits <= 1);
         CHECK_INT(segment.info.end.internal_count, 1);
@@ -232,7 +232,7 @@ static void write_batches(int64_t base, const struct scanned_batch *batches)
         if (batches->has_record) {
             struct builder builder;
             builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-            CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+            CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
             data = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         } else {
             batch_seal(data, &(struct batch_header){.attributes = batches->is_placeholder
@@ -259,10 +259,10 @@ static const char *scan_offsets(bool may_be_compacted)
     struct intact_batch batch;
 
     found[0] = '\0';
-    CHECK_INT(intact_scan_next(&scan, &batch, NULL), PYR_OK);
+    CHECK_INT(intact_scan_next(&scan, &batch, nullptr), PYR_OK);
     while (batch.data.count > 0) {
         strbuf_format(&text, "[%" PRId64 "]", batch.offset_end - 1);
-        CHECK_INT(intact_scan_next(&scan, &batch, NULL), PYR_OK);
+        CHECK_INT(intact_scan_next(&scan, &batch, nullptr), PYR_OK);
     }
     intact_scan_close(&scan);
     return found;
@@ -316,7 +316,7 @@ TEST(intact_scan, takes_only_batches_whose_offset_and_epoch_are_confirmed)
  * the @first batches, and one at 22. Return where the new segment ends, or -1 if it is refused. */
 static int64_t reassemble_files(const struct scanned_batch *first)
 {
-    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_copies copies = {nullptr, copies_next, copies_rewind};
     static const struct segment_epoch epoch = {.epoch = 4, .offset_start = 30};
     static const int64_t bases[] = {20, 22};
     struct segment_reassembled segment;
@@ -331,7 +331,7 @@ static int64_t reassemble_files(const struct scanned_batch *first)
     write_batches(20, first);
     write_batches(22, (struct scanned_batch[]){{.offset = 22, .epoch = 3}, {0}});
 
-    enum pyr_err err = segment_reassemble(&remains, &segment, NULL);
+    enum pyr_err err = segment_reassemble(&remains, &segment, nullptr);
 
     CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
     teardown();
@@ -364,7 +364,7 @@ TEST(segment_reassemble, ends_at_a_later_file_only_if_the_epoch_continues_there)
  * says on which side, unless compaction may have removed the epoch's first batch. */
 TEST(segment_reassemble, places_a_batch_by_its_epoch_only_if_it_was_not_compacted)
 {
-    static const struct segment_copies copies = {NULL, copies_next, copies_rewind};
+    static const struct segment_copies copies = {nullptr, copies_next, copies_rewind};
     static const struct segment_epoch epochs[] = {{.epoch = 2}, {.epoch = 3, .offset_start = 24}};
     static const int64_t base = 20;
 
@@ -386,7 +386,7 @@ TEST(segment_reassemble, places_a_batch_by_its_epoch_only_if_it_was_not_compacte
                                                      {.offset = 25, .epoch = 3, .has_record = true},
                                                      {0}});
 
-        CHECK_INT(segment_reassemble(&remains, &segment, NULL), PYR_OK);
+        CHECK_INT(segment_reassemble(&remains, &segment, nullptr), PYR_OK);
 
         /* Three lost batches and the first one remain in any case. */
         CHECK_INT(segment.info.end.position > 5 * BATCH_HEADER_BYTES, !is_compacted);
@@ -407,7 +407,7 @@ TEST(segment_reconstruct_index, refuses_a_log_that_does_not_end_like_its_outline
 
     for (size_t row = 0; row < COUNT_OF(ends); row++) {
         fixture.outline.end = ends[row];
-        CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, NULL), PYR_ERR_CORRUPT);
+        CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, nullptr), PYR_ERR_CORRUPT);
     }
 
     check_and_teardown();
@@ -419,7 +419,7 @@ TEST(segment_reconstruct_index, marks_a_segment_that_was_not_compacted)
     struct segment_info info;
     setup();
 
-    CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, NULL), PYR_OK);
+    CHECK_INT(segment_reconstruct_index(&fixture.outline, &info, nullptr), PYR_OK);
 
     CHECK(segment_is_reconstructed(&info) && !segment_is_compacted(&info));
     check_and_teardown();
@@ -445,7 +445,7 @@ TEST(segment_probe, does_not_trust_an_index_if_the_size_of_its_log_is_unknown)
     real_ops = io->ops;
 
     io->ops = &ops;
-    CHECK_INT(segment_probe(io, "/log", &identity, &status, &info, NULL), PYR_OK);
+    CHECK_INT(segment_probe(io, "/log", &identity, &status, &info, nullptr), PYR_OK);
     io->ops = real_ops;
 
     CHECK_INT(status, SEGMENT_STATUS_UNSEALED);

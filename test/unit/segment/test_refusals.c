@@ -32,7 +32,8 @@ static const char *digest_path(int64_t base)
 
 static void remove_segment(int64_t base)
 {
-    CHECK_INT(segment_files_remove(subject->io, "/log", base, SEGMENT_SUFFIX_NONE, NULL), PYR_OK);
+    CHECK_INT(segment_files_remove(subject->io, "/log", base, SEGMENT_SUFFIX_NONE, nullptr),
+              PYR_OK);
 }
 
 static bool exists(const char *path)
@@ -51,7 +52,7 @@ static void fail_next(enum sim_kind kind, const char *name, int error)
 TEST(segment_log, starts_no_job_after_it_has_failed)
 {
     const struct bypass_run run = {0};
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
     gap_case_init(&fixture);
     struct segment_log *log = subject->log;
     segment_mirror_request_check(log, 0, 1);
@@ -59,9 +60,10 @@ TEST(segment_log, starts_no_job_after_it_has_failed)
     segment_log_record_error(log, PYR_ERR_NOT_FOUND);
 
     CHECK_INT(log_case_sync(subject), PYR_ERR_FAILED);
-    CHECK_INT(segment_log_reset_check(log, NULL), PYR_ERR_FAILED);
-    CHECK_INT(segment_compact_create(log, &(struct segment_compact_options){0}, &compaction, NULL),
-              PYR_ERR_FAILED);
+    CHECK_INT(segment_log_reset_check(log, nullptr), PYR_ERR_FAILED);
+    CHECK_INT(
+        segment_compact_create(log, &(struct segment_compact_options){0}, &compaction, nullptr),
+        PYR_ERR_FAILED);
     CHECK(!segment_prepare_plan(log, &(struct segment_prepare){0}));
     CHECK(!segment_mirror_plan(log, &(struct segment_mirror_job){0}));
     CHECK(!segment_bypass_open(log, &run));
@@ -92,16 +94,16 @@ TEST(segment_append, rolls_although_the_prepared_file_is_gone)
     struct segment_log *log = subject->log;
     log->has_prepared = true;
 
-    CHECK_INT(segment_append_plan(log, &job, NULL, 0, 0, NULL), PYR_OK);
+    CHECK_INT(segment_append_plan(log, &job, nullptr, 0, 0, nullptr), PYR_OK);
     segment_append_run(&job);
-    CHECK_INT(segment_append_apply(log, &job, NULL), PYR_OK);
+    CHECK_INT(segment_append_apply(log, &job, nullptr), PYR_OK);
 
     segment_damage_check_all(log);
     CHECK(log->rows[2]->damage.needs_check && !log->rows[3]->damage.needs_check);
     log->use_mmap = true;
     file_cache_evict(log->files, log->rows[3]);
     segment_log_take_view(log, log->rows[3], &view);
-    CHECK_INT(segment_view_open(&view, NULL), PYR_OK);
+    CHECK_INT(segment_view_open(&view, nullptr), PYR_OK);
     segment_log_view_release(log, &view);
     gap_case_deinit(&fixture);
 }
@@ -143,14 +145,14 @@ TEST(segment_sync, does_not_forget_changes_from_the_time_of_its_failure)
     static struct segment_sync job;
     gap_case_init(&fixture);
     struct segment_log *log = subject->log;
-    CHECK_INT(segment_sync_plan(log, &job, NULL), PYR_OK);
+    CHECK_INT(segment_sync_plan(log, &job, nullptr), PYR_OK);
     subject->epoch++;
     CHECK_INT(log_case_append(subject, 20), PYR_OK);
 
     io_testing_fail_allocation(subject->io, 1);
     segment_sync_run(&job);
 
-    CHECK_INT(segment_sync_apply(log, &job, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(segment_sync_apply(log, &job, nullptr), PYR_ERR_NO_MEMORY);
     CHECK(log->dir_dirty && log->epochs_dirty);
     gap_case_deinit(&fixture);
 }
@@ -181,7 +183,7 @@ static bool may_bypass(struct bypass_run run)
     struct io_file *file = segment_bypass_open(subject->log, &run);
 
     io_close(subject->io, file);
-    return file != NULL;
+    return file != nullptr;
 }
 
 TEST(segment_bypass, takes_only_a_run_that_is_sure_to_be_appended_to_the_open_file)
@@ -217,7 +219,7 @@ TEST(segment_log, never_trims_its_batches_to_the_pinned_blocks)
     gap_case_init(&fixture);
     subject->log->bypass.pinned_end = BLOCK_BYTES;
 
-    CHECK_INT(segment_log_trim(subject->log, NULL), PYR_OK);
+    CHECK_INT(segment_log_trim(subject->log, nullptr), PYR_OK);
 
     CHECK_INT(gap_case_survey(&fixture).record_count, 0);
     gap_case_deinit(&fixture);
@@ -227,7 +229,7 @@ TEST(segment_bypass, needs_allocated_space)
 {
     gap_case_init_empty(&fixture);
     segment_bypass_expect(subject->log);
-    fail_next(SIM_ALLOCATE, NULL, ENOSPC);
+    fail_next(SIM_ALLOCATE, nullptr, ENOSPC);
 
     CHECK_INT(log_case_append(subject, 2), PYR_OK);
 
@@ -240,10 +242,10 @@ TEST(segment_bypass, needs_allocated_space)
 static bool has_work(const struct segment_drop *drop)
 {
     const struct segment_compact_options options = {.drop = drop, .offset_limit = INT64_MAX};
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
 
-    CHECK_INT(segment_compact_create(subject->log, &options, &compaction, NULL), PYR_OK);
-    bool is_created = compaction != NULL;
+    CHECK_INT(segment_compact_create(subject->log, &options, &compaction, nullptr), PYR_OK);
+    bool is_created = compaction != nullptr;
     segment_compact_destroy(compaction);
     return is_created;
 }
@@ -251,7 +253,7 @@ static bool has_work(const struct segment_drop *drop)
 TEST(segment_compact, has_no_work_without_a_sealed_segment_at_its_offset)
 {
     gap_case_init_empty(&fixture);
-    CHECK(!has_work(NULL));
+    CHECK(!has_work(nullptr));
     gap_case_deinit(&fixture);
 
     gap_case_init(&fixture);
@@ -267,9 +269,9 @@ TEST(segment_compact, has_no_work_without_a_sealed_segment_at_its_offset)
 static int64_t compact_until_damage(void)
 {
     const struct segment_compact_options options = {.offset_limit = THIRD};
-    struct segment_compact *compaction = NULL;
+    struct segment_compact *compaction = nullptr;
 
-    CHECK_INT(segment_compact_create(subject->log, &options, &compaction, NULL), PYR_OK);
+    CHECK_INT(segment_compact_create(subject->log, &options, &compaction, nullptr), PYR_OK);
     while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
         segment_compact_run(compaction, MIB);
     }
@@ -377,7 +379,7 @@ static struct segment_view view_at(int64_t offset)
 {
     struct segment_view view;
 
-    CHECK_INT(segment_log_view(subject->log, offset, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(subject->log, offset, &view, nullptr), PYR_OK);
     return view;
 }
 
@@ -403,7 +405,7 @@ TEST(segment_read, reports_a_file_that_it_cannot_map_or_that_is_shorter_than_its
     subject->is_only_copy = false;
     gap_case_reopen(&fixture);
 
-    fail_next(SIM_MAP, NULL, ENOMEM);
+    fail_next(SIM_MAP, nullptr, ENOMEM);
     CHECK_INT(log_case_read(subject, 0, 1), -1);
     CHECK_INT(subject->error.code, PYR_ERR_NO_MEMORY);
     for (int64_t bytes = 1000; bytes >= 0; bytes -= 1000) {
@@ -427,7 +429,7 @@ TEST(segment_read, pins_no_mapping_for_an_empty_result_and_ignores_a_cursor_past
     want.cursor = &(struct segment_cursor){.serial = view.serial, .entry.position = SEGMENT_BYTES};
 
     CHECK_INT(segment_view_read_uncached(&view, &want, (struct bytes_mut){direct, sizeof direct},
-                                         &run, NULL),
+                                         &run, nullptr),
               PYR_OK);
 
     CHECK(run.batches == 0 && run.position == 0 && !run.handle);
@@ -445,7 +447,7 @@ TEST(segment_read, does_not_take_a_stale_index_entry_for_the_end)
     view.passes_gaps = true;
     view.info.end.position = BATCH_HEADER_BYTES;
 
-    CHECK_INT(segment_view_read(&view, &want, &run, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_view_read(&view, &want, &run, nullptr), PYR_ERR_CORRUPT);
 
     segment_log_view_release(subject->log, &view);
     gap_case_deinit(&fixture);
@@ -461,7 +463,7 @@ TEST(segment_view, finds_a_time_or_reports_a_shortage)
         file_cache_evict(&subject->files, subject->log->rows[0]);
         struct segment_view view = view_at(0);
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = segment_view_find_time(&view, 1010, &offset, NULL);
+        enum pyr_err err = segment_view_find_time(&view, 1010, &offset, nullptr);
         resident_index_seek(&view, 0, &(struct segment_cursor){0});
         sim_sweep_disarm(&sweep, fixture.sim);
         CHECK(err == PYR_OK ? offset == BATCH_RECORDS : err_is_shortage(err));
@@ -478,22 +480,22 @@ TEST(segment_gap, is_found_next_to_a_bad_sector_or_reports_a_shortage)
     subject->log->rows[0]->damage.has_gaps = true;
     struct segment_view view = view_at(0);
 
-    fail_next(SIM_OPEN, NULL, EINVAL); /* The file system has no direct I/O. */
-    CHECK_INT(segment_gap_find_next(&view, 0, &gap, NULL), PYR_OK);
+    fail_next(SIM_OPEN, nullptr, EINVAL); /* The file system has no direct I/O. */
+    CHECK_INT(segment_gap_find_next(&view, 0, &gap, nullptr), PYR_OK);
     const int64_t offset = gap.offset;
     CHECK(offset > 0 && offset < gap.offset_end);
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = segment_gap_find_next(&view, 0, &gap, NULL);
+        enum pyr_err err = segment_gap_find_next(&view, 0, &gap, nullptr);
         sim_sweep_disarm(&sweep, fixture.sim);
         CHECK(err == PYR_OK ? gap.offset == offset : err_is_shortage(err));
     }
-    CHECK_INT(segment_gap_find(&view, SECOND, &gap, NULL), PYR_ERR_BUSY);
+    CHECK_INT(segment_gap_find(&view, SECOND, &gap, nullptr), PYR_ERR_BUSY);
 
     struct segment_read want = read_of(offset, offset);
     struct segment_run run;
     want.is_record_offset = true;
-    CHECK_INT(segment_gap_read(&view, &want, &run, NULL), PYR_OK);
+    CHECK_INT(segment_gap_read(&view, &want, &run, nullptr), PYR_OK);
     CHECK(run.batches == 0 && run.record_next == offset);
     segment_log_view_release(subject->log, &view);
     gap_case_deinit(&fixture);
@@ -506,7 +508,7 @@ TEST(segment_gap, is_not_searched_in_an_interval_that_is_too_large)
     struct segment_view view = view_at(THIRD);
     view.info.end.position = GIB;
 
-    CHECK_INT(segment_gap_find(&view, RECORDS - 1, &(struct segment_gap){0}, NULL),
+    CHECK_INT(segment_gap_find(&view, RECORDS - 1, &(struct segment_gap){0}, nullptr),
               PYR_ERR_CORRUPT);
 
     segment_log_view_release(subject->log, &view);
@@ -520,19 +522,19 @@ TEST(segment_repair, takes_only_batches_that_fill_the_range_exactly)
     gap_case_init(&fixture);
     uint8_t *file = log_case_load(subject->io, gap_case_path(&fixture, 0), &(size_t){0});
     struct segment_view view = view_at(0);
-    CHECK_INT(segment_repair_find(&view, SECOND, SEGMENT_REPAIR_END_FINAL, &repair, NULL),
+    CHECK_INT(segment_repair_find(&view, SECOND, SEGMENT_REPAIR_END_FINAL, &repair, nullptr),
               PYR_ERR_UNSUPPORTED);
-    CHECK_INT(segment_repair_find(&view, 0, SEGMENT_REPAIR_END_FINAL, &repair, NULL), PYR_OK);
+    CHECK_INT(segment_repair_find(&view, 0, SEGMENT_REPAIR_END_FINAL, &repair, nullptr), PYR_OK);
     const size_t counts[] = {repair.after.position + 1,
                              batch_header_of((struct bytes){file, BLOCK_BYTES}).bytes};
 
     for (size_t row = 0; row < COUNT_OF(counts); row++) {
-        CHECK_INT(segment_repair_write(&view, &repair, (struct bytes){file, counts[row]}, NULL),
+        CHECK_INT(segment_repair_write(&view, &repair, (struct bytes){file, counts[row]}, nullptr),
                   PYR_ERR_INVALID);
     }
     repair.after.offset++;
     CHECK_INT(
-        segment_repair_write(&view, &repair, (struct bytes){file, repair.after.position}, NULL),
+        segment_repair_write(&view, &repair, (struct bytes){file, repair.after.position}, nullptr),
         PYR_ERR_INVALID);
 
     free(file);
@@ -547,12 +549,13 @@ TEST(segment_tail_verify, fails_without_a_usable_index_entry_or_a_log)
     const struct segment_info info = subject->log->rows[0]->info;
     const struct digest_entry far = {.position = GIB};
 
-    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.start, NULL), PYR_ERR_CORRUPT);
-    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &far, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.start, nullptr),
+              PYR_ERR_CORRUPT);
+    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &far, nullptr), PYR_ERR_CORRUPT);
     CHECK(sim_disk_truncate(fixture.disk, digest_path(0), 0));
-    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.end, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.end, nullptr), PYR_ERR_CORRUPT);
     remove_segment(0);
-    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.end, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_tail_verify(io, "/log", &info.identity, &info.end, nullptr), PYR_ERR_CORRUPT);
     gap_case_deinit(&fixture);
 }
 
@@ -570,7 +573,7 @@ TEST(segment_scrub, rewinds_or_reports_a_shortage)
         sim_sweep_arm(&sweep, fixture.sim);
         segment_scrub_run(&scrub);
         sim_sweep_disarm(&sweep, fixture.sim);
-        enum pyr_err err = segment_scrub_apply(&scrub, subject->log, NULL);
+        enum pyr_err err = segment_scrub_apply(&scrub, subject->log, nullptr);
         CHECK(err == PYR_ERR_IO || err_is_shortage(err));
     }
     segment_scrub_deinit(&scrub, subject->io);

@@ -56,10 +56,10 @@ TEST(segment_scrub, ignores_segments_deleted_during_a_step)
     segment_log_set_start(fixture.log.log, log_case_end(&fixture.log));
     CHECK(segment_removal_plan(fixture.log.log, &job));
     segment_removal_run(&job);
-    CHECK_INT(segment_removal_apply(fixture.log.log, &job, NULL), PYR_OK);
+    CHECK_INT(segment_removal_apply(fixture.log.log, &job, nullptr), PYR_OK);
     segment_scrub_run(&fixture.scrub);
 
-    CHECK_INT(segment_scrub_apply(&fixture.scrub, fixture.log.log, NULL), PYR_OK);
+    CHECK_INT(segment_scrub_apply(&fixture.scrub, fixture.log.log, nullptr), PYR_OK);
     CHECK_INT(step(&fixture, 1 << 20), PYR_OK);
     CHECK(!segment_scrub_plan(&fixture.scrub, fixture.log.log, 100));
     teardown(&fixture);
@@ -85,7 +85,7 @@ TEST(segment_scrub, skips_segments_being_compacted)
     struct fixture fixture;
     setup(&fixture, 12000, 300);
     struct segment_view view;
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
     struct segment *first = view.segment;
     int64_t first_end = view.info.end.offset;
     segment_log_view_release(fixture.log.log, &view);
@@ -135,7 +135,7 @@ TEST(segment_scrub, does_not_reuse_buffers_across_logs)
 
     CHECK(segment_scrub_plan(&fixture.scrub, other.log, 1 << 20));
     segment_scrub_run(&fixture.scrub);
-    CHECK_INT(segment_scrub_apply(&fixture.scrub, other.log, NULL), PYR_OK);
+    CHECK_INT(segment_scrub_apply(&fixture.scrub, other.log, nullptr), PYR_OK);
     CHECK_INT(fixture.scrub.offset, log_case_end(&other));
     log_case_close(&other);
     free(dir);

@@ -36,7 +36,7 @@ TEST(port_hold, keeps_a_free_port_for_its_listener)
     CHECK_INT(port_hold("127.0.0.1:0", &other, &error), PYR_OK);
     CHECK(strcmp(one.address, other.address) != 0);
 
-    long port = strtol(strchr(one.address, ':') + 1, NULL, 10);
+    long port = strtol(strchr(one.address, ':') + 1, nullptr, 10);
     CHECK(port > 0);
     int listener = listener_at(port);
 

@@ -93,9 +93,9 @@ static void publish(const struct http_case *c)
 static void begin(struct http_case *c)
 {
     *c = (struct http_case){.response = calloc(1, RESPONSE_BYTES)};
-    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, NULL),
+    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, nullptr),
                      PYR_OK);
-    assert_int_equal(stats_create(c->io, 2, &c->stats, NULL), PYR_OK);
+    assert_int_equal(stats_create(c->io, 2, &c->stats, nullptr), PYR_OK);
     c->pages = calloc(1, sizeof *c->pages);
     *c->pages = (struct pages){.io = c->io,
                                .stats = c->stats,
@@ -111,7 +111,7 @@ static void begin(struct http_case *c)
                                    .address = "127.0.0.1:0",
                                    .hosts = "a",
                                    .tables = {{.routes = pages_routes, .ctx = c->pages}}};
-    assert_int_equal(http_open(&options, &c->http, NULL), PYR_OK);
+    assert_int_equal(http_open(&options, &c->http, nullptr), PYR_OK);
 }
 
 static void end(struct http_case *c)
@@ -128,7 +128,7 @@ static int connect_to(const struct http_case *c)
 {
     struct sockaddr_in to = {.sin_family = AF_INET};
     const char *port = strrchr(http_address(c->http), ':') + 1;
-    to.sin_port = htons((uint16_t)strtoul(port, NULL, 10));
+    to.sin_port = htons((uint16_t)strtoul(port, nullptr, 10));
     to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int file = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_int_equal(connect(file, (const struct sockaddr *)&to, sizeof to), 0);
@@ -211,11 +211,11 @@ TEST(http, serves_status_as_json)
 static void check_metrics(char *text)
 {
     char metric[128] = "";
-    for (char *line = strtok_r(text, "\n", &text); line; line = strtok_r(NULL, "\n", &text)) {
+    for (char *line = strtok_r(text, "\n", &text); line; line = strtok_r(nullptr, "\n", &text)) {
         if (strncmp(line, "# TYPE ", 7) == 0) {
             (void)snprintf(metric, sizeof metric, "%.*s", (int)strcspn(line + 7, " "), line + 7);
         } else if (strncmp(line, "# HELP ", 7) != 0) {
-            char *value_end = NULL;
+            char *value_end = nullptr;
             const char *value = strrchr(line, ' ');
             assert_non_null(value);
             (void)strtod(value + 1, &value_end);
@@ -248,7 +248,7 @@ TEST(http, serves_prometheus_metrics)
     const char *text = http_request(&c, "GET", "/metrics", 200);
 
     for (size_t index = 0; index < sizeof lines / sizeof *lines; index++) {
-        CHECK(strstr(text, lines[index]) != NULL);
+        CHECK(strstr(text, lines[index]) != nullptr);
     }
     check_metrics(c.response + (text - c.response));
     end(&c);
@@ -286,13 +286,13 @@ TEST(http, serves_the_console)
     const char *page = http_request(&c, "GET", "/", 200);
 
     CHECK(strncmp(page, "<!DOCTYPE html>", 15) == 0);
-    CHECK(strstr(c.response, "Content-Security-Policy: default-src 'none'") != NULL);
-    CHECK(strstr(c.response, "unsafe-inline") == NULL);
-    CHECK(strstr(page, "https:") == NULL);
+    CHECK(strstr(c.response, "Content-Security-Policy: default-src 'none'") != nullptr);
+    CHECK(strstr(c.response, "unsafe-inline") == nullptr);
+    CHECK(strstr(page, "https:") == nullptr);
     CHECK_TEXT(page + strlen(page) - 8, "</html>\n");
-    CHECK(strstr(http_request(&c, "GET", "/console/api.js", 200), "export") != NULL);
-    CHECK(strstr(c.response, "Content-Type: text/javascript") != NULL);
-    CHECK(strstr(http_request(&c, "GET", "/console/assets.c", 404), "has no file") != NULL);
+    CHECK(strstr(http_request(&c, "GET", "/console/api.js", 200), "export") != nullptr);
+    CHECK(strstr(c.response, "Content-Type: text/javascript") != nullptr);
+    CHECK(strstr(http_request(&c, "GET", "/console/assets.c", 404), "has no file") != nullptr);
     end(&c);
 }
 
@@ -327,19 +327,19 @@ TEST(http, is_not_blocked_by_idle_connections)
 TEST(http, reports_unusable_addresses)
 {
     struct http_case c;
-    struct http *other = NULL;
+    struct http *other = nullptr;
     struct pyr_error error;
     begin(&c);
     struct http_options options = {.io = c.io, .address = http_address(c.http)};
 
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_EXISTS);
-    CHECK(strstr(error.message, "is in use by another program") != NULL);
+    CHECK(strstr(error.message, "is in use by another program") != nullptr);
     options.address = "9194";
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "invalid address '9194': expected host:port");
     options.address = "[::1]:http-nowhere";
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_INVALID);
-    CHECK(other == NULL);
+    CHECK(other == nullptr);
     end(&c);
 }
 
@@ -361,26 +361,26 @@ TEST(http, client_enforces_its_limits)
                              .out = fmemopen(body, sizeof body, "w"),
                              .out_bytes_max = 3};
 
-    CHECK_INT(http_call(&call, NULL), PYR_OK);
+    CHECK_INT(http_call(&call, nullptr), PYR_OK);
     CHECK_INT(call.status, 200);
     CHECK_TEXT(call.response_type, HTTP_TEXT);
     call.out_bytes_max = 2;
-    CHECK_INT(http_call(&call, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(http_call(&call, nullptr), PYR_ERR_TOO_LARGE);
     (void)fclose(call.out);
     CHECK_TEXT(body, "ok\n");
     call = (struct http_call){.url = url, .content_type = HTTP_JSON, .timeout_ms = 60000};
     call.body = bytes_of_text("{}");
-    CHECK_INT(http_call(&call, NULL), PYR_OK);
+    CHECK_INT(http_call(&call, nullptr), PYR_OK);
     CHECK_INT(call.status, 405);
     call.is_canceled = is_always_canceled;
-    CHECK_INT(http_call(&call, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(http_call(&call, nullptr), PYR_ERR_CLOSED);
 
     (void)snprintf(url, sizeof url, "http://%s/ready", http_address(c.http));
     call = (struct http_call){.url = url, .timeout_ms = 50};
     (void)pthread_mutex_lock(&c.pages->lock); /* The handler waits for it. */
-    CHECK_INT(http_call(&call, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(http_call(&call, nullptr), PYR_ERR_TIMEOUT);
     (void)pthread_mutex_unlock(&c.pages->lock);
     call.url = "ftp://a/";
-    CHECK_INT(http_call(&call, NULL), PYR_ERR_INVALID);
+    CHECK_INT(http_call(&call, nullptr), PYR_ERR_INVALID);
     end(&c);
 }

@@ -22,7 +22,7 @@ static const char *file_with(const char *text, char name[512])
 TEST(settings, follow_source_precedence)
 {
     static const char *const environment[] = {"PYRALOG_NODE_RACK=b", "PYRALOG_LOG_LEVEL=debug",
-                                              NULL};
+                                              nullptr};
     static const char *const assignments[] = {"log.level=error", "node.node_id=3"};
     char name[512];
     struct settings_sources sources = {
@@ -30,9 +30,9 @@ TEST(settings, follow_source_precedence)
         .environment = environment,
         .assignments = assignments,
         .assignment_count = 2};
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
 
-    CHECK_INT(settings_load(&sources, &settings, NULL), PYR_OK);
+    CHECK_INT(settings_load(&sources, &settings, nullptr), PYR_OK);
 
     const struct config_node *node = &settings->loaded.config.node;
     CHECK_TEXT(node->rack, "b");
@@ -45,7 +45,7 @@ TEST(settings, follow_source_precedence)
 TEST(settings, accept_an_alias_from_every_source)
 {
     static const char *const environment[] = {"PYRALOG_STORAGE_SEGMENT_CONFIG_MAX_SIZE=65536",
-                                              NULL};
+                                              nullptr};
     static const char *const assignments[] = {"storage.segment_config.max_size=64KiB"};
     char name[512];
     const struct settings_sources sources[] = {
@@ -54,8 +54,8 @@ TEST(settings, accept_an_alias_from_every_source)
         {.assignments = assignments, .assignment_count = 1}};
 
     for (size_t index = 0; index < COUNT_OF(sources); index++) {
-        struct settings *settings = NULL;
-        CHECK_INT(settings_load(&sources[index], &settings, NULL), PYR_OK);
+        struct settings *settings = nullptr;
+        CHECK_INT(settings_load(&sources[index], &settings, nullptr), PYR_OK);
         CHECK_INT(settings->loaded.config.topic.segment_bytes, 65536);
         settings_free(settings);
     }
@@ -71,7 +71,7 @@ TEST(settings, report_all_errors)
         .file = file_with("{\"nod\": 1, \"log\": {\"level\": \"loud\"}}", name),
         .assignments = assignments,
         .assignment_count = 1};
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     struct pyr_error error;
 
     CHECK_INT(settings_load(&sources, &settings, &error), PYR_ERR_INVALID);
@@ -86,27 +86,27 @@ TEST(settings, report_all_errors)
 TEST(settings, name_the_file_that_is_missing)
 {
     struct settings_sources sources = {.file = "/nowhere/node.json"};
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
     struct pyr_error error;
 
     CHECK_INT(settings_load(&sources, &settings, &error), PYR_ERR_NOT_FOUND);
 
     CHECK_TEXT(error.message,
                "open the configuration '/nowhere/node.json': No such file or directory");
-    CHECK(settings == NULL);
+    CHECK(settings == nullptr);
 }
 
 /* -- The variables of Kafka's image (server/kafka_variables.c) -- */
 
 static struct settings *load_kafka(const char *const *environment, enum pyr_err expected)
 {
-    static const char *const image[] = {"network.allow_insecure=true", NULL};
+    static const char *const image[] = {"network.allow_insecure=true", nullptr};
     const struct settings_sources sources = {.defaults = image,
                                              .environment = environment,
                                              .has_kafka_variables = true};
-    struct settings *settings = NULL;
+    struct settings *settings = nullptr;
 
-    CHECK_INT(settings_load(&sources, &settings, NULL), expected);
+    CHECK_INT(settings_load(&sources, &settings, nullptr), expected);
     return settings;
 }
 
@@ -122,7 +122,7 @@ TEST(kafka_variables, describe_one_node_of_a_cluster)
         "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,HOST:PLAINTEXT",
         "KAFKA_HEAP_OPTS=-Xmx1G",
         "KAFKA_LOG_LEVEL=TRACE",
-        NULL};
+        nullptr};
 
     struct settings *settings = load_kafka(environment, PYR_OK);
 
@@ -147,7 +147,7 @@ TEST(kafka_variables, keep_the_units_and_the_precedence_of_kafka)
                                               "KAFKA_NUM_PARTITIONS=3",
                                               "PYRALOG_KAFKA_DEFAULT_PARTITIONS=4",
                                               "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1234",
-                                              NULL};
+                                              nullptr};
 
     struct settings *all = load_kafka(environment, PYR_OK);
     struct settings *hours = load_kafka(environment + 1, PYR_OK);
@@ -166,7 +166,7 @@ TEST(kafka_variables, set_the_defaults_of_topics)
 {
     static const char *const environment[] = {
         "KAFKA_MESSAGE_MAX_BYTES=50000000", "KAFKA_MIN_INSYNC_REPLICAS=3",
-        "KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE=LogAppendTime", NULL};
+        "KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE=LogAppendTime", nullptr};
     struct settings *settings = load_kafka(environment, PYR_OK);
     struct settings *plain = load_kafka(environment + 3, PYR_OK);
 
@@ -187,7 +187,7 @@ TEST(kafka_variables, set_the_defaults_of_topics)
 TEST(kafka_variables, accept_zookeeper_only_for_a_single_node)
 {
     static const char *const environment[] = {"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=z:2181",
-                                              "KAFKA_AUTO_CREATE_TOPICS_ENABLE=FALSE", NULL};
+                                              "KAFKA_AUTO_CREATE_TOPICS_ENABLE=FALSE", nullptr};
 
     settings_free(load_kafka(environment, PYR_ERR_INVALID));
     settings_free(load_kafka(environment + 1, PYR_OK));
@@ -196,7 +196,7 @@ TEST(kafka_variables, accept_zookeeper_only_for_a_single_node)
 TEST(kafka_variables, accept_a_high_id_only_for_a_single_node)
 {
     static const char *const environment[] = {"KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093",
-                                              "KAFKA_NODE_ID=1001", NULL};
+                                              "KAFKA_NODE_ID=1001", nullptr};
 
     settings_free(load_kafka(environment, PYR_ERR_INVALID));
     settings_free(load_kafka(environment + 1, PYR_OK));
@@ -206,7 +206,7 @@ TEST(kafka_variables, refuse_a_scheme_in_an_advertised_address)
 {
     const char *variable = "PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS=PLAINTEXT://a:1";
 
-    settings_free(load_kafka((const char *[]){variable, NULL}, PYR_ERR_INVALID));
+    settings_free(load_kafka((const char *[]){variable, nullptr}, PYR_ERR_INVALID));
 }
 
 TEST(kafka_variables, refuse_what_cannot_be_translated)
@@ -222,7 +222,7 @@ TEST(kafka_variables, refuse_what_cannot_be_translated)
 
     for (size_t index = 0; index < COUNT_OF(refused); index++) {
         struct settings *settings =
-            load_kafka((const char *[]){refused[index], NULL}, PYR_ERR_INVALID);
+            load_kafka((const char *[]){refused[index], nullptr}, PYR_ERR_INVALID);
         CHECK(strncmp(settings->problems.list[0].message, refused[index],
                       strcspn(refused[index], "=")) == 0);
         settings_free(settings);

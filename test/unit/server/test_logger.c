@@ -27,13 +27,13 @@ static void begin(struct logger_case *c, enum logger_format format, enum logger_
 {
     *c = (struct logger_case){.text = calloc(1, TEXT_BYTES)};
     (void)snprintf(c->file, sizeof c->file, "%s/server.log", case_dir());
-    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, NULL),
+    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, nullptr),
                      PYR_OK);
     struct logger_options options = {.file = c->file,
                                      .format = format,
                                      .level = level,
                                      .node = format == LOGGER_JSON ? 7 : 0};
-    assert_int_equal(logger_open(c->io, &options, &c->logger, NULL), PYR_OK);
+    assert_int_equal(logger_open(c->io, &options, &c->logger, nullptr), PYR_OK);
 }
 
 static const char *read_all(struct logger_case *c, const char *path)
@@ -50,7 +50,7 @@ static const char *read_all(struct logger_case *c, const char *path)
 static const char *finish(struct logger_case *c)
 {
     logger_close(c->logger);
-    c->logger = NULL;
+    c->logger = nullptr;
     return read_all(c, c->file);
 }
 
@@ -147,7 +147,7 @@ TEST(logger, filters_by_level)
     LOG(c.logger, LOGGER_WARNING, "loud", LOGGER_NUMBER("a", 1));
     logger_set_level(c.logger, LOGGER_DEBUG);
     LOG(c.logger, LOGGER_DEBUG, "chatty", LOGGER_NUMBER("a", 1));
-    LOG(NULL, LOGGER_ERROR, "nowhere", LOGGER_NUMBER("a", 1));
+    LOG(nullptr, LOGGER_ERROR, "nowhere", LOGGER_NUMBER("a", 1));
 
     const char *text = finish(&c);
     CHECK_INT(count_of(text, "quiet"), 0);
@@ -193,7 +193,7 @@ TEST(logger, rate_limits_frequent_events)
     uint64_t suppressed = 0;
     for (const char *at = strstr(text, "lines_suppressed lines="); at;
          at = strstr(at + 1, "lines_suppressed lines=")) {
-        suppressed += strtoull(strchr(at, '=') + 1, NULL, 10);
+        suppressed += strtoull(strchr(at, '=') + 1, nullptr, 10);
     }
     CHECK_INT(written + suppressed, COUNT);
     end(&c);
@@ -223,14 +223,14 @@ TEST(logger, never_waits_for_a_full_pipe)
     logger_close(c.logger);
     assert_int_equal(pipe(ends), 0);
     struct logger_options options = {.sink = ends[PIPE_WRITE], .level = LOGGER_INFO};
-    assert_int_equal(logger_open(c.io, &options, &c.logger, NULL), PYR_OK);
+    assert_int_equal(logger_open(c.io, &options, &c.logger, nullptr), PYR_OK);
 
     size_t written = 0;
     for (int round = 0; round < 3; round++) {
         written += write_many(c.logger); /* Hangs if logging blocks. */
     }
     logger_close(c.logger); /* Hangs if closing blocks. */
-    c.logger = NULL;
+    c.logger = nullptr;
 
     (void)close(ends[PIPE_WRITE]);
     size_t arrived = 0;
@@ -275,7 +275,7 @@ TEST(logger, reopens_its_file)
 TEST(logger, names_the_file_that_it_cannot_open)
 {
     struct logger_case c;
-    struct logger *logger = NULL;
+    struct logger *logger = nullptr;
     struct pyr_error error;
     begin(&c, LOGGER_TEXT, LOGGER_INFO);
 
@@ -284,7 +284,7 @@ TEST(logger, names_the_file_that_it_cannot_open)
 
     CHECK_TEXT(error.message,
                "cannot open the log file '/nowhere/server.log': No such file or directory");
-    CHECK(logger == NULL);
+    CHECK(logger == nullptr);
     end(&c);
 }
 
@@ -300,7 +300,7 @@ static void *post(void *ctx)
     for (size_t number = 0; number < LOGGER_LINES_PER_SECOND; number++) {
         LOG(poster->logger, LOGGER_INFO, poster->event, LOGGER_NUMBER("number", number));
     }
-    return NULL;
+    return nullptr;
 }
 
 /* LOG-2: concurrent lines are not interleaved, and each thread's order is kept. */
@@ -315,10 +315,10 @@ TEST(logger, keeps_lines_of_many_threads_apart)
 
     for (size_t index = 0; index < 4; index++) {
         posters[index].logger = c.logger;
-        assert_int_equal(pthread_create(&posters[index].thread, NULL, post, &posters[index]), 0);
+        assert_int_equal(pthread_create(&posters[index].thread, nullptr, post, &posters[index]), 0);
     }
     for (size_t index = 0; index < 4; index++) {
-        assert_int_equal(pthread_join(posters[index].thread, NULL), 0);
+        assert_int_equal(pthread_join(posters[index].thread, nullptr), 0);
     }
 
     const char *text = finish(&c);

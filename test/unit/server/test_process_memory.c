@@ -18,15 +18,15 @@ TEST(process_memory, counts_only_what_the_allocator_does_not_know)
 {
     enum { BYTES = 16 << 20 };
 
-    struct io *io = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     uint64_t before = measure_overhead(io);
 
     uint8_t *known = io_alloc_raw(io, BYTES, 1);
     memset(known, 1, BYTES);
     CHECK(measure_overhead(io) < before + (BYTES / 2));
 
-    void *unknown = mmap(NULL, BYTES, PROT_READ | PROT_WRITE,
+    void *unknown = mmap(nullptr, BYTES, PROT_READ | PROT_WRITE,
                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
     CHECK(before == 0 /* With a sanitizer. */ || measure_overhead(io) > before + (BYTES / 2));
 
@@ -37,12 +37,12 @@ TEST(process_memory, counts_only_what_the_allocator_does_not_know)
 
 TEST(process_memory, counts_an_overhead_at_once_if_it_reaches_the_headroom)
 {
-    struct io *io = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     uint64_t before = measure_overhead(io);
     budget_configure(io, (struct budget_options){.bytes_max = BUDGET_BYTES_MIN + (2 * before)});
     size_t bytes = budget_limit(io) / 8;
-    void *unknown = mmap(NULL, bytes, PROT_READ | PROT_WRITE,
+    void *unknown = mmap(nullptr, bytes, PROT_READ | PROT_WRITE,
                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
 
     process_memory_step(&(struct process_memory){.update_ns = IO_TIME_NEVER}, io);

@@ -39,8 +39,8 @@ static bool succeeds(bool (*attempt)(void), enum confinement confinement)
     CHECK(pid >= 0);
     if (pid == 0) {
         if (dup2(STDERR_FILENO, INHERITED_FD) < 0 ||
-            (confinement >= ENTERED && sandbox_enter(3, &sandbox, NULL) != PYR_OK) ||
-            (confinement >= SEALED && sandbox_seal(&sandbox, 8 * MIB, NULL) != PYR_OK)) {
+            (confinement >= ENTERED && sandbox_enter(3, &sandbox, nullptr) != PYR_OK) ||
+            (confinement >= SEALED && sandbox_seal(&sandbox, 8 * MIB, nullptr) != PYR_OK)) {
             _exit(BROKEN);
         }
         /* A sanitizer intercepts _exit. */
@@ -71,7 +71,7 @@ static bool read_parent_environment(void)
 
 static bool execute(void)
 {
-    char *const words[] = {(char[]){"true"}, NULL};
+    char *const words[] = {(char[]){"true"}, nullptr};
 
     return execve("/bin/true", words, &words[1]) == 0;
 }
@@ -101,12 +101,12 @@ static bool start_process(void)
 
 static bool map(size_t bytes, int protection, int flags)
 {
-    return mmap(NULL, bytes, protection, flags | MAP_ANONYMOUS, -1, 0) != MAP_FAILED;
+    return mmap(nullptr, bytes, protection, flags | MAP_ANONYMOUS, -1, 0) != MAP_FAILED;
 }
 
 static bool map_code_or_shared_memory(void)
 {
-    void *page = mmap(NULL, KIB, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *page = mmap(nullptr, KIB, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     return map(KIB, PROT_EXEC, MAP_PRIVATE) || map(KIB, PROT_WRITE, MAP_SHARED) ||
            mprotect(page, KIB, PROT_EXEC) == 0;

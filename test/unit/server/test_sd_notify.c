@@ -41,7 +41,7 @@ TEST(notify, sends_its_lines_as_one_datagram)
     (void)snprintf(path, sizeof path, "/proc/self/fd/%d/notify", directory);
     int file = listen_at(path, strlen(path));
 
-    CHECK_INT(notify_send(path, "READY=1\nSTATUS=leads 3", NULL), PYR_OK);
+    CHECK_INT(notify_send(path, "READY=1\nSTATUS=leads 3", nullptr), PYR_OK);
 
     check_received(file, "READY=1\nSTATUS=leads 3");
     CHECK_INT(close(directory), 0);
@@ -56,7 +56,7 @@ TEST(notify, supports_abstract_sockets)
     int file = listen_at(name, count);
     name[0] = '@';
 
-    CHECK_INT(notify_send(name, "STOPPING=1", NULL), PYR_OK);
+    CHECK_INT(notify_send(name, "STOPPING=1", nullptr), PYR_OK);
 
     check_received(file, "STOPPING=1");
 }
@@ -65,8 +65,8 @@ TEST(notify, supports_abstract_sockets)
 TEST(notify, does_nothing_without_a_socket)
 {
     struct pyr_error error;
-    CHECK_INT(notify_send(NULL, "READY=1", NULL), PYR_OK);
-    CHECK_INT(notify_send("", "READY=1", NULL), PYR_OK);
+    CHECK_INT(notify_send(nullptr, "READY=1", nullptr), PYR_OK);
+    CHECK_INT(notify_send("", "READY=1", nullptr), PYR_OK);
     CHECK_INT(notify_send("/nowhere/notify", "READY=1", &error), PYR_ERR_NOT_FOUND);
     CHECK_INT(notify_send("notify", "READY=1", &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "NOTIFY_SOCKET: 'notify' is not a valid socket address");
@@ -74,7 +74,7 @@ TEST(notify, does_nothing_without_a_socket)
 
 TEST(notify, computes_the_watchdog_interval)
 {
-    CHECK_INT(notify_watchdog_ms(NULL), 0);
+    CHECK_INT(notify_watchdog_ms(nullptr), 0);
     CHECK_INT(notify_watchdog_ms("30000000"), 15000);
     CHECK_INT(notify_watchdog_ms("1"), 1);
     CHECK_INT(notify_watchdog_ms("soon"), 0);

@@ -17,7 +17,7 @@ static int in_child(int (*body)(struct signals *signals))
     pid_t child = fork();
     if (child == 0) {
         struct signals signals;
-        int status = signals_open(&signals, NULL) == PYR_OK ? body(&signals) : 100;
+        int status = signals_open(&signals, nullptr) == PYR_OK ? body(&signals) : 100;
         signals_close(&signals);
         _exit(status);
     }

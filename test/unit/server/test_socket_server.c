@@ -110,7 +110,7 @@ static void call_respond(struct call *call)
     if (node.response_bytes > 0) {
         all = (struct bytes){stream, node.response_bytes};
         session->host->frame_release(session->connection, &call->frame);
-        call->frame.handle = NULL;
+        call->frame.handle = nullptr;
         charge(call, (int64_t)node.response_bytes);
     }
     call->pieces[0] = (struct bytes){all.data, 4};
@@ -244,22 +244,22 @@ static void node_start(uint32_t shards, uint32_t connections_max)
                                               .shard_count = shards,
                                               .is_overloaded = is_overloaded,
                                               .on_refusal = on_refusal};
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &options->io, NULL),
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &options->io, nullptr),
               PYR_OK);
     budget_configure(options->io, (struct budget_options){MEMORY_BYTES, .is_exact = true});
     (void)snprintf(node.log_path, sizeof node.log_path, "%s/log", case_dir());
     CHECK_INT(logger_open(options->io,
                           &(struct logger_options){.file = node.log_path, .level = LOGGER_INFO},
-                          &options->logger, NULL),
+                          &options->logger, nullptr),
               PYR_OK);
     const struct transport_options peers = {.io = options->io,
                                             .callbacks = {.on_frame = ignore_frame}};
-    CHECK_INT(transport_create(&peers, &options->transport, NULL), PYR_OK);
-    CHECK_INT(socket_server_create(options, &node.server, NULL), PYR_OK);
-    CHECK_INT(port_hold("127.0.0.1:0", &node.port, NULL), PYR_OK);
+    CHECK_INT(transport_create(&peers, &options->transport, nullptr), PYR_OK);
+    CHECK_INT(socket_server_create(options, &node.server, nullptr), PYR_OK);
+    CHECK_INT(port_hold("127.0.0.1:0", &node.port, nullptr), PYR_OK);
     CHECK_INT(socket_server_listen(node.server,
                                    &(struct listen_options){.protocol = &node.protocol},
-                                   node.port.address, NULL),
+                                   node.port.address, nullptr),
               PYR_OK);
     port_release(&node.port);
     step();
@@ -315,7 +315,7 @@ static int connect_from(uint32_t host)
     CHECK_INT(setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on), 0);
     CHECK_INT(bind(fd, (struct sockaddr *)&name, sizeof name), 0);
     name.sin_addr.s_addr = htonl(HOST_ONE);
-    name.sin_port = htons((uint16_t)strtoul(strrchr(node.port.address, ':') + 1, NULL, 10));
+    name.sin_port = htons((uint16_t)strtoul(strrchr(node.port.address, ':') + 1, nullptr, 10));
     CHECK_INT(connect(fd, (struct sockaddr *)&name, sizeof name), 0);
     CHECK_INT(poll(&listener, 1, 60000), 1);
     step();
@@ -424,7 +424,7 @@ TEST(socket_server, echoes_frames_from_any_split)
     }
     CHECK_INT(counters().bytes_received, counters().bytes_sent);
     CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, exchanges_keepalives)
@@ -442,7 +442,7 @@ TEST(socket_server, exchanges_keepalives)
     }
     CHECK_INT(node.received, 0);
     CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, listens_on_a_unix_socket)
@@ -454,16 +454,17 @@ TEST(socket_server, listens_on_a_unix_socket)
     (void)snprintf(address, sizeof address, "ipc://%s", name.sun_path);
     CHECK_INT(socket_server_listen(node.server,
                                    &(struct listen_options){.protocol = &node.protocol},
-                                   node.port.address, NULL),
+                                   node.port.address, nullptr),
               PYR_ERR_EXISTS);
-    CHECK_INT(socket_server_listen(
-                  node.server, &(struct listen_options){.protocol = &node.protocol}, address, NULL),
+    CHECK_INT(socket_server_listen(node.server,
+                                   &(struct listen_options){.protocol = &node.protocol}, address,
+                                   nullptr),
               PYR_OK);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     CHECK_INT(connect(fd, (struct sockaddr *)&name, sizeof name), 0);
     check_echo(fd, 70000);
     CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
     CHECK(access(name.sun_path, F_OK) != 0);
 }
 
@@ -486,7 +487,7 @@ TEST(socket_server, overload_leaves_each_connection_one_request)
     pass_ms(CHANNEL_TICK_MS);
     CHECK_INT(node.received, 2);
     CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, parked_requests_pause_reading_and_are_not_idle)
@@ -517,7 +518,7 @@ TEST(socket_server, parked_requests_pause_reading_and_are_not_idle)
     pass_ms(CHANNEL_HUNG_UP_MS + 2 * CHANNEL_TICK_MS);
     CHECK_INT(processor_at(0)->socket_count, 0);
     CHECK_INT(close(fds[0]) + close(fds[1]), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, responds_after_the_client_has_closed_its_end)
@@ -532,7 +533,7 @@ TEST(socket_server, responds_after_the_client_has_closed_its_end)
     respond_to_parked();
     CHECK_INT(receive(fd, back, sizeof back), 104);
     CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 /* -- Slow and invalid clients -- */
@@ -588,7 +589,7 @@ TEST(socket_server, announced_frames_take_little_memory)
     for (size_t index = 0; index < 200; index++) {
         CHECK_INT(close(fds[index]), 0);
     }
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 /* Clients that together send more than fits must not all end up waiting for a larger buffer. */
@@ -614,7 +615,7 @@ TEST(socket_server, partial_frames_do_not_deadlock)
     for (size_t index = 0; index < CLIENTS; index++) {
         CHECK_INT(close(fds[index]), 0);
     }
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 /* -- Memory -- */
@@ -699,7 +700,7 @@ TEST(reclaim, limits_and_counts_what_the_kernel_holds)
     CHECK_INT(close(fd), 0);
     RUN_UNTIL(node.sessions == 0);
     CHECK_INT(budget_read(node.options.io).external[MEMORY_EXTERNAL_SOCKETS], 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(reclaim, keeps_a_slow_reader_until_its_account_is_short)
@@ -738,7 +739,7 @@ TEST(reclaim, ends_long_polls_when_memory_is_short_or_the_shard_is_overloaded)
 
         CHECK(list_is_empty(&node.parked) && counters().connections == 1);
         CHECK_INT(close(fd), 0);
-        node_stop(0, NULL);
+        node_stop(0, nullptr);
     }
 }
 
@@ -786,7 +787,7 @@ TEST(socket_server, large_frames_leave_memory_for_the_copies_of_their_records)
     for (size_t index = 0; index < COUNT_OF(fds); index++) {
         CHECK_INT(close(fds[index]), 0);
     }
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, reports_a_long_wait_for_memory_and_ends_a_hopeless_one)
@@ -826,7 +827,7 @@ TEST(socket_server, spreads_connections_over_the_shards)
         CHECK_INT(close(fds[index]), 0);
     }
     RUN_UNTIL(counters().connections == 0);
-    node_stop(0, NULL);
+    node_stop(0, nullptr);
 }
 
 TEST(socket_server, one_address_cannot_keep_all_connections)

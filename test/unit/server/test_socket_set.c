@@ -40,7 +40,7 @@ static void begin(void)
         CHECK_INT(close(listener), 0);
         skip();
     }
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     budget_configure(io, (struct budget_options){BUDGET_BYTES, .is_exact = true});
     socket_set_init(&sockets, io, 0);
     socket_memory_prepare_listener(io, listener);
@@ -76,7 +76,7 @@ static struct pair connect_pair(void)
 
     CHECK_INT(connect(pair.client, (const struct sockaddr *)&address.storage, address.bytes), 0);
     await_input(listener);
-    pair.server = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    pair.server = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     pair.memory = socket_set_add(&sockets, pair.server, &address);
     CHECK(pair.memory);
     return pair;
@@ -177,7 +177,7 @@ TEST(socket_set, output_stays_charged_after_the_close_and_still_arrives)
     CHECK_INT(close(pair.client), 0);
     for (int waited_ms = 0; charged_bytes() > 0; waited_ms++) {
         CHECK(waited_ms < PATIENCE_MS);
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
         socket_set_tick(&sockets);
     }
     end();

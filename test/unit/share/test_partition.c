@@ -77,9 +77,9 @@ static const char *fetch(struct fixture *fixture, uint64_t owner, int64_t count)
 
 static enum pyr_err ack_each(struct fixture *fixture, uint64_t owner, struct share_ack range)
 {
-    TRY(share_acks_check(&range, 1, true, NULL));
+    TRY(share_acks_check(&range, 1, true, nullptr));
     return share_partition_acknowledge(
-        &fixture->share, (struct share_caller){owner, fixture->now_ns}, &range, 1, NULL);
+        &fixture->share, (struct share_caller){owner, fixture->now_ns}, &range, 1, nullptr);
 }
 
 static enum pyr_err ack(struct fixture *fixture,
@@ -142,8 +142,8 @@ TEST(share_partition, acknowledgements_apply_together_or_not_at_all)
     CHECK_INT(ack(fixture, ALICE, 2, 1, SHARE_ACCEPT), PYR_ERR_INVALID);
     CHECK_INT(ack(fixture, ALICE, 0, 1, 5), PYR_ERR_INVALID);
     CHECK_INT(ack_each(fixture, ALICE, (struct share_ack){0, 4, types, 4}), PYR_ERR_INVALID);
-    CHECK_INT(ack_each(fixture, ALICE, (struct share_ack){0, 0, NULL, 0}), PYR_ERR_INVALID);
-    CHECK_INT(share_acks_check(reversed, 2, true, NULL), PYR_ERR_INVALID);
+    CHECK_INT(ack_each(fixture, ALICE, (struct share_ack){0, 0, nullptr, 0}), PYR_ERR_INVALID);
+    CHECK_INT(share_acks_check(reversed, 2, true, nullptr), PYR_ERR_INVALID);
     CHECK_INT(fixture->share.acquired_count, 20);
     CHECK_INT(fixture->share.sequence, 0);
 

@@ -63,14 +63,14 @@ TEST(query_log, drops_forged_advice)
 
 static const char *advice_for(struct pyr_sql *sql, const char *condition)
 {
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_statement *statement = nullptr;
     struct pyr_sql_result result;
     char text[128];
 
     (void)snprintf(text, sizeof text, "SELECT count(*) FROM t WHERE %s", condition);
-    CHECK_INT(pyr_sql_prepare(sql, text, &statement, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_prepare(sql, text, &statement, nullptr), PYR_OK);
     CHECK_INT(pyr_sql_execute(statement, &(struct pyr_sql_value){.type = PYR_SQL_INTEGER},
-                              strchr(text, '?') != NULL, &result, NULL),
+                              strchr(text, '?') != nullptr, &result, nullptr),
               PYR_OK);
     pyr_sql_finalize(statement);
     return pyr_sql_last_profile(sql)->advice;
@@ -81,15 +81,15 @@ TEST(query_log, keeps_no_double_quoted_string)
     static const char *const texts[] = {"SELECT 1 WHERE 'a' = \"secret\"",
                                         "CREATE VIEW v AS SELECT \"secret\"",
                                         "CREATE TEMP TABLE t(a DEFAULT \"secret\")"};
-    struct pyr_sql *sql = NULL;
+    struct pyr_sql *sql = nullptr;
 
-    CHECK_INT(pyr_sql_open(NULL, NULL, &sql, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_open(nullptr, nullptr, &sql, nullptr), PYR_OK);
     pyr_sql_set_slow_threshold(sql, 0);
     for (size_t index = 0; index < COUNT_OF(texts); index++) {
-        struct pyr_sql_statement *statement = NULL;
+        struct pyr_sql_statement *statement = nullptr;
         struct pyr_sql_result result;
-        if (pyr_sql_prepare(sql, texts[index], &statement, NULL) == PYR_OK) {
-            CHECK_INT(pyr_sql_execute(statement, NULL, 0, &result, NULL), PYR_OK);
+        if (pyr_sql_prepare(sql, texts[index], &statement, nullptr) == PYR_OK) {
+            CHECK_INT(pyr_sql_execute(statement, nullptr, 0, &result, nullptr), PYR_OK);
         }
         pyr_sql_finalize(statement);
     }
@@ -111,26 +111,26 @@ TEST(advisor, advises_only_indexes_that_help)
                                          "mixed = 5",
                                          "key = 'k1' AND n = 5",
                                          "n = 5 OR length(key) = 2"};
-    struct pyr_store *store = NULL;
-    struct pyr_kv *kv = NULL;
-    struct pyr_sql *sql = NULL;
+    struct pyr_store *store = nullptr;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_sql *sql = nullptr;
     struct pyr_kv_options options;
 
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
-    CHECK_INT(pyr_store_open(case_dir(), NULL, &store, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_open(store, "t", &options, &kv, NULL), PYR_OK);
+    CHECK_INT(pyr_store_open(case_dir(), nullptr, &store, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_open(store, "t", &options, &kv, nullptr), PYR_OK);
     for (int number = 0; number < 400; number++) {
         char key[16];
         char value[64];
         (void)snprintf(key, sizeof key, "k%d", number);
         (void)snprintf(value, sizeof value, "{\"n\":%d,\"odd\":%d,\"mixed\":%s}", number,
                        number % 2, number % 3 ? "1" : "\"x\"");
-        CHECK_INT(pyr_kv_put(kv, key, strlen(key), value, strlen(value), NULL), PYR_OK);
+        CHECK_INT(pyr_kv_put(kv, key, strlen(key), value, strlen(value), nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_sql_open(NULL, NULL, &sql, NULL), PYR_OK);
-    CHECK_INT(pyr_sql_add_table(sql, "t", kv, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_open(nullptr, nullptr, &sql, nullptr), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(sql, "t", kv, nullptr), PYR_OK);
     pyr_sql_set_slow_threshold(sql, UINT64_MAX);
     for (size_t index = 0; index < COUNT_OF(others); index++) {
         CHECK_TEXT(advice_for(sql, others[index]), "");

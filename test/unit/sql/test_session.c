@@ -29,7 +29,7 @@ struct fixture {
 
 static void put(struct fixture *fixture, const char *key, const char *value)
 {
-    CHECK_INT(pyr_kv_put(fixture->kv, key, strlen(key), value, strlen(value), NULL), PYR_OK);
+    CHECK_INT(pyr_kv_put(fixture->kv, key, strlen(key), value, strlen(value), nullptr), PYR_OK);
 }
 
 /* User n has the key "u<n>" and the age n. Every hundredth lives in Oslo, the others in Rome. */
@@ -45,8 +45,8 @@ static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *
     options.is_ordered = true;
     options.indexes = indexes;
     options.index_count = 2;
-    CHECK_INT(pyr_store_open(case_dir(), NULL, &fixture->store, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, NULL), PYR_OK);
+    CHECK_INT(pyr_store_open(case_dir(), nullptr, &fixture->store, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, nullptr), PYR_OK);
     for (int number = 0; number < USERS; number++) {
         char key[16];
         (void)snprintf(key, sizeof key, "u%03d", number);
@@ -55,8 +55,8 @@ static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *
                        number % 100 == 0 ? "Oslo" : "Rome", number, number % 7);
         put(fixture, key, fixture->text);
     }
-    CHECK_INT(pyr_sql_open(NULL, sql_options, &fixture->sql, NULL), PYR_OK);
-    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_open(nullptr, sql_options, &fixture->sql, nullptr), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, nullptr), PYR_OK);
 }
 
 static void fixture_close(struct fixture *fixture)
@@ -71,13 +71,13 @@ static const char *run_with(struct fixture *fixture,
                             const char *query,
                             const struct pyr_sql_value *parameter)
 {
-    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_statement *statement = nullptr;
     struct pyr_sql_result *result = &fixture->result;
     struct strbuf text = strbuf_of(fixture->text, sizeof fixture->text);
 
     enum pyr_err err = pyr_sql_prepare(fixture->sql, query, &statement, &fixture->error);
     if (err == PYR_OK) {
-        err = pyr_sql_execute(statement, parameter, parameter != NULL, result, &fixture->error);
+        err = pyr_sql_execute(statement, parameter, parameter != nullptr, result, &fixture->error);
     }
     pyr_sql_finalize(statement);
     if (err != PYR_OK) {
@@ -97,7 +97,7 @@ static const char *run_with(struct fixture *fixture,
 
 static const char *run(struct fixture *fixture, const char *query)
 {
-    return run_with(fixture, query, NULL);
+    return run_with(fixture, query, nullptr);
 }
 
 /* Check that the first step of @query's plan is @step, and that it reads @rows rows. */
@@ -114,7 +114,7 @@ static void check_plan(struct fixture *fixture, const char *query, const char *s
 TEST(sql, chooses_the_cheapest_plan)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     check_plan(&fixture, "age FROM users WHERE key = 'u007' AND age > 1", "key lookup for key = ?",
                1);
@@ -136,7 +136,7 @@ TEST(sql, chooses_the_cheapest_plan)
 TEST(sql, keeps_the_collation_of_an_alternative)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     check_plan(&fixture, "age FROM users WHERE key IN ('u001', 'u002', 'collate')",
                "key lookup for key = ?", 2);
 
@@ -168,7 +168,7 @@ TEST(sql, refuses_a_dotted_table_name_without_quotes)
         "(SELECT 1 FROM shop.users)"};
     struct fixture fixture;
     char query[128];
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     for (size_t index = 0; index < COUNT_OF(sources); index++) {
         (void)snprintf(query, sizeof query, "SELECT count(*) FROM %s", sources[index]);
@@ -176,7 +176,7 @@ TEST(sql, refuses_a_dotted_table_name_without_quotes)
             run(&fixture, query),
             "PYR_ERR_INVALID: a table or topic name with a dot needs quotes: write \"shop.users\"");
     }
-    CHECK_INT(pyr_sql_add_table(fixture.sql, "shop.users", fixture.kv, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture.sql, "shop.users", fixture.kv, nullptr), PYR_OK);
     CHECK_TEXT(
         run(&fixture,
             "SELECT a.age, b.age IS DISTINCT FROM a.age, a.age FROM \"shop.users\" a JOIN (SELECT "
@@ -188,7 +188,7 @@ TEST(sql, refuses_a_dotted_table_name_without_quotes)
 TEST(sql, compares_with_a_list_as_sqlite_does)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     put(&fixture, "012", "{\"city\":\"12\",\"age\":\"12\"}");
     put(&fixture, "big", "{\"age\":9007199254740993}");
     CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE ids(id INTEGER)"), "");
@@ -216,7 +216,7 @@ TEST(sql, compares_with_a_list_as_sqlite_does)
 TEST(sql, compares_a_row_value_with_a_subquery_as_sqlite_does)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     put(&fixture, "012", "{\"city\":\"012\",\"age\":5}");
     CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE ids(id INTEGER, years INTEGER)"), "");
     CHECK_TEXT(run(&fixture, "INSERT INTO ids VALUES (12, 5)"), "");
@@ -236,7 +236,7 @@ TEST(sql, compares_a_row_value_with_a_subquery_as_sqlite_does)
 TEST(sql, notes_a_field_that_a_built_in_column_hides)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     put(&fixture, "a", "{\"Value\":5}");
 
     (void)run(&fixture, "SELECT sum(value) FROM users");
@@ -252,7 +252,7 @@ TEST(sql, notes_a_field_that_a_built_in_column_hides)
 TEST(sql, compares_with_a_text_in_a_numeric_column_as_sqlite_does)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     put(&fixture, "99", "{\"city\":\"99\"}");
     CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE days(day DATE)"), "");
     CHECK_TEXT(run(&fixture, "INSERT INTO days VALUES ('2026-01-01')"), "");
@@ -267,7 +267,7 @@ TEST(sql, compares_with_a_text_in_a_numeric_column_as_sqlite_does)
 TEST(sql, continues_past_a_limit_when_rows_are_rejected)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE age > 990 ORDER BY age LIMIT 2"),
                "u991|u992|");
@@ -281,13 +281,13 @@ TEST(sql, an_index_scan_includes_other_types)
     static const char sorted[] = "SELECT age FROM users WHERE age > 998 ORDER BY age";
     struct fixture fixture;
     struct pyr_sql_statement *statement;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
-    CHECK_INT(pyr_sql_prepare(fixture.sql, sorted, &statement, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_prepare(fixture.sql, sorted, &statement, nullptr), PYR_OK);
     put(&fixture, "v", "{\"age\":\"old\",\"city\":7}");
     put(&fixture, "w", "{\"age\":true,\"city\": null}");
-    CHECK_INT(pyr_sql_execute(statement, NULL, 0, &fixture.result, NULL), PYR_ERR_CLOSED);
-    CHECK_INT(pyr_sql_execute(statement, NULL, 0, &fixture.result, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_execute(statement, nullptr, 0, &fixture.result, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_sql_execute(statement, nullptr, 0, &fixture.result, nullptr), PYR_OK);
     pyr_sql_finalize(statement);
     CHECK_TEXT(run(&fixture, sorted), "999|old|");
     CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE age = 1 ORDER BY key"), "u001|w|");
@@ -301,7 +301,7 @@ TEST(sql, ignores_the_case_of_fields_with_and_without_an_index)
 {
     static const char query[] = "SELECT key FROM users WHERE age = 5 ORDER BY +key";
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     put(&fixture, "v", "{\"AGE\":5,\"Home\":{\"ZIP\":9}}");
     put(&fixture, "w", "{\"Age\":5,\"age\":6}");
@@ -309,7 +309,7 @@ TEST(sql, ignores_the_case_of_fields_with_and_without_an_index)
     CHECK_TEXT(run(&fixture, query), "u005|v|");
     check_plan(&fixture, query + strlen("SELECT "), "index scan for age = ?", 2);
     put(&fixture, "a", "{\"Age\":5}"); /* The first row chooses the spelling, not the index. */
-    CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, nullptr), PYR_OK);
     CHECK_TEXT(run(&fixture, query), "a|u005|v|w|");
     fixture_close(&fixture);
 }
@@ -317,7 +317,7 @@ TEST(sql, ignores_the_case_of_fields_with_and_without_an_index)
 TEST(sql, repeats_a_scan_from_memory)
 {
     struct fixture fixture;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     CHECK(strstr(run(&fixture, "EXPLAIN SELECT 1 FROM users a CROSS JOIN users b "
                                "ON upper(a.city) = b.city COLLATE NOCASE WHERE a.key < 'u005'"),
@@ -332,15 +332,15 @@ TEST(sql, reuses_a_prepared_statement)
 {
     struct fixture fixture;
     struct pyr_sql_statement *statement;
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
 
     CHECK_TEXT(run(&fixture, "CREATE VIRTUAL TABLE homes USING users(home.zip)"), "");
     CHECK_INT(pyr_sql_prepare(fixture.sql, "SELECT [home.zip] FROM homes WHERE age = ?", &statement,
-                              NULL),
+                              nullptr),
               PYR_OK);
     for (int64_t age = 20; age < 30; age++) {
         const struct pyr_sql_value parameter = {.type = PYR_SQL_INTEGER, .integer = age};
-        CHECK_INT(pyr_sql_execute(statement, &parameter, 1, &fixture.result, NULL), PYR_OK);
+        CHECK_INT(pyr_sql_execute(statement, &parameter, 1, &fixture.result, nullptr), PYR_OK);
         CHECK_TEXT(fixture.result.columns[0].data, "home.zip");
         CHECK_INT(fixture.result.row_count, 1);
         CHECK_INT(fixture.result.values[0].integer, age % 7);
@@ -454,7 +454,7 @@ TEST(sql, hashes_a_join_only_within_the_memory_limit)
     fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 200000});
 
     for (int round = 0; round < 3; round++) { /* The second needs the memory of the first. */
-        CHECK_INT(strstr(run(&fixture, query), "then hash join") != NULL, round < 2);
+        CHECK_INT(strstr(run(&fixture, query), "then hash join") != nullptr, round < 2);
         CHECK_INT(fixture.result.values[5 + 2].integer, round < 2 ? 2 : 8); /* Scans of b. */
         CHECK(strstr(fixture.text, "execution|1000|"));
         for (int number = 0; round == 1 && number < USERS; number++) {
@@ -521,8 +521,8 @@ static void open_events(struct fixture *fixture, bool is_indexed)
     options.is_ordered = true;
     options.indexes = &index;
     options.index_count = is_indexed;
-    CHECK_INT(pyr_store_open(case_dir(), NULL, &fixture->store, NULL), PYR_OK);
-    CHECK_INT(pyr_kv_open(fixture->store, "events", &options, &fixture->kv, NULL), PYR_OK);
+    CHECK_INT(pyr_store_open(case_dir(), nullptr, &fixture->store, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture->store, "events", &options, &fixture->kv, nullptr), PYR_OK);
     for (int number = 0; number < (is_indexed ? 200 : 5); number++) {
         char key[16];
         (void)snprintf(key, sizeof key, "%d", number);
@@ -530,8 +530,8 @@ static void open_events(struct fixture *fixture, bool is_indexed)
                        number < 5 ? times[number] : "2020-01-01T00:00:00Z", number);
         put(fixture, key, fixture->text);
     }
-    CHECK_INT(pyr_sql_open(NULL, NULL, &fixture->sql, NULL), PYR_OK);
-    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_open(nullptr, nullptr, &fixture->sql, nullptr), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, nullptr), PYR_OK);
 }
 
 TEST(sql, compares_times_as_times)
@@ -692,7 +692,7 @@ TEST(sql, refuses_to_compare_a_time_with_a_number)
     CHECK_TEXT(run(&fixture, "CREATE VIEW recent AS SELECT key FROM users WHERE ms > date('now')"),
                "");
     for (size_t index = 0; index < COUNT_OF(cases); index++) {
-        bool is_refused = strstr(run(&fixture, cases[index][0]), cases[index][1]) != NULL;
+        bool is_refused = strstr(run(&fixture, cases[index][0]), cases[index][1]) != nullptr;
         CHECK_TEXT(is_refused ? "refused" : cases[index][0], "refused");
     }
     fixture_close(&fixture);
@@ -745,8 +745,8 @@ TEST(sql, follows_a_time_through_functions_and_local_tables)
 
     for (size_t index = 0; index < COUNT_OF(cases); index++) {
         const char *result = run(&fixture, cases[index][0]);
-        bool is_refusal = strchr(cases[index][1], ' ') != NULL;
-        bool is_expected = is_refusal ? strstr(result, cases[index][1]) != NULL
+        bool is_refusal = strchr(cases[index][1], ' ') != nullptr;
+        bool is_expected = is_refusal ? strstr(result, cases[index][1]) != nullptr
                                       : strcmp(result, cases[index][1]) == 0;
         if (!is_expected) {
             CHECK_TEXT(result, cases[index][0]);
@@ -768,8 +768,8 @@ TEST(sql, notes_what_a_json_function_rounds_or_cuts)
         {"SELECT e.atom FROM users u, json_tree(u.value) e", "value has a text with a NUL"},
         {"SELECT value -> 'big', value ->> 'list', value ->> 'at', value ->> 'escaped', nul FROM "
          "users",
-         NULL},
-        {"SELECT e.key FROM users u, json_each(u.value) e", NULL},
+         nullptr},
+        {"SELECT e.key FROM users u, json_each(u.value) e", nullptr},
     };
     struct fixture fixture;
     open_events(&fixture, false);
@@ -900,11 +900,11 @@ TEST(sql, gives_select_star_the_value_if_a_late_field_cannot_have_a_column)
     }
     strbuf_put(&text, "}");
     (void)snprintf(long_name, sizeof long_name, "{\"%01100d\":1}", 0);
-    fixture_open(&fixture, NULL);
+    fixture_open(&fixture, nullptr);
     for (size_t index = 0; index < COUNT_OF(values); index++) {
         pyr_sql_close(fixture.sql);
-        CHECK_INT(pyr_sql_open(NULL, NULL, &fixture.sql, NULL), PYR_OK);
-        CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, NULL), PYR_OK);
+        CHECK_INT(pyr_sql_open(nullptr, nullptr, &fixture.sql, nullptr), PYR_OK);
+        CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, nullptr), PYR_OK);
         put(&fixture, "v", values[index]);
         CHECK(!strstr(run(&fixture, "SELECT * FROM users WHERE key = 'v'"), "PYR_ERR"));
         CHECK_TEXT(fixture.result.columns[1].data, "value");

@@ -11,21 +11,21 @@
 
 TEST(unavailable, says_what_to_install)
 {
-    struct pyr_sql *sql = NULL;
+    struct pyr_sql *sql = nullptr;
     struct pyr_sql_options options;
     struct pyr_error error;
 
     pyr_sql_options_init(&options);
-    CHECK_INT(pyr_sql_open(NULL, &options, &sql, &error), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_open(nullptr, &options, &sql, &error), PYR_ERR_UNSUPPORTED);
     CHECK(strstr(error.message, "libsqlite3-dev"));
-    CHECK_INT(pyr_sql_add_table(sql, "t", NULL, NULL), PYR_ERR_UNSUPPORTED);
-    CHECK_INT(pyr_sql_prepare(sql, "SELECT 1", NULL, NULL), PYR_ERR_UNSUPPORTED);
-    CHECK_INT(pyr_sql_execute(NULL, NULL, 0, NULL, NULL), PYR_ERR_UNSUPPORTED);
-    CHECK_INT(pyr_sql_limit_memory(sql, 1, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_add_table(sql, "t", nullptr, nullptr), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_prepare(sql, "SELECT 1", nullptr, nullptr), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_execute(nullptr, nullptr, 0, nullptr, nullptr), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_limit_memory(sql, 1, nullptr), PYR_ERR_UNSUPPORTED);
     CHECK(!pyr_sql_last_profile(sql));
     static struct pyr_sql_top top;
     pyr_sql_session_top(sql, &top);
     pyr_sql_set_slow_threshold(sql, 0);
-    pyr_sql_finalize(NULL);
+    pyr_sql_finalize(nullptr);
     pyr_sql_close(sql);
 }

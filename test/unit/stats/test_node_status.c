@@ -20,7 +20,7 @@ TEST(node_status, keeps_the_notation_of_flags_and_histograms)
     histogram_record(&counters.flush_ns, 36, 4);
     counters.storage.waiting_ns = 7500000;
 
-    json_begin_object(&json, NULL);
+    json_begin_object(&json, nullptr);
     metrics_put_wire(&json, metric_replica_table, SECTION_MAIN, &replica);
     metrics_put_wire(&json, metric_shard_table, SECTION_WAL, &counters);
 

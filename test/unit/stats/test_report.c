@@ -36,7 +36,7 @@ static struct report_case *begin(void)
         c->snapshots[shard] = (struct stats_snapshot){&c->counters[shard], &c->rows[shard]};
     }
     const struct io_options options = {.backend = IO_BACKEND_POSIX};
-    assert_int_equal(io_create(&options, &c->report.io, NULL), PYR_OK);
+    assert_int_equal(io_create(&options, &c->report.io, nullptr), PYR_OK);
     return c;
 }
 
@@ -61,7 +61,7 @@ static FILE *open_text(struct report_case *c)
 static const char *metrics_of(struct report_case *c)
 {
     FILE *out = open_text(c);
-    CHECK_INT(stats_write_metrics(&c->report, out, NULL), PYR_OK);
+    CHECK_INT(stats_write_metrics(&c->report, out, nullptr), PYR_OK);
     CHECK_INT(fclose(out), 0);
     return c->text;
 }
@@ -144,7 +144,7 @@ TEST(report, escapes_group_names)
     CHECK(strstr(metrics_of(c), "lag_records{group=\"a\\\"\\\\%0A%00%FF\",topic=\"t\"} 5\n"));
 
     FILE *out = open_text(c);
-    CHECK_INT(stats_write_status(&c->report, out, NULL), PYR_OK);
+    CHECK_INT(stats_write_status(&c->report, out, nullptr), PYR_OK);
     CHECK_INT(fclose(out), 0);
     cJSON *status = cJSON_Parse(c->text);
     const cJSON *group = cJSON_GetArrayItem(cJSON_GetObjectItem(status, "groups"), 0);
@@ -165,7 +165,7 @@ static const char *history_of(struct report_case *c, int64_t since_ms)
 {
     FILE *out = open_text(c);
     struct json json = json_to_file(out);
-    history_write(&c->history, since_ms, &json, NULL);
+    history_write(&c->history, since_ms, &json, nullptr);
     CHECK_INT(fclose(out), 0);
     return c->text;
 }

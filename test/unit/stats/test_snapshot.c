@@ -14,10 +14,10 @@
 
 static struct stats *stats_new(struct io **ret_io, size_t slot_count)
 {
-    struct stats *stats = NULL;
-    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, ret_io, NULL),
+    struct stats *stats = nullptr;
+    assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, ret_io, nullptr),
                      PYR_OK);
-    assert_int_equal(stats_create(*ret_io, slot_count, &stats, NULL), PYR_OK);
+    assert_int_equal(stats_create(*ret_io, slot_count, &stats, nullptr), PYR_OK);
     return stats;
 }
 
@@ -153,11 +153,11 @@ static const struct stats_rows *publish_groups(struct io *io, struct stats *stat
 /* BRD-2 */
 TEST(stats, keeps_the_groups_of_the_highest_rank_and_frees_unused_rows)
 {
-    struct io *io = NULL;
-    struct stats *stats = NULL;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct io *io = nullptr;
+    struct stats *stats = nullptr;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     budget_configure(io, (struct budget_options){.bytes_max = 64 * MIB, .is_exact = true});
-    CHECK_INT(stats_create(io, 1, &stats, NULL), PYR_OK);
+    CHECK_INT(stats_create(io, 1, &stats, nullptr), PYR_OK);
     uint64_t empty_bytes = budget_read(io).bytes;
 
     for (int turn = 0; turn < 4; turn++) {
@@ -216,7 +216,7 @@ static void *write_views(void *ctx)
         publish(writer->io, writer->slot, turn, turn % 40, (int64_t)turn);
     }
     atomic_store(&writer->is_done, true);
-    return NULL;
+    return nullptr;
 }
 
 /* BRD-1: reads stay consistent and monotonic under a concurrent writer. */
@@ -228,7 +228,7 @@ TEST(stats, is_consistent_under_concurrent_writes)
                             .slot = stats_slot(stats, 0),
                             .view_count = case_scale(200000)};
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, write_views, &writer), 0);
+    assert_int_equal(pthread_create(&thread, nullptr, write_views, &writer), 0);
 
     uint64_t newest = 0;
     uint64_t mistakes = 0;
@@ -246,7 +246,7 @@ TEST(stats, is_consistent_under_concurrent_writes)
         newest = view.counters->time_ns;
     }
 
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK_INT(mistakes, 0);
     CHECK_INT(newest, writer.view_count);
     stats_end(io, stats);

@@ -62,11 +62,11 @@ static const cJSON *field(const cJSON *page, const char *list, int index, const 
 
 TEST(slow_log, keeps_the_latest_and_the_largest_totals)
 {
-    struct io *io = NULL;
-    char *text = NULL;
+    struct io *io = nullptr;
+    char *text = nullptr;
     size_t bytes = 0;
 
-    CHECK(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL) == PYR_OK);
+    CHECK(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr) == PYR_OK);
     struct slow_log *log = slow_log_create(io, 1, 100);
     add(log, "long poll", 99, 1000000);
     add(log, "once", 5000, 0);
@@ -77,7 +77,7 @@ TEST(slow_log, keeps_the_latest_and_the_largest_totals)
         add(log, "\"often\"", 200, 1000000);
     }
     FILE *out = open_memstream(&text, &bytes);
-    CHECK(slow_log_write(log, out, NULL) == PYR_OK && fclose(out) == 0);
+    CHECK(slow_log_write(log, out, nullptr) == PYR_OK && fclose(out) == 0);
     cJSON *page = cJSON_Parse(text);
 
     CHECK_INT(cJSON_GetObjectItem(page, "count")->valueint, 2001);

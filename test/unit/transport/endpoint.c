@@ -149,8 +149,8 @@ struct endpoint *endpoint_create_sharded(const struct transport_limits *limits,
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &endpoint->io,
                         &error),
               PYR_OK);
-    (void)pthread_mutex_init(&endpoint->lock, NULL);
-    (void)pthread_cond_init(&endpoint->changed, NULL);
+    (void)pthread_mutex_init(&endpoint->lock, nullptr);
+    (void)pthread_cond_init(&endpoint->changed, nullptr);
 
     struct transport_options options = {
         .io = endpoint->io,
@@ -188,7 +188,7 @@ void endpoint_destroy(struct endpoint *endpoint)
 
 struct transport *endpoint_without_handshake(struct endpoint *endpoint)
 {
-    endpoint->transport->callbacks.on_handshake = NULL;
+    endpoint->transport->callbacks.on_handshake = nullptr;
     return endpoint->transport;
 }
 

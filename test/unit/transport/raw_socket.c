@@ -8,10 +8,10 @@ struct transport *bare_create(uint64_t bytes_max)
 {
     struct transport *transport =
         aligned_alloc(alignof(struct transport), sizeof *transport + sizeof(struct lane));
-    struct io *io = NULL;
+    struct io *io = nullptr;
 
     CHECK(transport);
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &io, NULL),
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &io, nullptr),
               PYR_OK);
     memset(transport, 0, sizeof *transport + sizeof(struct lane));
     transport->io = io;

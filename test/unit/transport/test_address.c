@@ -23,7 +23,7 @@ TEST(address, parses_into_urls)
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct address address;
-        CHECK_INT(address_parse(cases[i].text, &address, NULL), PYR_OK);
+        CHECK_INT(address_parse(cases[i].text, &address, nullptr), PYR_OK);
         CHECK_INT(address.url_count, cases[i].urls[1] ? 2 : 1);
         for (uint32_t j = 0; j < address.url_count; j++) {
             CHECK_TEXT(address.urls[j], cases[i].urls[j]);
@@ -69,16 +69,16 @@ TEST(address, rejects_overlong_address)
 
     memset(text, 'a', sizeof text);
     memcpy(text + TRANSPORT_ADDRESS_BYTES_MAX - 3, ":1", 3);
-    CHECK_INT(address_parse(text, &address, NULL), PYR_OK);
+    CHECK_INT(address_parse(text, &address, nullptr), PYR_OK);
     memcpy(text + TRANSPORT_ADDRESS_BYTES_MAX - 3, "a:1", 4);
-    CHECK_INT(address_parse(text, &address, NULL), PYR_ERR_INVALID);
+    CHECK_INT(address_parse(text, &address, nullptr), PYR_ERR_INVALID);
 }
 
 TEST(address, replaces_port_zero_with_bound_port)
 {
     struct address address;
 
-    CHECK_INT(address_parse("[::1]:0", &address, NULL), PYR_OK);
+    CHECK_INT(address_parse("[::1]:0", &address, nullptr), PYR_OK);
     address_set_port(&address, 4711);
     CHECK_TEXT(address.text, "[::1]:4711");
 }

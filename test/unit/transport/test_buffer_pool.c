@@ -42,7 +42,7 @@ TEST(pool, frees_buffer_on_last_release)
 TEST(pool, enforces_memory_limit)
 {
     struct transport *transport = bare_create(1 << 20);
-    struct transport_buffer *held[64] = {NULL};
+    struct transport_buffer *held[64] = {nullptr};
     uint32_t count = 0;
 
     while (count < 64 && (held[count] = transport_buffer_acquire(transport, 64 << 10))) {
@@ -93,11 +93,11 @@ TEST(pool, handles_allocation_failure)
 
 TEST(pool, gives_up_cached_buffers_when_memory_is_short)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct pool_budget budget = {.bytes_max = 8 * MIB};
     struct pool pool;
     uint32_t bytes = 0;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
     budget_configure(io, (struct budget_options){64 * MIB, .is_exact = true});
     pool_init(&pool, io, &budget, 1);
 

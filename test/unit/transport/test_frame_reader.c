@@ -64,7 +64,7 @@ static size_t reader_drain(struct frame_reader *reader,
                            size_t position,
                            size_t end)
 {
-    struct transport_buffer *frame = NULL;
+    struct transport_buffer *frame = nullptr;
     uint64_t bytes = 0;
 
     while (frame_reader_next(reader, LONGEST_BYTES, &frame, &bytes) == FRAME_READER_FRAME) {
@@ -112,7 +112,7 @@ TEST(frame_reader, validates_prefix_before_allocating)
 
     for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
         uint8_t stream[4];
-        struct transport_buffer *frame = NULL;
+        struct transport_buffer *frame = nullptr;
         uint64_t bytes = 0;
         put_le32(stream, lengths[i]);
         frame_reader_init(&reader, &transport->lanes[0].pool);
@@ -131,7 +131,7 @@ TEST(frame_reader, resumes_after_out_of_memory)
     struct transport *transport = bare_create(8 << 10);
     static uint8_t stream[STREAM_BYTES_MAX];
     static struct frame_reader reader;
-    struct transport_buffer *frame = NULL;
+    struct transport_buffer *frame = nullptr;
     uint64_t bytes = 0;
     size_t end = stream_put(stream, 0, 2000, 'a');
     end = stream_put(stream, end, 100, 'b');
@@ -161,7 +161,7 @@ TEST(frame_reader, keeps_large_buffer_only_while_reads_are_large)
     struct transport *transport = bare_create(1 << 20);
     static uint8_t stream[STREAM_BYTES_MAX];
     static struct frame_reader reader;
-    struct transport_buffer *frame = NULL;
+    struct transport_buffer *frame = nullptr;
     uint64_t bytes = 0;
     size_t end = stream_put(stream, 0, 4, 0);
     while (end < 20000) {

@@ -25,7 +25,7 @@ static struct pair pair_create(const struct transport_limits *limits)
                         endpoint_create_sharded(limits, SHARDS)};
     struct transport_buffer *handshake = endpoint_frame(pair.sender, 64, TRANSPORT_URGENT, 1);
     CHECK_INT(transport_peer_add(pair.sender->transport, node_two, endpoint_listen(pair.receiver),
-                                 handshake, NULL),
+                                 handshake, nullptr),
               PYR_OK);
     transport_buffer_release(handshake);
     endpoint_wait(pair.sender, ENDPOINT_OPENED, 1);
@@ -250,7 +250,7 @@ TEST(lanes, one_lane_cannot_take_all_memory_for_received_frames)
                                             .frame_bytes_max = 1 << 20};
     struct endpoint *endpoint = endpoint_create_sharded(&limits, SHARDS);
     struct lane *lanes = endpoint->transport->lanes;
-    struct transport_buffer *frame = NULL;
+    struct transport_buffer *frame = nullptr;
 
     for (uint32_t lane = 1; lane <= SHARDS; lane++) {
         endpoint->held[endpoint->held_count] =

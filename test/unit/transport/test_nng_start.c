@@ -23,7 +23,7 @@ static void *start_listening(void *arg)
     starter->err = nng_stream_ops.listen(&starter->listener, "tcp4://127.0.0.1:0", &error);
     /* A relaxed store, so that only the code under test can order the memory of the threads. */
     atomic_store_explicit(&starter->is_done, true, memory_order_relaxed);
-    return NULL;
+    return nullptr;
 }
 
 TEST(nng, is_safe_to_use_after_another_thread_has_initialized_it)
@@ -32,12 +32,12 @@ TEST(nng, is_safe_to_use_after_another_thread_has_initialized_it)
     struct starter second = {0};
     pthread_t thread;
 
-    CHECK_INT(pthread_create(&thread, NULL, start_listening, &first), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, start_listening, &first), 0);
     while (!atomic_load_explicit(&first.is_done, memory_order_relaxed)) {
         (void)sched_yield();
     }
     (void)start_listening(&second);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
 
     CHECK_INT(first.err, PYR_OK);
     CHECK_INT(second.err, PYR_OK);

@@ -46,9 +46,9 @@ static void nodes_add_peers(struct nodes *nodes, uint32_t index)
     for (uint32_t i = 0; i < NODES; i++) {
         struct node_id node = {(int32_t)i + 1};
         if (i != index) {
-            CHECK_INT(
-                transport_peer_add(endpoint->transport, node, nodes->addresses[i], handshake, NULL),
-                PYR_OK);
+            CHECK_INT(transport_peer_add(endpoint->transport, node, nodes->addresses[i], handshake,
+                                         nullptr),
+                      PYR_OK);
         }
     }
     transport_buffer_release(handshake);
@@ -160,8 +160,9 @@ TEST(nodes, replace_stale_socket_file)
 
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *second = endpoint_create(&defaults);
-    CHECK_INT(transport_listen(endpoint_without_handshake(node), address, NULL), PYR_OK);
-    CHECK_INT(transport_listen(endpoint_without_handshake(second), address, NULL), PYR_ERR_EXISTS);
+    CHECK_INT(transport_listen(endpoint_without_handshake(node), address, nullptr), PYR_OK);
+    CHECK_INT(transport_listen(endpoint_without_handshake(second), address, nullptr),
+              PYR_ERR_EXISTS);
     (void)endpoint_connect(second, address);
     endpoint_wait(node, ENDPOINT_OPENED, 1);
     endpoint_destroy(second);

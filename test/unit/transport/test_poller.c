@@ -47,21 +47,21 @@ static void *sender_run(void *arg)
     for (uint64_t i = 0; i < case_scale(20000); i++) {
         CHECK_INT(send(*fd, "abc", 1 + i % 3, 0), 1 + i % 3);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The two threads race, so edges, requests and reads occur in every order. A lost edge would hang
  * the test. */
 TEST(poller, loses_no_edge)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct receiver receiver = {.watch.ready = receiver_ready};
     int fds[2];
     pthread_t sender;
     uint64_t total = 0;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    struct poller *poller = NULL;
-    CHECK_INT(poller_start(io, &poller, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
+    struct poller *poller = nullptr;
+    CHECK_INT(poller_start(io, &poller, nullptr), PYR_OK);
     receiver.watch.poller = poller;
     CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
     CHECK_INT(watch_open(&receiver.watch, fds[0]), 0);
@@ -69,20 +69,20 @@ TEST(poller, loses_no_edge)
         total += 1 + i % 3;
     }
 
-    CHECK_INT(pthread_create(&sender, NULL, sender_run, &fds[1]), 0);
+    CHECK_INT(pthread_create(&sender, nullptr, sender_run, &fds[1]), 0);
     for (uint64_t i = 1; i <= total; i++) {
         watch_want(&receiver.watch, WATCH_IN);
         while (receiver.taken < i) { /* POLL-2 */
             (void)sched_yield();
         }
     }
-    CHECK_INT(pthread_join(sender, NULL), 0);
+    CHECK_INT(pthread_join(sender, nullptr), 0);
     CHECK_INT(receiver.overlaps, 0); /* POLL-1 */
     watch_stop(&receiver.watch);
     poller_stop(receiver.watch.poller);
     poller_destroy(receiver.watch.poller);
-    poller_stop(NULL);
-    poller_destroy(NULL);
+    poller_stop(nullptr);
+    poller_destroy(nullptr);
     io_destroy(io);
     (void)close(fds[0]);
     (void)close(fds[1]);
@@ -91,12 +91,12 @@ TEST(poller, loses_no_edge)
 /* No callback runs after watch_stop, even if a requested read is ready. */
 TEST(poller, ignores_stopped_watch)
 {
-    struct io *io = NULL;
+    struct io *io = nullptr;
     struct receiver receiver = {.watch.ready = receiver_ready};
     int fds[2];
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    struct poller *poller = NULL;
-    CHECK_INT(poller_start(io, &poller, NULL), PYR_OK);
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, nullptr), PYR_OK);
+    struct poller *poller = nullptr;
+    CHECK_INT(poller_start(io, &poller, nullptr), PYR_OK);
     receiver.watch.poller = poller;
 
     for (uint64_t i = 0; i < case_scale(500); i++) {

@@ -27,7 +27,7 @@ static const struct transport_limits defaults = {.idle_ms = 600 * 1000};
 static void plain_connect_by(int fd, const char *address)
 {
     struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, NULL, 10));
+    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, nullptr, 10));
     CHECK_INT(connect(fd, (const struct sockaddr *)&to, sizeof to), 0);
 }
 
@@ -36,7 +36,7 @@ static int plain_try(const char *address)
 {
     struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, NULL, 10));
+    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, nullptr, 10));
     CHECK(connect(fd, (const struct sockaddr *)&to, sizeof to) == 0 || errno == EINPROGRESS);
     return fd;
 }
@@ -218,7 +218,7 @@ static void *relay_run(void *arg)
     struct prng prng = prng_of(case_seed(5), 0);
 
     for (uint64_t i = 0; i <= relay->cuts; i++) {
-        int first = accept(relay->listener, NULL, NULL);
+        int first = accept(relay->listener, nullptr, nullptr);
         int second = plain_connect(relay->target);
         relay_forward(first, second, i < relay->cuts ? 1 + prng_below(&prng, 300000) : UINT64_MAX);
         if (i % 2 == 0) {
@@ -229,7 +229,7 @@ static void *relay_run(void *arg)
             plain_reset(second);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Listen on a plain socket, and write its address to @address. */
@@ -249,7 +249,7 @@ static int plain_listen(char *address, size_t address_bytes)
 static void check_connect_times_out(struct endpoint *endpoint, const char *address)
 {
     struct connection_id id;
-    CHECK_INT(transport_connect(endpoint->transport, address, 100, &id, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(transport_connect(endpoint->transport, address, 100, &id, nullptr), PYR_ERR_TIMEOUT);
 }
 
 struct slow_dial {
@@ -264,8 +264,8 @@ static void *slow_dial_run(void *ctx)
     struct slow_dial *dial = ctx;
     struct connection_id id;
 
-    dial->err = transport_connect(dial->endpoint->transport, dial->address, 60000, &id, NULL);
-    return NULL;
+    dial->err = transport_connect(dial->endpoint->transport, dial->address, 60000, &id, nullptr);
+    return nullptr;
 }
 
 /* Start several dials to a port that drops their first SYN, and then accepts or refuses them. */
@@ -280,12 +280,12 @@ static void check_slow_dials(bool is_accepted)
 
     for (size_t i = 0; i < COUNT_OF(dials); i++) {
         dials[i] = (struct slow_dial){.endpoint = endpoint, .address = address};
-        CHECK_INT(pthread_create(&dials[i].thread, NULL, slow_dial_run, &dials[i]), 0);
+        CHECK_INT(pthread_create(&dials[i].thread, nullptr, slow_dial_run, &dials[i]), 0);
         (void)usleep(10000);
     }
     CHECK_INT(is_accepted ? listen(listener, 64) : shutdown(listener, SHUT_RDWR), 0);
     for (size_t i = 0; i < COUNT_OF(dials); i++) {
-        CHECK_INT(pthread_join(dials[i].thread, NULL), 0);
+        CHECK_INT(pthread_join(dials[i].thread, nullptr), 0);
         CHECK_INT(dials[i].err, is_accepted ? PYR_OK : PYR_ERR_NOT_FOUND);
     }
     endpoint_destroy(endpoint);
@@ -318,7 +318,7 @@ TEST(stress, unresponsive_port_does_not_block)
     struct transport_buffer *handshake = endpoint_frame(endpoint, 64, TRANSPORT_URGENT, 1);
     for (int32_t node = 2; node <= 3; node++) {
         CHECK_INT(transport_peer_add(endpoint->transport, (struct node_id){node}, address,
-                                     handshake, NULL),
+                                     handshake, nullptr),
                   PYR_OK);
     }
     transport_buffer_release(handshake);
@@ -362,9 +362,9 @@ TEST(stress, cut_connections_deliver_only_whole_frames)
         .target = endpoint_listen(two),
         .cuts = case_scale(30),
     };
-    CHECK_INT(pthread_create(&thread, NULL, relay_run, &relay), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, relay_run, &relay), 0);
     struct transport_buffer *handshake = endpoint_frame(one, 64, TRANSPORT_URGENT, 1);
-    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, address, handshake, NULL),
+    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, address, handshake, nullptr),
               PYR_OK);
     transport_buffer_release(handshake);
 
@@ -378,7 +378,7 @@ TEST(stress, cut_connections_deliver_only_whole_frames)
     endpoint_wait(two, ENDPOINT_FRAMES, before + 100);
 
     endpoint_destroy(one);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     (void)close(relay.listener);
     CHECK_INT(two->corrupt_frames, 0); /* INB-1 */
     endpoint_destroy(two);
@@ -399,7 +399,7 @@ static void *churner_run(void *arg)
 
     for (uint64_t i = 0; i < case_scale(200); i++) {
         struct connection_id id;
-        if (transport_connect(transport, churner->address, 60000, &id, NULL) != PYR_OK) {
+        if (transport_connect(transport, churner->address, 60000, &id, nullptr) != PYR_OK) {
             continue; /* Hitting the connection limit is acceptable. */
         }
         uint64_t frame_count = prng_below(&prng, 5);
@@ -412,7 +412,7 @@ static void *churner_run(void *arg)
         }
         transport_close(transport, id, "enough");
     }
-    return NULL;
+    return nullptr;
 }
 
 /* After concurrent connects and a stop, every on_open has a matching on_closed. */
@@ -427,10 +427,10 @@ TEST(stress, connection_churn_closes_every_connection)
 
     for (uint32_t i = 0; i < THREADS; i++) {
         churners[i] = (struct churner){.client = client, .address = address, .seed = i};
-        CHECK_INT(pthread_create(&threads[i], NULL, churner_run, &churners[i]), 0);
+        CHECK_INT(pthread_create(&threads[i], nullptr, churner_run, &churners[i]), 0);
     }
     for (uint32_t i = 0; i < THREADS; i++) {
-        CHECK_INT(pthread_join(threads[i], NULL), 0);
+        CHECK_INT(pthread_join(threads[i], nullptr), 0);
     }
     transport_stop(client->transport);
     transport_stop(node->transport);
@@ -453,7 +453,7 @@ static void *sender_run(void *arg)
         err = transport_send(endpoint->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
     }
     transport_buffer_release(frame);
-    return NULL;
+    return nullptr;
 }
 
 TEST(stress, stop_does_not_wait_for_senders)
@@ -463,17 +463,17 @@ TEST(stress, stop_does_not_wait_for_senders)
     pthread_t threads[THREADS];
     struct transport_buffer *handshake = endpoint_frame(one, 64, TRANSPORT_URGENT, 1);
     CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, endpoint_listen(two),
-                                 handshake, NULL),
+                                 handshake, nullptr),
               PYR_OK);
     transport_buffer_release(handshake);
 
     for (uint32_t i = 0; i < THREADS; i++) {
-        CHECK_INT(pthread_create(&threads[i], NULL, sender_run, one), 0);
+        CHECK_INT(pthread_create(&threads[i], nullptr, sender_run, one), 0);
     }
     endpoint_wait(two, ENDPOINT_FRAMES, case_scale(10000));
     transport_stop(one->transport); /* TRP-3 */
     for (uint32_t i = 0; i < THREADS; i++) {
-        CHECK_INT(pthread_join(threads[i], NULL), 0);
+        CHECK_INT(pthread_join(threads[i], nullptr), 0);
     }
     endpoint_wait(two, ENDPOINT_CLOSED, 1);
     CHECK_INT(two->corrupt_frames, 0);

@@ -127,7 +127,8 @@ TEST(transport, connects_over_inproc_and_ipc)
         struct endpoint *node = endpoint_create(&defaults);
         struct endpoint *client = endpoint_create(&defaults);
         node->is_echo = true;
-        CHECK_INT(transport_listen(endpoint_without_handshake(node), addresses[i], NULL), PYR_OK);
+        CHECK_INT(transport_listen(endpoint_without_handshake(node), addresses[i], nullptr),
+                  PYR_OK);
         CHECK_TEXT(transport_address(node->transport), addresses[i]);
         send_frame(client, endpoint_connect(client, addresses[i]), 70000, 1, PYR_OK);
         endpoint_wait(client, ENDPOINT_FRAMES, 1);
@@ -144,7 +145,7 @@ TEST(transport, tries_each_address_of_a_name)
     struct endpoint *client = endpoint_create(&defaults);
     char address[64];
 
-    if (transport_listen(endpoint_without_handshake(node), "[::1]:0", NULL) != PYR_OK) {
+    if (transport_listen(endpoint_without_handshake(node), "[::1]:0", nullptr) != PYR_OK) {
         endpoint_destroy(client);
         endpoint_destroy(node);
         case_skip("no IPv6 on this machine");
@@ -152,7 +153,7 @@ TEST(transport, tries_each_address_of_a_name)
     const char *port = strrchr(transport_address(node->transport), ':');
     (void)snprintf(address, sizeof address, "ip6-localhost%s", port);
     struct connection_id id;
-    enum pyr_err err = transport_connect(client->transport, address, 60000, &id, NULL);
+    enum pyr_err err = transport_connect(client->transport, address, 60000, &id, nullptr);
     if (err == PYR_OK) {
         endpoint_wait(node, ENDPOINT_OPENED, 1);
     }
@@ -286,7 +287,7 @@ TEST(transport, waits_for_memory)
     for (int waited_ms = 0; transport_read_counters(node->transport).acquires_refused == 0;
          waited_ms++) {
         CHECK(waited_ms < 120000);
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     for (uint64_t released = 0; released < 50;) {
         endpoint_wait(node, ENDPOINT_FRAMES, released + 1);
@@ -442,7 +443,7 @@ static void *flusher_run(void *arg)
         transport_flush(flusher->client->transport, TRANSPORT_LANE_CONTROL);
         endpoint_wait(flusher->node, ENDPOINT_FRAMES, 2 * i);
     }
-    return NULL;
+    return nullptr;
 }
 
 TEST(flush, concurrent_flushes_lose_no_frame)
@@ -451,13 +452,13 @@ TEST(flush, concurrent_flushes_lose_no_frame)
     struct endpoint *client = endpoint_create(&defaults);
     pthread_barrier_t start;
     pthread_t thread;
-    (void)pthread_barrier_init(&start, NULL, 2);
+    (void)pthread_barrier_init(&start, nullptr, 2);
     struct flusher flusher = {.client = client, .node = node, .start = &start};
     flusher.id = endpoint_connect(client, endpoint_listen_open(node));
 
-    CHECK_INT(pthread_create(&thread, NULL, flusher_run, &flusher), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, flusher_run, &flusher), 0);
     (void)flusher_run(&flusher);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     CHECK_INT(node->corrupt_frames, 0);
     (void)pthread_barrier_destroy(&start);
     endpoint_destroy(client);
@@ -480,7 +481,7 @@ static void *reader_run(void *ctx)
     while (row.fd >= 0 && transport_poll(transport, 0)) {
         CHECK(poll(&row, 1, 100) >= 0); /* Time out, so that the next call notices a stop. */
     }
-    return NULL;
+    return nullptr;
 }
 
 /* No frame is lost when polling changes threads, and a stop does not wait for the inline poller. */
@@ -491,13 +492,13 @@ TEST(transport, supports_inline_polling)
     uint64_t frame_count = case_scale(2000);
     struct reader reader = {.endpoint = node};
     pthread_t thread;
-    (void)pthread_barrier_init(&reader.borrowed, NULL, 2);
+    (void)pthread_barrier_init(&reader.borrowed, nullptr, 2);
     node->is_echo = true;
     const char *address = endpoint_listen_open(node);
     struct connection_id early = endpoint_connect(client, address);
 
     send_frame(client, early, 100, 1, PYR_OK);
-    CHECK_INT(pthread_create(&thread, NULL, reader_run, &reader), 0);
+    CHECK_INT(pthread_create(&thread, nullptr, reader_run, &reader), 0);
     (void)pthread_barrier_wait(&reader.borrowed);
     struct connection_id late = endpoint_connect(client, address);
     for (uint64_t i = 2; i <= frame_count; i++) {
@@ -507,7 +508,7 @@ TEST(transport, supports_inline_polling)
     endpoint_wait(client, ENDPOINT_FRAMES, frame_count);
     CHECK_INT(node->corrupt_frames + client->corrupt_frames, 0);
     transport_stop(node->transport);
-    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(pthread_join(thread, nullptr), 0);
     endpoint_wait(client, ENDPOINT_CLOSED, 2);
     (void)pthread_barrier_destroy(&reader.borrowed);
     endpoint_destroy(client);
@@ -568,7 +569,7 @@ TEST(transport, reconnects_after_peer_restart)
         endpoint_wait(one, ENDPOINT_FAILURES, round); /* Reported once per outage. */
         CHECK(transport_peer_is_gone(one->transport, node_two));
         two = endpoint_create(&defaults);
-        CHECK_INT(transport_listen(two->transport, address, NULL), PYR_OK);
+        CHECK_INT(transport_listen(two->transport, address, nullptr), PYR_OK);
     }
     endpoint_wait(one, ENDPOINT_OPENED, 4);
     endpoint_wait(two, ENDPOINT_OPENED, 1);
@@ -595,7 +596,7 @@ TEST(transport, reconnects_immediately_when_peer_connects)
     endpoint_wait(one, ENDPOINT_FAILURES, 1);
 
     two = endpoint_create(&defaults);
-    CHECK_INT(transport_listen(two->transport, address, NULL), PYR_OK);
+    CHECK_INT(transport_listen(two->transport, address, nullptr), PYR_OK);
     add_peer_as(two, 2, (struct node_id){1}, endpoint_listen(one));
     endpoint_wait(one, ENDPOINT_OPENED, 2); /* One in each direction. */
     endpoint_wait(two, ENDPOINT_OPENED, 2);
@@ -666,8 +667,8 @@ SLOW_TEST(transport, heartbeats_keep_idle_connection_open)
 
 TEST(transport, create_cleans_up_after_allocation_failure)
 {
-    struct io *io = NULL;
-    struct transport *transport = NULL;
+    struct io *io = nullptr;
+    struct transport *transport = nullptr;
     struct pyr_error error;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, &error), PYR_OK);
     struct transport_options options = {.io = io, .callbacks = {.on_frame = endpoint_on_frame}};
@@ -680,7 +681,7 @@ TEST(transport, create_cleans_up_after_allocation_failure)
         CHECK(nth < 20);
     }
     transport_destroy(transport);
-    transport_destroy(NULL);
+    transport_destroy(nullptr);
     options.limits.frame_bytes_max = 100;
     CHECK_INT(transport_create(&options, &transport, &error), PYR_ERR_INVALID);
     io_destroy(io);

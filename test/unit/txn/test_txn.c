@@ -46,8 +46,8 @@ static void commit_log(struct fixture *test)
 {
     const struct bytes batches = {test->log, test->log_bytes};
 
-    CHECK_INT(txn_table_apply(&test->leader, batches, test->now_ns, NULL), PYR_OK);
-    CHECK_INT(txn_table_apply(&test->follower, batches, test->now_ns + SKEW_NS, NULL), PYR_OK);
+    CHECK_INT(txn_table_apply(&test->leader, batches, test->now_ns, nullptr), PYR_OK);
+    CHECK_INT(txn_table_apply(&test->follower, batches, test->now_ns + SKEW_NS, nullptr), PYR_OK);
     test->log_bytes = 0;
 }
 

@@ -74,7 +74,7 @@ TEST(check, reports_a_file_once_and_adds_nothing_to_its_flush)
     uint64_t position = 0;
     struct wal_case c;
     start_and_delete(&c);
-    CHECK_INT(wal_append(c.wal, &entry, later, &position, NULL), PYR_OK);
+    CHECK_INT(wal_append(c.wal, &entry, later, &position, nullptr), PYR_OK);
     c.wal->gathering->deadline_ns = IO_TIME_NEVER;
 
     CHECK_INT(count_lost_files(&c), 4);
@@ -96,7 +96,7 @@ TEST(check, neither_shrinks_a_lost_file_nor_leaves_it_during_a_stop)
     CHECK(!c.wal->growth.is_shrink_due);
     wal_case_wait_for_stop(&c);
 
-    CHECK_INT(wal_state(c.wal, NULL), WAL_STATE_CLOSED);
+    CHECK_INT(wal_state(c.wal, nullptr), WAL_STATE_CLOSED);
     CHECK(c.wal->active->is_lost);
     CHECK_INT(c.wal->active->bytes, c.options.file_bytes);
     wal_case_deinit(&c);

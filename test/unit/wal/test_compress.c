@@ -53,17 +53,17 @@ TEST(compress, applies_only_on_a_slow_device_and_if_allowed)
  * repair of segments does. */
 static enum pyr_err count_inspected(struct wal_case *c, bool rewinds, size_t *ret_bytes)
 {
-    struct wal_inspect *inspect = NULL;
-    const struct wal_flush_header *header = NULL;
+    struct wal_inspect *inspect = nullptr;
+    const struct wal_flush_header *header = nullptr;
     enum pyr_err err;
 
-    TRY(wal_inspect_open(c->io, c->options.dir, c->options.dir, NULL, &inspect, NULL));
+    TRY(wal_inspect_open(c->io, c->options.dir, c->options.dir, nullptr, &inspect, nullptr));
     if (rewinds) {
         wal_inspect_rewind(inspect);
     }
     do {
-        err = rewinds ? wal_inspect_next_lost(inspect, &header, NULL)
-                      : wal_inspect_flush(inspect, &header, NULL);
+        err = rewinds ? wal_inspect_next_lost(inspect, &header, nullptr)
+                      : wal_inspect_flush(inspect, &header, nullptr);
         struct wal_inspect_entry found;
         while (err == PYR_OK && header && wal_inspect_entry(inspect, &found)) {
             *ret_bytes += found.entry.kind == WAL_ENTRY_APPEND ? found.entry.parts[0].count : 0;

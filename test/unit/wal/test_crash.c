@@ -89,7 +89,7 @@ static void session_close(struct session *session)
     }
     io_loop_destroy(session->loop);
     sim_destroy(session->sim);
-    session->sim = NULL;
+    session->sim = nullptr;
 }
 
 /* Check that a replayed entry has the next number and the right payload. */
@@ -128,7 +128,7 @@ static enum pyr_err session_open(struct session *session, struct sim_disk *disk,
     session->covered = body.count == 8 ? get_le64(body.data) : 0;
     session->first = UINT64_MAX;
     session->next = session->covered;
-    const struct wal_replay_entry *got = NULL;
+    const struct wal_replay_entry *got = nullptr;
     do {
         err = wal_replay_next(session->wal, &got, &session->error);
         if (err == PYR_OK && got && !got->follows_hole) {
@@ -140,7 +140,7 @@ static enum pyr_err session_open(struct session *session, struct sim_disk *disk,
     }
     if (err != PYR_OK) {
         wal_destroy(session->wal);
-        session->wal = NULL;
+        session->wal = nullptr;
     }
     session->acked = session->next;
     return err;
@@ -206,7 +206,7 @@ static void run_workload(struct session *session, struct sim_disk *disk, uint64_
 {
     uint64_t end = session->next + count;
     uint64_t rounds = 0;
-    while (session->acked < end && wal_state(session->wal, NULL) == WAL_STATE_OPEN &&
+    while (session->acked < end && wal_state(session->wal, nullptr) == WAL_STATE_OPEN &&
            rounds < 20000) {
         uint64_t burst = rounds++ % 4 + 1;
         append_burst(session, burst, end);
@@ -215,7 +215,7 @@ static void run_workload(struct session *session, struct sim_disk *disk, uint64_
                                         .epoch = 1};
             uint64_t position = 0;
             enum pyr_err err =
-                wal_append(session->wal, &promise, (struct wal_need){0}, &position, NULL);
+                wal_append(session->wal, &promise, (struct wal_need){0}, &position, nullptr);
             (void)err;
         }
         if (rounds % 7 == 0) {
@@ -398,7 +398,7 @@ static void session_sync(struct session *session)
 {
     uint64_t position = wal_sync(session->wal);
     while (wal_durable_position(session->wal) < position &&
-           wal_state(session->wal, NULL) == WAL_STATE_OPEN) {
+           wal_state(session->wal, nullptr) == WAL_STATE_OPEN) {
         session_poll(session);
     }
 }
@@ -410,9 +410,9 @@ static void check_failed(struct session *session)
     uint64_t position = wal_durable_position(session->wal);
     CHECK_INT(wal_state(session->wal, &reason), WAL_STATE_FAILED);
     CHECK_INT(reason.code, PYR_ERR_IO);
-    CHECK(strstr(reason.message, "/0") != NULL);
+    CHECK(strstr(reason.message, "/0") != nullptr);
     CHECK_INT(session_append(session), PYR_ERR_FAILED);
-    CHECK_INT(wal_checkpoint_begin(session->wal, bytes_of_text("body"), position, NULL),
+    CHECK_INT(wal_checkpoint_begin(session->wal, bytes_of_text("body"), position, nullptr),
               PYR_ERR_FAILED);
     session_poll(session);
     CHECK(wal_durable_position(session->wal) == position);
@@ -428,8 +428,8 @@ static bool fail_nth(enum sim_kind kind, uint64_t nth)
     uint64_t before = sim_fault_count(session.sim);
     sim_fault_add(session.sim, &(struct sim_fault){.kind = kind, .nth = nth});
     session.need = nth % 3 == 0 ? WAL_NEED_WRITTEN_BY : WAL_NEED_DURABLE_NOW;
-    run_workload(&session, NULL, 60);
-    if (session.need == WAL_NEED_WRITTEN_BY && wal_state(session.wal, NULL) == WAL_STATE_OPEN) {
+    run_workload(&session, nullptr, 60);
+    if (session.need == WAL_NEED_WRITTEN_BY && wal_state(session.wal, nullptr) == WAL_STATE_OPEN) {
         session_sync(&session);
     }
     bool was_hit = sim_fault_count(session.sim) > before;
@@ -491,14 +491,14 @@ TEST(fault, never_trusts_a_sync_after_a_failed_one)
 
     uint64_t position = wal_sync(session.wal);
     for (int turn = 0; turn < 20; turn++) {
-        if (wal_state(session.wal, NULL) == WAL_STATE_OPEN && turn < 10) {
+        if (wal_state(session.wal, nullptr) == WAL_STATE_OPEN && turn < 10) {
             sim_advance(session.sim, NS_PER_MS);
         }
         session_poll(&session);
     }
 
     CHECK_INT(sim_fault_count(session.sim), 1);
-    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_FAILED);
+    CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_FAILED);
     CHECK(wal_durable_position(session.wal) == before && before < position);
     session_close(&session);
     sim_disk_destroy(disk);
@@ -522,8 +522,8 @@ TEST(fault, fails_permanently_when_a_buffered_append_fails)
 
     CHECK_INT(session_append(&session), PYR_ERR_FAILED);
 
-    CHECK(strstr(session.error.message, "write to ") != NULL);
-    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_FAILED);
+    CHECK(strstr(session.error.message, "write to ") != nullptr);
+    CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_FAILED);
     CHECK(wal_written_position(session.wal) == written);
     CHECK_INT(session_append(&session), PYR_ERR_FAILED); /* Although the disk works again. */
     session_close(&session);
@@ -557,7 +557,7 @@ TEST(fault, fails_when_the_sync_of_a_plain_write_fails)
     }
 
     CHECK(before < position);
-    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_FAILED);
+    CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_FAILED);
     CHECK(wal_durable_position(session.wal) == before);
     session_close(&session);
     sim_disk_destroy(disk);
@@ -603,7 +603,7 @@ TEST(fault, refuses_appends_on_a_full_disk_and_resumes)
     }
     uint64_t acked = session.acked;
     CHECK_INT(err, PYR_ERR_DISK_FULL);
-    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_OPEN);
+    CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_OPEN);
 
     sim_disk_set_space(disk, UINT64_MAX);
     for (int count = 0; err != PYR_OK && count < 2000; count++) {
@@ -654,7 +654,7 @@ TEST(fault, makes_checkpoints_on_a_full_disk)
     CHECK_INT(run_checkpoint(&session, small), PYR_OK);
     CHECK_INT(run_checkpoint(&session, small), PYR_OK);
     CHECK_INT(run_checkpoint(&session, large), PYR_ERR_DISK_FULL);
-    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_OPEN);
+    CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_OPEN);
     CHECK_INT(run_checkpoint(&session, small), PYR_OK);
 
     sim_disk_set_space(disk, UINT64_MAX);
@@ -746,7 +746,7 @@ TEST(fault, survives_the_failure_of_any_allocation)
         io_testing_fail_allocation(session.io, nth);
         run_low_memory(&session);
         io_testing_fail_allocation(session.io, 0);
-        CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_OPEN);
+        CHECK_INT(wal_state(session.wal, nullptr), WAL_STATE_OPEN);
         uint64_t acked = session.acked;
         session_close(&session);
         CHECK_INT(session_open(&session, disk, 3), PYR_OK);
@@ -841,7 +841,7 @@ TEST(growth, pauses_on_a_full_disk)
     wal_counters(session.wal, &before);
     sim_disk_set_space(disk, 0);
 
-    run_workload(&session, NULL, 300);
+    run_workload(&session, nullptr, 300);
     CHECK(session.acked >= 300);
     enum pyr_err err = PYR_OK;
     for (int count = 0; err != PYR_ERR_DISK_FULL && count < 2000; count++) {
@@ -855,7 +855,7 @@ TEST(growth, pauses_on_a_full_disk)
     sim_disk_set_space(disk, UINT64_MAX);
     sim_advance(session.sim, 100 * NS_PER_MS); /* The retry interval. */
     uint64_t end = session.next + 100;
-    run_workload(&session, NULL, 100);
+    run_workload(&session, nullptr, 100);
     CHECK_INT(session.acked, end);
     wal_counters(session.wal, &after);
     CHECK(after.growth_steps > before.growth_steps);
@@ -874,7 +874,7 @@ TEST(growth, is_not_awaited_by_a_stop_on_a_full_disk)
     struct sim_disk *disk = sim_disk_create();
     full_file_bytes = (uint64_t)16 * FILE_BYTES;
     CHECK_INT(session_open(&session, disk, 2), PYR_OK);
-    run_workload(&session, NULL, 1);
+    run_workload(&session, nullptr, 1);
     sim_disk_set_space(disk, 0);
     for (int count = 0; !wal_checkpoint_is_running(session.wal); count++) {
         CHECK(count < 200);

@@ -74,7 +74,7 @@ TEST(twin, refuses_when_both_copies_are_lost)
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-        CHECK(strstr(c.error.message, names[0]) != NULL);
+        CHECK(strstr(c.error.message, names[0]) != nullptr);
         wal_case_deinit(&c);
     }
 }
@@ -145,7 +145,7 @@ TEST(wal_checkpoint, refuses_a_checkpoint_older_than_its_mark)
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    CHECK(strstr(c.error.message, "checkpoint") != NULL);
+    CHECK(strstr(c.error.message, "checkpoint") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -166,7 +166,7 @@ TEST(wal_start, refuses_a_run_below_that_of_the_wal)
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    CHECK(strstr(c.error.message, "run") != NULL);
+    CHECK(strstr(c.error.message, "run") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -174,7 +174,7 @@ TEST(wal_open, removes_only_partly_created_files)
 {
     struct wal_case c;
     killed_with_checkpoint(&c);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     const char *names[] = {"00000077.new", "notes.txt"};
     for (size_t index = 0; index < 2; index++) {
         CHECK_INT(io_open(c.io, backend_path(c.options.dir, names[index]),

@@ -355,8 +355,8 @@ TEST(flush, carries_a_reference_to_segment_bytes)
     wal_case_wait(&c, position);
     wal_case_kill(&c);
 
-    struct wal *wal = NULL;
-    const struct wal_replay_entry *got = NULL;
+    struct wal *wal = nullptr;
+    const struct wal_replay_entry *got = nullptr;
     CHECK_INT(wal_open(c.loop, &c.options, &wal, &c.error), PYR_OK);
     CHECK_INT(wal_replay_next(wal, &got, &c.error), PYR_OK);
 
@@ -391,7 +391,7 @@ TEST(flush, doubles_only_an_append_that_fits_twice)
         wal_case_init(&c);
         wal_case_start(&c);
 
-        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL), PYR_OK);
+        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, nullptr), PYR_OK);
 
         CHECK_INT(c.wal->gathering->entry_count > 1, row == 0);
         wal_case_deinit(&c);
@@ -417,7 +417,7 @@ TEST(flush, with_few_blocks_for_a_segment_measures_the_device_of_the_wal)
                       &entry.blocks.file),
               0);
 
-    CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL), PYR_OK);
+    CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, nullptr), PYR_OK);
     wal_case_wait(&c, position);
 
     CHECK(disks[0].bytes_per_s > 0);

@@ -32,7 +32,7 @@ static void check_file_lengths(struct wal_case *c, int64_t bytes)
 
 static void set_first_file_length(struct wal_case *c, int64_t bytes)
 {
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(c->io, backend_path(c->options.dir, FIRST_FILE), IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_truncate(c->io, file, bytes), 0);
     io_close(c->io, file);
@@ -195,7 +195,7 @@ TEST(growth, does_not_hide_a_truncated_file)
     set_first_file_length(&c, INITIAL_BYTES);
 
     CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, FIRST_FILE) != NULL);
+    CHECK(strstr(c.error.message, FIRST_FILE) != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -278,7 +278,7 @@ TEST(growth, may_be_interrupted_between_two_writes_of_zeros)
     wal_case_kill(&c);
 
     wal_case_start(&c);
-    CHECK(strstr(wal_case_texts(&c), "load before after") != NULL);
+    CHECK(strstr(wal_case_texts(&c), "load before after") != nullptr);
     wal_case_deinit(&c);
 }
 

@@ -286,7 +286,7 @@ TEST(holes, do_not_arise_from_a_run_file_of_the_wrong_length)
     c.options.may_create = false;
     wal_dual_file_seal((struct bytes_mut){image, sizeof image}, WAL_DUAL_FILE_RUN, &identity, 8);
     CHECK_INT(wal_dual_file_write(c.io, c.options.dir, WAL_DUAL_FILE_RUN,
-                                  (struct bytes){image, sizeof image}, NULL),
+                                  (struct bytes){image, sizeof image}, nullptr),
               PYR_OK);
 
     wal_case_renew(&c);

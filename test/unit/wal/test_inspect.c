@@ -29,12 +29,13 @@ struct findings {
 static struct findings look(struct wal_case *c)
 {
     struct findings found = {.lost_first = -1};
-    struct wal_inspect *inspect = NULL;
-    found.err = wal_inspect_open(c->io, c->options.dir, c->options.dir, NULL, &inspect, &c->error);
+    struct wal_inspect *inspect = nullptr;
+    found.err =
+        wal_inspect_open(c->io, c->options.dir, c->options.dir, nullptr, &inspect, &c->error);
     if (found.err != PYR_OK) {
         return found;
     }
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     struct wal_inspect_entry entry;
     do {
         found.err = wal_inspect_flush(inspect, &header, &c->error);
@@ -78,8 +79,8 @@ TEST(inspect, describes_wal_and_files)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 1);
-    struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, &c.error),
+    struct wal_inspect *inspect = nullptr;
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, nullptr, &inspect, &c.error),
               PYR_OK);
 
     struct wal_inspect_info info;
@@ -127,7 +128,7 @@ TEST(inspect, reports_a_damaged_spare)
     struct findings found = look(&c);
 
     CHECK(found.end.is_corrupt);
-    CHECK(strstr(found.end.reason, "00000001.wal'") != NULL);
+    CHECK(strstr(found.end.reason, "00000001.wal'") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -162,7 +163,7 @@ TEST(inspect, reads_nothing_from_a_file_whose_headers_disagree)
 
     for (uint32_t slot = 0; slot < 2; slot++) {
         struct wal_case c;
-        struct wal_inspect *inspect = NULL;
+        struct wal_inspect *inspect = nullptr;
         struct wal_inspect_file file;
         wal_case_killed_with(&c, 2);
         wal_case_damage(&c, slot == 0 ? first_file : "00000001.wal", BLOCK_BYTES,
@@ -172,7 +173,7 @@ TEST(inspect, reads_nothing_from_a_file_whose_headers_disagree)
 
         CHECK(found.end.is_corrupt);
         CHECK_INT(found.entries + found.lost_entries, slot == 0 ? 0 : 2);
-        CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, NULL),
+        CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, nullptr, &inspect, nullptr),
                   PYR_OK);
         for (uint32_t index = 0; wal_inspect_file(inspect, index, &file); index++) {
             CHECK_INT(file.generation == 0, file.slot == slot);
@@ -333,12 +334,12 @@ TEST(inspect, refuses_without_a_checkpoint)
     struct findings found = look(&c);
 
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, "checkpoint") != NULL);
+    CHECK(strstr(c.error.message, "checkpoint") != nullptr);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint")), 0);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint.copy")), 0);
     found = look(&c);
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, "/checkpoint' is missing") != NULL);
+    CHECK(strstr(c.error.message, "/checkpoint' is missing") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -384,10 +385,10 @@ TEST(inspect, finds_promises_and_truncations_repeated)
     CHECK_INT(wal_case_replay(&c), PYR_OK);
     CHECK_INT(c.replayed_count, 4);
     wal_case_flip(&c, first_file, place(0) + 80, 0);
-    struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, &c.error),
+    struct wal_inspect *inspect = nullptr;
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, nullptr, &inspect, &c.error),
               PYR_OK);
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     CHECK_INT(wal_inspect_flush(inspect, &header, &c.error), PYR_ERR_CORRUPT);
     struct wal_inspect_entry entries[4];
     int count = 0;
@@ -430,14 +431,15 @@ TEST(inspect, rewinds_to_the_entries_of_freed_and_recycled_files)
     wal_counters(c.wal, &counters);
     CHECK(counters.files_recycled > 0);
     wal_case_stop(&c);
-    struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, NULL, &inspect, NULL), PYR_OK);
+    struct wal_inspect *inspect = nullptr;
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, c.options.dir, nullptr, &inspect, nullptr),
+              PYR_OK);
 
     wal_inspect_rewind(inspect);
 
-    const struct wal_flush_header *header = NULL;
+    const struct wal_flush_header *header = nullptr;
     int append_count = 0;
-    while (wal_inspect_next_lost(inspect, &header, NULL) == PYR_OK && header) {
+    while (wal_inspect_next_lost(inspect, &header, nullptr) == PYR_OK && header) {
         for (struct wal_inspect_entry found; wal_inspect_entry(inspect, &found);) {
             append_count += found.entry.kind == WAL_ENTRY_APPEND;
         }

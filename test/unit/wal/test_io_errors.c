@@ -31,7 +31,7 @@ enum start { START_NEW, START_TORN, START_WITH_HOLE };
 static int prepare_start(struct wal_case *c, enum start start)
 {
     enum { ENTRY_BYTES = 4 * BLOCK_BYTES, FLUSH_BYTES = ENTRY_BYTES + BLOCK_BYTES };
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     wal_case_init(c);
     if (start == START_NEW) {
@@ -55,21 +55,21 @@ static int prepare_start(struct wal_case *c, enum start start)
 /* Start the WAL as a shard does, and count its entries. A renewal saves that count. */
 static enum pyr_err recover(struct wal_case *c, uint8_t *ret_count)
 {
-    const struct wal_replay_entry *got = NULL;
+    const struct wal_replay_entry *got = nullptr;
 
-    TRY(wal_open(c->loop, &c->options, &c->wal, NULL));
+    TRY(wal_open(c->loop, &c->options, &c->wal, nullptr));
     const struct bytes body = wal_checkpoint_body(c->wal);
     *ret_count = body.count > 0 ? body.data[0] : 0;
     do {
-        TRY(wal_replay_next(c->wal, &got, NULL));
+        TRY(wal_replay_next(c->wal, &got, nullptr));
         if (got && got->entry.kind == WAL_ENTRY_APPEND) {
             (*ret_count)++;
         }
     } while (got);
     if (wal_is_damaged(c->wal)) {
-        TRY(wal_renew(c->wal, (struct bytes){ret_count, 1}, NULL));
+        TRY(wal_renew(c->wal, (struct bytes){ret_count, 1}, nullptr));
     }
-    return wal_start(c->wal, NULL);
+    return wal_start(c->wal, nullptr);
 }
 
 /* Return whether the first attempt to start has reached @fault. The second must lose nothing. */
@@ -159,7 +159,7 @@ TEST(io_errors, do_not_include_a_file_system_that_cannot_allocate_space)
 {
     struct wal_case c;
     init_short(&c);
-    fail_always(&c, SIM_ALLOCATE, NULL, EOPNOTSUPP);
+    fail_always(&c, SIM_ALLOCATE, nullptr, EOPNOTSUPP);
     wal_case_start(&c);
 
     wal_case_wait(&c, wal_case_append(&c, "large", 2 * SHORT_BYTES));
@@ -190,7 +190,7 @@ TEST(io_errors, for_lack_of_descriptors_only_delay_spares_and_growth)
 
     wal_case_wait(&c, wal_case_append(&c, "large", 2 * SHORT_BYTES));
     wal_case_wait_for_spares(&c);
-    CHECK_INT(wal_state(c.wal, NULL), WAL_STATE_OPEN);
+    CHECK_INT(wal_state(c.wal, nullptr), WAL_STATE_OPEN);
     CHECK_INT(c.wal->counters.disk_full, 0);
     wal_case_deinit(&c);
 }
@@ -200,12 +200,12 @@ TEST(io_errors, in_growth_are_not_retried_during_a_stop)
     struct wal_case c;
     uint64_t position = 0;
     start_short(&c);
-    fail_always(&c, SIM_ALLOCATE, NULL, ENOSPC);
+    fail_always(&c, SIM_ALLOCATE, nullptr, ENOSPC);
     CHECK_INT(wal_case_try_append(&c, "large", MIB, &position), PYR_ERR_BUSY);
 
     wal_case_wait_for_stop(&c);
 
-    CHECK_INT(wal_state(c.wal, NULL), WAL_STATE_CLOSED);
+    CHECK_INT(wal_state(c.wal, nullptr), WAL_STATE_CLOSED);
     CHECK_INT(c.wal->counters.disk_full, 1);
     wal_case_deinit(&c);
 }
@@ -229,7 +229,7 @@ TEST(io_errors, on_a_full_disk_end_the_large_steps_of_growth)
 {
     struct wal_case c;
     start_short(&c);
-    fail_always(&c, SIM_ALLOCATE, NULL, ENOSPC);
+    fail_always(&c, SIM_ALLOCATE, nullptr, ENOSPC);
     c.wal->average_flush_bytes = MIB;
     wal_case_wait(&c, wal_case_append(&c, "small", SHORT_BYTES / 2));
     backend_drain(c.loop);
@@ -280,7 +280,7 @@ TEST(io_errors, for_lack_of_descriptors_do_not_fail_a_buffered_append)
         sim_faults_clear(sim_of(c.io));
         sim_fault_add(sim_of(c.io),
                       &(struct sim_fault){.kind = SIM_OPEN, .nth = nth, .error = EMFILE});
-        CHECK_INT(wal_append(c.wal, &entry, need, &position, NULL), PYR_OK);
+        CHECK_INT(wal_append(c.wal, &entry, need, &position, nullptr), PYR_OK);
         CHECK_INT(wal_written_position(c.wal) >= position, nth == 3);
         wal_kick(c.wal);
         backend_drain(c.loop);
@@ -305,7 +305,7 @@ TEST(io_errors, that_leave_no_spare_do_not_block_a_stop)
     while (wal_case_try_append(&c, "x", 0, &position) == PYR_OK) {
         wal_case_wait(&c, position);
     }
-    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("body"), position, NULL), PYR_OK);
+    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("body"), position, nullptr), PYR_OK);
 
     wal_stop(c.wal);
     backend_drain(c.loop);

@@ -46,7 +46,7 @@ TEST(replay, discards_and_reports_a_torn_tail)
     CHECK_TEXT(wal_case_texts(&c), "0 1");
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
     CHECK_INT(c.report.bytes_truncated, BLOCK_BYTES);
-    CHECK(strstr(c.report.truncate_reason, "00000000.wal' at position 16384") != NULL);
+    CHECK(strstr(c.report.truncate_reason, "00000000.wal' at position 16384") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -95,7 +95,7 @@ TEST(replay, reports_damage_that_a_later_flush_covers)
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-        CHECK(strstr(c.error.message, expected) != NULL);
+        CHECK(strstr(c.error.message, expected) != nullptr);
         CHECK_INT(c.report.holes, 1);
         wal_case_deinit(&c);
     }
@@ -235,10 +235,10 @@ static void killed_with_indirect_entry(struct wal_case *c, enum sequel sequel)
     uint64_t unused = 0;
     wal_case_init(c);
     wal_case_start(c);
-    CHECK_INT(wal_append(c->wal, &indirect, (struct wal_need){0}, &position, NULL), PYR_OK);
+    CHECK_INT(wal_append(c->wal, &indirect, (struct wal_need){0}, &position, nullptr), PYR_OK);
     if (sequel == SEQUEL_BUFFERED) {
         const struct wal_need need = {.kind = WAL_NEED_WRITTEN_NOW};
-        CHECK_INT(wal_append(c->wal, &append, need, &unused, NULL), PYR_OK);
+        CHECK_INT(wal_append(c->wal, &append, need, &unused, nullptr), PYR_OK);
     }
     wal_case_wait(c, position);
     if (sequel == SEQUEL_CHECKPOINT) {
@@ -256,15 +256,15 @@ static void killed_with_indirect_entry(struct wal_case *c, enum sequel sequel)
 TEST(replay, takes_damaged_blocks_for_torn_unless_something_has_waited_for_them)
 {
     for (enum sequel sequel = SEQUEL_NONE; sequel <= SEQUEL_AFTER_HOLE; sequel++) {
-        const struct wal_replay_entry *got = NULL;
+        const struct wal_replay_entry *got = nullptr;
         bool is_torn = false;
         struct wal_case c;
         killed_with_indirect_entry(&c, sequel);
-        CHECK_INT(wal_open(c.loop, &c.options, &c.wal, NULL), PYR_OK);
-        CHECK_INT(wal_replay_next(c.wal, &got, NULL), PYR_OK);
+        CHECK_INT(wal_open(c.loop, &c.options, &c.wal, nullptr), PYR_OK);
+        CHECK_INT(wal_replay_next(c.wal, &got, nullptr), PYR_OK);
         CHECK(got && got->entry.kind == WAL_ENTRY_APPEND_INDIRECT);
 
-        CHECK_INT(wal_discard_if_torn(c.wal, &is_torn, NULL), PYR_OK);
+        CHECK_INT(wal_discard_if_torn(c.wal, &is_torn, nullptr), PYR_OK);
 
         CHECK_INT(is_torn, sequel <= SEQUEL_BUFFERED);
         wal_case_deinit(&c);
@@ -387,14 +387,14 @@ static void check_length_is_refused(int64_t bytes)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 3);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(c.io, backend_path(c.options.dir, first_file), IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_truncate(c.io, file, bytes), 0);
     io_close(c.io, file);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    CHECK(strstr(c.error.message, first_file) != NULL);
+    CHECK(strstr(c.error.message, first_file) != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -421,7 +421,7 @@ TEST(replay, repairs_one_bad_header_and_reports_two)
     wal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, first_file) != NULL);
+    CHECK(strstr(c.error.message, first_file) != nullptr);
     wal_case_deinit(&c);
 }
 

@@ -39,7 +39,7 @@ static enum pyr_err reader_begin(struct reader *reader, struct sim_disk *disk, b
     memset(reader, 0, sizeof *reader);
     reader->sim = sim_create(&(struct sim_options){.disk = disk, .seed = 3});
     reader->io = sim_io(reader->sim);
-    sim_set_stale(reader->sim, is_stale ? ".wal" : NULL);
+    sim_set_stale(reader->sim, is_stale ? ".wal" : nullptr);
     CHECK_INT(io_loop_create(reader->io, &(struct io_loop_options){.ops_max = 16}, &reader->loop),
               0);
     const struct wal_options options = {.dir = "/0",
@@ -48,9 +48,9 @@ static enum pyr_err reader_begin(struct reader *reader, struct sim_disk *disk, b
                                         .files_max = 8,
                                         .idle_ns = NS_PER_MS * 10};
     enum pyr_err err = wal_open(reader->loop, &options, &reader->wal, &reader->error);
-    const struct wal_replay_entry *got = NULL;
+    const struct wal_replay_entry *got = nullptr;
     do {
-        got = NULL;
+        got = nullptr;
         err = err == PYR_OK ? wal_replay_next(reader->wal, &got, &reader->error) : err;
         if (got) {
             assert_int_equal(got->entry.number, reader->next);
@@ -76,7 +76,7 @@ static void reader_append(struct reader *reader, enum wal_need_kind kind)
     uint64_t position = 0;
     enum pyr_err err = PYR_OK;
     do {
-        err = wal_append(reader->wal, &entry, (struct wal_need){.kind = kind}, &position, NULL);
+        err = wal_append(reader->wal, &entry, (struct wal_need){.kind = kind}, &position, nullptr);
         reader_turn(reader);
     } while (err == PYR_ERR_BUSY);
     CHECK_INT(err, PYR_OK);
@@ -88,7 +88,7 @@ static void reader_append(struct reader *reader, enum wal_need_kind kind)
 
 static void reader_end(struct reader *reader)
 {
-    if (reader->wal && wal_state(reader->wal, NULL) != WAL_STATE_REPLAYING) {
+    if (reader->wal && wal_state(reader->wal, nullptr) != WAL_STATE_REPLAYING) {
         wal_stop(reader->wal);
         while (!wal_is_stopped(reader->wal)) {
             reader_turn(reader);
@@ -137,10 +137,10 @@ TEST(window, ignores_cached_data_after_a_failed_sync)
     reader_append(&reader, WAL_NEED_WRITTEN_NOW);
     sim_fault_add(reader.sim, &(struct sim_fault){.kind = SIM_SYNC, .name = ".wal"});
     (void)wal_sync(reader.wal);
-    while (wal_state(reader.wal, NULL) == WAL_STATE_OPEN) {
+    while (wal_state(reader.wal, nullptr) == WAL_STATE_OPEN) {
         reader_turn(&reader);
     }
-    CHECK_INT(wal_state(reader.wal, NULL), WAL_STATE_FAILED);
+    CHECK_INT(wal_state(reader.wal, nullptr), WAL_STATE_FAILED);
     reader_end(&reader);
 
     CHECK_INT(reader_begin(&reader, disk, false), PYR_OK);
@@ -233,7 +233,7 @@ static void walk_end(struct walk *walk)
 /* Read @blocks starting at block @first, and compare them with the file. */
 static enum pyr_err walk_need(struct walk *walk, size_t first, size_t blocks)
 {
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
     size_t bytes = blocks * BLOCK_BYTES;
     enum pyr_err err = wal_window_read(&walk->window, &walk->file, (int64_t)(first * BLOCK_BYTES),
                                        bytes, &data, &walk->error);
@@ -304,8 +304,8 @@ TEST(window, defers_read_ahead_errors)
     sim_fault_add(walk.sim, &bad);
     CHECK_INT(walk_need(&walk, 2, 2), PYR_ERR_IO);
     sim_faults_clear(walk.sim);
-    CHECK(strstr(walk.error.message, "'/0/") != NULL);
-    CHECK(strstr(walk.error.message, "position 8192") != NULL);
+    CHECK(strstr(walk.error.message, "'/0/") != nullptr);
+    CHECK(strstr(walk.error.message, "position 8192") != nullptr);
     CHECK_INT(walk_need(&walk, 0, 2), PYR_OK); /* The window still works after the error. */
     walk_end(&walk);
 }
@@ -328,9 +328,9 @@ TEST(window, discards_read_ahead_when_bypassing_the_cache)
     }
     CHECK(!walk.window.has_ahead);
     wal_window_allow_cache(&walk.window);
-    const uint8_t *data = NULL;
+    const uint8_t *data = nullptr;
     int64_t position = (int64_t)8 * BLOCK_BYTES;
-    CHECK_INT(wal_window_read(&walk.window, &walk.file, position, 1, &data, NULL), PYR_OK);
+    CHECK_INT(wal_window_read(&walk.window, &walk.file, position, 1, &data, nullptr), PYR_OK);
     CHECK(walk.window.is_cached);
     CHECK(walk.window.has_ahead);
     CHECK_INT(data[0], 0); /* The stale page. */

@@ -196,7 +196,7 @@ TEST(wal, bounds_its_files)
     for (size_t index = 0; index < entries.count; index++) {
         struct io_stat stat;
         CHECK_INT(io_stat(c.io, backend_path(c.options.dir, entries.rows[index].name), &stat), 0);
-        bool is_file = strstr(entries.rows[index].name, ".wal") != NULL;
+        bool is_file = strstr(entries.rows[index].name, ".wal") != nullptr;
         files += is_file ? 1 : 0;
         CHECK(!is_file || stat.bytes == CASE_FILE_BYTES);
     }
@@ -232,9 +232,9 @@ TEST(wal_checkpoint, refuses_a_huge_body_and_has_no_result_while_it_runs)
     const struct bytes body = bytes_of_text("body");
     const struct bytes huge = {body.data, (size_t)WAL_CHECKPOINT_BYTES_MAX + 1};
 
-    CHECK_INT(wal_checkpoint_begin(c.wal, huge, position, NULL), PYR_ERR_TOO_LARGE);
-    CHECK_INT(wal_checkpoint_begin(c.wal, body, position, NULL), PYR_OK);
-    CHECK_INT(wal_checkpoint_result(c.wal, NULL), PYR_ERR_BUSY);
+    CHECK_INT(wal_checkpoint_begin(c.wal, huge, position, nullptr), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wal_checkpoint_begin(c.wal, body, position, nullptr), PYR_OK);
+    CHECK_INT(wal_checkpoint_result(c.wal, nullptr), PYR_ERR_BUSY);
 
     wal_case_stop(&c);
     wal_case_start(&c);
@@ -260,7 +260,7 @@ TEST(wal_checkpoint, never_resumes_above_its_position)
 
     wal_case_start(&c);
 
-    CHECK(strstr(wal_case_texts(&c), "7 8 9 10 11") != NULL);
+    CHECK(strstr(wal_case_texts(&c), "7 8 9 10 11") != nullptr);
     CHECK(c.replayed_count < 12);
     wal_case_deinit(&c);
 }
@@ -324,7 +324,7 @@ TEST(wal, refuses_an_entry_above_its_limit)
     uint64_t position = 0;
 
     CHECK_INT(wal_case_try_append(&c, "x", 1001, &position), PYR_ERR_TOO_LARGE);
-    CHECK(strstr(c.error.message, "1001") != NULL);
+    CHECK(strstr(c.error.message, "1001") != nullptr);
     CHECK_INT(wal_case_try_append(&c, "x", 1000, &position), PYR_OK);
 
     static const uint8_t payload[1001];
@@ -332,7 +332,7 @@ TEST(wal, refuses_an_entry_above_its_limit)
         const struct wal_entry entry = {
             .kind = WAL_ENTRY_APPEND,
             .parts = {{payload, first}, {payload, sizeof payload - first}}};
-        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, NULL),
+        CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, nullptr),
                   PYR_ERR_TOO_LARGE);
     }
     wal_case_deinit(&c);
@@ -391,13 +391,13 @@ TEST(wal_stop, syncs_everything_and_rejects_new_appends)
     wal_stop(c.wal);
     uint64_t refused = 0;
     enum pyr_err err = wal_case_try_append(&c, "late", 0, &refused);
-    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("late"), 0, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(wal_checkpoint_begin(c.wal, bytes_of_text("late"), 0, nullptr), PYR_ERR_CLOSED);
     while (!wal_is_stopped(c.wal)) {
         wal_case_poll(&c, NS_PER_MS);
     }
 
     CHECK_INT(err, PYR_ERR_CLOSED);
-    CHECK_INT(wal_state(c.wal, NULL), WAL_STATE_CLOSED);
+    CHECK_INT(wal_state(c.wal, nullptr), WAL_STATE_CLOSED);
     CHECK(wal_durable_position(c.wal) >= position);
     wal_case_stop(&c);
     wal_case_start(&c);
@@ -413,7 +413,7 @@ TEST(wal_open, does_not_create_a_missing_wal_unless_allowed)
     c.options.may_create = false;
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, c.options.dir) != NULL);
+    CHECK(strstr(c.error.message, c.options.dir) != nullptr);
 
     struct io_stat stat;
     CHECK(io_stat(c.io, c.options.dir, &stat) != 0);
@@ -477,8 +477,8 @@ TEST(wal_open, rejects_a_newer_format_version)
         }
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_VERSION);
-        CHECK(strstr(c.error.message, file) != NULL);
-        CHECK(strstr(c.error.message, "newer version") != NULL);
+        CHECK(strstr(c.error.message, file) != nullptr);
+        CHECK(strstr(c.error.message, "newer version") != nullptr);
         wal_case_deinit(&c);
     }
 }
@@ -562,7 +562,7 @@ TEST(wal_open, refuses_a_device_with_larger_blocks)
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_UNSUPPORTED);
 
-    CHECK(strstr(c.error.message, "16384") != NULL);
+    CHECK(strstr(c.error.message, "16384") != nullptr);
     wal_case_deinit(&c);
 }
 
@@ -581,7 +581,7 @@ TEST(wal_open, works_without_direct_io_and_without_the_durable_flag)
     wal_case_start(&c);
 
     wal_case_durable(&c, "a");
-    CHECK(strstr(wal_describe(c.wal), "page cache") != NULL);
+    CHECK(strstr(wal_describe(c.wal), "page cache") != nullptr);
     CHECK(!wal_can_bypass(c.wal, BLOCK_BYTES));
     wal_case_stop(&c);
     wal_case_start(&c);

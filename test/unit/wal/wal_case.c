@@ -77,7 +77,7 @@ static enum pyr_err wal_case_read_all(struct wal_case *c)
     if (body.count > 0) {
         memcpy(c->body, body.data, body.count);
     }
-    const struct wal_replay_entry *got = NULL;
+    const struct wal_replay_entry *got = nullptr;
     do {
         err = wal_replay_next(c->wal, &got, &c->error);
         if (err == PYR_OK && got) {
@@ -95,7 +95,7 @@ enum pyr_err wal_case_replay(struct wal_case *c)
         err = err_set(&c->error, PYR_ERR_CORRUPT, "%s", c->report.damage);
     }
     wal_destroy(c->wal);
-    c->wal = NULL;
+    c->wal = nullptr;
     return err;
 }
 
@@ -107,7 +107,7 @@ enum pyr_err wal_case_open(struct wal_case *c)
     }
     if (err != PYR_OK) {
         wal_destroy(c->wal);
-        c->wal = NULL;
+        c->wal = nullptr;
     }
     return err;
 }
@@ -142,7 +142,7 @@ void wal_case_stop(struct wal_case *c)
 {
     wal_case_wait_for_stop(c);
     wal_destroy(c->wal);
-    c->wal = NULL;
+    c->wal = nullptr;
 }
 
 enum pyr_err wal_case_try_append(struct wal_case *c,
@@ -191,7 +191,8 @@ uint64_t wal_case_append(struct wal_case *c, const char *text, size_t bytes)
 
 void wal_case_wait(struct wal_case *c, uint64_t position)
 {
-    while (wal_durable_position(c->wal) < position && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
+    while (wal_durable_position(c->wal) < position &&
+           wal_state(c->wal, nullptr) == WAL_STATE_OPEN) {
         wal_case_poll(c, NS_PER_S);
     }
 }
@@ -205,7 +206,7 @@ void wal_case_wait_for_spares(struct wal_case *c)
 {
     struct wal_usage usage;
     wal_usage(c->wal, &usage);
-    while (usage.files_ready < 3 && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
+    while (usage.files_ready < 3 && wal_state(c->wal, nullptr) == WAL_STATE_OPEN) {
         wal_case_poll(c, NS_PER_S);
         wal_usage(c->wal, &usage);
     }
@@ -214,7 +215,7 @@ void wal_case_wait_for_spares(struct wal_case *c)
 void wal_case_checkpoint(struct wal_case *c, const char *body, uint64_t position)
 {
     CHECK_INT(wal_checkpoint_begin(c->wal, bytes_of_text(body), position, &c->error), PYR_OK);
-    while (wal_checkpoint_is_running(c->wal) && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
+    while (wal_checkpoint_is_running(c->wal) && wal_state(c->wal, nullptr) == WAL_STATE_OPEN) {
         wal_case_poll(c, NS_PER_S);
     }
     CHECK_INT(wal_checkpoint_result(c->wal, &c->error), PYR_OK);
@@ -225,7 +226,7 @@ static void file_copy(struct wal_case *c, const char *from, const char *to, cons
 {
     char path[2 * PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", from, name);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(c->io, path, IO_OPEN_READ, &file), 0);
     int64_t bytes = 0;
     CHECK_INT(io_bytes(c->io, file, &bytes), 0);
@@ -268,7 +269,7 @@ static struct io_file *case_file(struct wal_case *c, const char *name)
 {
     char path[2 * PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", c->options.dir, name);
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     CHECK_INT(io_open(c->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
     return file;
 }

@@ -73,7 +73,7 @@ void random_message(struct prng *prng,
     wire_walk_begin(&walk, row->body, &ret_message->as, version);
     const char *place;
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         char *value = bytes_unconst(place);
         if (field->type == WIRE_TYPE_TEXT) {
             bool is_long = prng_chance(prng, 1, 16) && field->limit <= WIRE_METADATA_BYTES_MAX;
@@ -124,12 +124,12 @@ bool messages_equal(const struct wire_message *left,
     wire_walk_begin(&walks[1], row->body, &right->as, version);
     const char *values[2];
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walks[0], &values[0])) != NULL) {
+    while ((field = wire_walk_next(&walks[0], &values[0])) != nullptr) {
         if (wire_walk_next(&walks[1], &values[1]) != field || !field_equal(walks, field, values)) {
             return false;
         }
     }
-    return wire_walk_next(&walks[1], &values[1]) == NULL;
+    return wire_walk_next(&walks[1], &values[1]) == nullptr;
 }
 
 void fix_checksum(struct bytes_mut data)
@@ -137,7 +137,7 @@ void fix_checksum(struct bytes_mut data)
     struct frame_header header;
     struct bytes frame = {data.data, data.count};
     if (data.count < FRAME_HEADER_BYTES ||
-        frame_peek(frame, FRAME_BYTES_MAX, &header, NULL) != PYR_OK) {
+        frame_peek(frame, FRAME_BYTES_MAX, &header, nullptr) != PYR_OK) {
         return;
     }
     size_t end = frame_fields_at(header.flags) + header.field_bytes;

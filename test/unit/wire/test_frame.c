@@ -19,7 +19,8 @@ static struct bytes ping_make(void)
                                          .correlation = 7,
                                          .as.ping = {.sent_ns = 9}};
     size_t bytes = 0;
-    CHECK_INT(wire_encode(&message, (struct bytes_mut){data, sizeof data}, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, (struct bytes_mut){data, sizeof data}, &bytes, nullptr),
+              PYR_OK);
     return (struct bytes){data, bytes};
 }
 
@@ -29,7 +30,7 @@ TEST(frame_peek, needs_only_the_header)
     struct frame_header header;
 
     enum pyr_err err =
-        frame_peek((struct bytes){data, FRAME_HEADER_BYTES}, FRAME_BYTES_MAX, &header, NULL);
+        frame_peek((struct bytes){data, FRAME_HEADER_BYTES}, FRAME_BYTES_MAX, &header, nullptr);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(header.bytes, frame.count);
@@ -46,10 +47,10 @@ TEST(frame_peek, rejects_frames_above_the_limit)
     struct frame_header header;
     uint32_t bytes = (uint32_t)frame.count;
 
-    CHECK_INT(frame_peek(frame, bytes, &header, NULL), PYR_OK);
-    CHECK_INT(frame_peek(frame, bytes - 1, &header, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(frame_peek(frame, bytes, &header, nullptr), PYR_OK);
+    CHECK_INT(frame_peek(frame, bytes - 1, &header, nullptr), PYR_ERR_TOO_LARGE);
     put_le32(data, UINT32_MAX);
-    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, nullptr), PYR_ERR_TOO_LARGE);
 }
 
 /* WIR-1: inconsistent sizes are rejected before they are used. */
@@ -58,12 +59,12 @@ TEST(frame_peek, rejects_inconsistent_byte_counts)
     struct frame_header header;
     struct bytes frame = ping_make();
     put_le32(data + AT_FIELD_BYTES, (uint32_t)frame.count);
-    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, nullptr), PYR_ERR_CORRUPT);
 
     frame = ping_make();
     put_le32(data, FRAME_HEADER_BYTES - sizeof(uint32_t) - 1);
     put_le32(data + AT_FIELD_BYTES, 0);
-    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, nullptr), PYR_ERR_CORRUPT);
 
     static const struct {
         uint8_t at, value;
@@ -72,7 +73,7 @@ TEST(frame_peek, rejects_inconsistent_byte_counts)
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         frame = ping_make();
         data[cases[index].at] = cases[index].value;
-        CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, NULL), PYR_ERR_CORRUPT);
+        CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, nullptr), PYR_ERR_CORRUPT);
     }
 }
 
@@ -86,6 +87,6 @@ TEST(frame_peek, refuses_other_protocols)
 
     for (size_t index = 0; index < sizeof greetings / sizeof greetings[0]; index++) {
         struct bytes handshake = {(const uint8_t *)greetings[index], FRAME_HEADER_BYTES};
-        CHECK(frame_peek(handshake, FRAME_BYTES_MAX, &header, NULL) != PYR_OK);
+        CHECK(frame_peek(handshake, FRAME_BYTES_MAX, &header, nullptr) != PYR_OK);
     }
 }

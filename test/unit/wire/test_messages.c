@@ -24,7 +24,7 @@ static struct bytes encode(const struct wire_message *message)
 {
     size_t bytes = 0;
     enum pyr_err err =
-        wire_encode(message, (struct bytes_mut){frame_data, sizeof frame_data}, &bytes, NULL);
+        wire_encode(message, (struct bytes_mut){frame_data, sizeof frame_data}, &bytes, nullptr);
     CHECK_INT(err, PYR_OK);
     CHECK_INT(bytes, wire_head_bytes(message));
     if (message->payload.count > 0) {
@@ -39,7 +39,7 @@ TEST(wire_messages, round_trip)
     uint32_t kinds = 0;
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
         const struct wire_kind_row *row = wire_kind_row(kind);
-        kinds += row != NULL;
+        kinds += row != nullptr;
         for (uint32_t round = 0; row && round < ROUNDS; round++) {
             struct prng prng = prng_of(case_seed(round), kind);
             uint8_t version =
@@ -51,7 +51,7 @@ TEST(wire_messages, round_trip)
             struct bytes frame = encode(&message);
             struct wire_arena space = {(uint8_t *)read_space, sizeof read_space, 0};
             struct wire_message decoded;
-            enum pyr_err err = wire_decode(frame, &space, &decoded, NULL);
+            enum pyr_err err = wire_decode(frame, &space, &decoded, nullptr);
 
             CHECK_INT(err, PYR_OK);
             CHECK(messages_equal(&message, &decoded, version));
@@ -75,7 +75,8 @@ static void check_reencoding(struct bytes frame, const struct wire_message *deco
 {
     static uint8_t again[SPACE_BYTES];
     size_t bytes = 0;
-    enum pyr_err err = wire_encode(decoded, (struct bytes_mut){again, sizeof again}, &bytes, NULL);
+    enum pyr_err err =
+        wire_encode(decoded, (struct bytes_mut){again, sizeof again}, &bytes, nullptr);
     CHECK_INT(err, PYR_OK);
     CHECK_INT(bytes + decoded->payload.count, frame.count);
     CHECK_BYTES(again, frame.data, bytes);
@@ -98,14 +99,14 @@ TEST(wire_decode, rejects_every_bit_flip_and_truncation)
 
         for (size_t bit = 0; bit < head * 8; bit++) {
             frame_data[bit / 8] ^= (uint8_t)(1U << bit % 8);
-            CHECK(wire_decode(frame, &space, &message, NULL) != PYR_OK);
+            CHECK(wire_decode(frame, &space, &message, nullptr) != PYR_OK);
             frame_data[bit / 8] ^= (uint8_t)(1U << bit % 8);
         }
         for (size_t count = 0; count < frame.count; count++) {
             struct bytes early = {frame.data, count};
-            CHECK_INT(wire_decode(early, &space, &message, NULL), PYR_ERR_CORRUPT);
+            CHECK_INT(wire_decode(early, &space, &message, nullptr), PYR_ERR_CORRUPT);
         }
-        CHECK_INT(wire_decode(frame, &space, &message, NULL), PYR_OK);
+        CHECK_INT(wire_decode(frame, &space, &message, nullptr), PYR_OK);
     }
 }
 
@@ -195,7 +196,7 @@ TEST(wire_decode, rejects_a_peer_kind_without_sender)
     frame_data[AT_KIND] = WIRE_PEER_PING;
     fix_checksum((struct bytes_mut){frame_data, frame.count});
 
-    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, nullptr), PYR_ERR_CORRUPT);
 }
 
 TEST(wire_encode, rejects_invalid_messages)
@@ -213,17 +214,17 @@ TEST(wire_encode, rejects_invalid_messages)
     CHECK_TEXT(error.message, "TOPIC_CREATE: name: length 250 exceeds the limit of 249");
 
     message.as.topic_create.name.count--;
-    CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, out, &bytes, nullptr), PYR_OK);
     out.count = bytes - 1;
-    CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wire_encode(&message, out, &bytes, nullptr), PYR_ERR_TOO_LARGE);
 
     out.count = sizeof frame_data;
     message.payload = bytes_of_text("batches");
-    CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_ERR_INVALID);
+    CHECK_INT(wire_encode(&message, out, &bytes, nullptr), PYR_ERR_INVALID);
 
     message.payload.count = 0;
     message.version = WIRE_VERSION + 1;
-    CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_ERR_VERSION);
+    CHECK_INT(wire_encode(&message, out, &bytes, nullptr), PYR_ERR_VERSION);
 }
 
 TEST(wire_decode, fails_when_the_arena_is_too_small)
@@ -236,8 +237,8 @@ TEST(wire_decode, fails_when_the_arena_is_too_small)
     struct wire_arena arena = {(uint8_t *)read_space, sizeof topics, 0};
     struct wire_message decoded;
 
-    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_OK);
-    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, nullptr), PYR_OK);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, nullptr), PYR_ERR_TOO_LARGE);
 }
 
 /* The largest METADATA response has the most topics and partitions, each with the most replicas and
@@ -266,14 +267,14 @@ TEST(wire_check_limits, allows_the_metadata_of_the_largest_cluster)
         .kind = WIRE_METADATA_RESPONSE,
         .version = WIRE_VERSION,
         .as.metadata_response = {.topics = topics, .topic_count = CLUSTER_TOPICS_MAX}};
-    CHECK_INT(wire_check_limits(&message, NULL), PYR_OK);
+    CHECK_INT(wire_check_limits(&message, nullptr), PYR_OK);
 
     topics[0].name.count = TOPIC_NAME_BYTES_MAX + 1;
-    CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wire_check_limits(&message, nullptr), PYR_ERR_TOO_LARGE);
     for (size_t index = 0; index < CLUSTER_TOPICS_MAX; index++) {
         topics[index].name.count = TOPIC_NAME_BYTES_MAX;
         topics[index].configs = &config;
         topics[index].config_count = 1;
     }
-    CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wire_check_limits(&message, nullptr), PYR_ERR_TOO_LARGE);
 }

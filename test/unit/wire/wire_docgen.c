@@ -141,7 +141,7 @@ static void make_sample(struct wire_message *message)
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     const char *place;
     const struct wire_field *field;
-    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+    while ((field = wire_walk_next(&walk, &place)) != nullptr) {
         char *value = bytes_unconst(place);
         if (field->type == WIRE_TYPE_TEXT) {
             struct bytes text = bytes_of_text(field->name);
@@ -165,7 +165,7 @@ static bool message_print(const struct wire_message *message, FILE *file)
     wire_format(message, &text);
     size_t bytes = 0;
     struct bytes_mut out = {frame_data, sizeof frame_data};
-    if (wire_encode(message, out, &bytes, NULL) != PYR_OK || text.is_truncated) {
+    if (wire_encode(message, out, &bytes, nullptr) != PYR_OK || text.is_truncated) {
         return false;
     }
     if (message->payload.count > 0) {
@@ -241,7 +241,7 @@ static bool sample_check(size_t line_bytes)
         printf("%s", error.message);
         return false;
     }
-    return message_print(&message, NULL) && strcmp(line, expected) == 0;
+    return message_print(&message, nullptr) && strcmp(line, expected) == 0;
 }
 
 /* Return the number of samples in file @name, or -1 if one does not round-trip. */
@@ -255,7 +255,7 @@ static int file_check(const char *name)
     int good = 0;
     while (good >= 0 && fgets(expected, sizeof expected, file)) {
         size_t bytes = strlen(expected);
-        bool is_whole = fgets(expected + bytes, (int)(sizeof expected - bytes), file) != NULL;
+        bool is_whole = fgets(expected + bytes, (int)(sizeof expected - bytes), file) != nullptr;
         if (is_whole && sample_check(bytes)) {
             good++;
         } else {

@@ -106,7 +106,7 @@ static uint64_t held_bytes(int32_t node, const char *client)
 
 static void on_done(struct op *op)
 {
-    op->done = NULL;
+    op->done = nullptr;
 }
 
 /* Run @op for @client on the leader of partition 0 of @topic. */

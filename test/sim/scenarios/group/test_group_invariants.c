@@ -353,7 +353,7 @@ static void run_seed(uint64_t seed, uint64_t *counts)
     options.kafka_writers = 0;
     options.table_clients = 0;
     options.is_long = false;
-    options.history = getenv("PYRALOG_SIM_VERBOSE") ? stderr : NULL;
+    options.history = getenv("PYRALOG_SIM_VERBOSE") ? stderr : nullptr;
     print_message("seed %" PRIu64 "\n", seed);
 
     fuzz_run(&options, &result);

@@ -176,7 +176,7 @@ TEST(groups, reject_client_writes_to_their_log)
     settle(&readers, 2);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     const struct record record = {.key = bytes_of_text("\001short"), .value = bytes_of_text("x")};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
 
     struct wire_message write = {.kind = WIRE_PRODUCE,
@@ -303,14 +303,14 @@ static void count_unreadable(void *ctx, int32_t number, const char *event, const
 {
     int *errors = ctx;
     CHECK_INT(number, 0);
-    CHECK(text != NULL);
-    *errors += strstr(event, "_unreadable") != NULL;
+    CHECK(text != nullptr);
+    *errors += strstr(event, "_unreadable") != nullptr;
 }
 
 /* Return the groups' log on node @number. */
 static struct partition *groups_log(struct readers *readers, int32_t number)
 {
-    struct partition *log = NULL;
+    struct partition *log = nullptr;
     for (uint32_t index = 0; !log; index++) {
         struct broker_shard *broker = cluster_sim_broker(readers->cluster, number, index);
         log = logs_find(broker_storage_shard(broker), &readers->log);
@@ -369,7 +369,7 @@ SLOW_TEST(groups, reload_with_backoff_after_read_errors)
     CHECK(errors > 0);
     CHECK(errors <= 12);
     errors = 0;
-    start_unreadable(cluster, "__meta", NULL);
+    start_unreadable(cluster, "__meta", nullptr);
     CHECK(errors > 0);
     CHECK(errors <= 12);
 
@@ -381,7 +381,7 @@ SLOW_TEST(groups, reload_with_backoff_after_read_errors)
     cluster_sim_run(cluster, 10 * S);
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * S);
-    start_unreadable(cluster, "__offsets", NULL); /* The replicas cannot open either. */
+    start_unreadable(cluster, "__offsets", nullptr); /* The replicas cannot open either. */
     cluster_sim_run(cluster, 10 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,
               WIRE_VERDICT_DONE);

@@ -46,9 +46,9 @@ static void on_response(void *ctx,
     struct kafka_frame frame;
     member->kept.io = member->client.region.io;
     member->kept.bytes_max = SIZE_MAX;
-    CHECK_INT(kafka_encode_response(header, response, &member->kept, &frame, NULL), PYR_OK);
+    CHECK_INT(kafka_encode_response(header, response, &member->kept, &frame, nullptr), PYR_OK);
     CHECK_INT(
-        kafka_decode_response(frame.pieces[0], header, &member->kept, &member->response, NULL),
+        kafka_decode_response(frame.pieces[0], header, &member->kept, &member->response, nullptr),
         PYR_OK);
 }
 

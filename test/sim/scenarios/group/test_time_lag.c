@@ -41,7 +41,7 @@ static void produce_aged(const struct lag_case *test, int64_t age_s)
     struct wire_message response;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct bytes batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
     struct wire_message request = {.kind = WIRE_PRODUCE,
                                    .shard = ASK_SHARD,

@@ -124,7 +124,7 @@ static struct cluster_sim *start_cluster(void)
 static void reassign(struct cluster_sim *cluster, const char *digits, const char *expected)
 {
     int32_t ids[REPLICATION_FACTOR_MAX];
-    struct kafka_reassignable_partition partition = {.replicas = digits ? ids : NULL};
+    struct kafka_reassignable_partition partition = {.replicas = digits ? ids : nullptr};
     struct kafka_reassignable_topic topic = {.name = ask_text(ASK_TOPIC),
                                              .partitions = &partition,
                                              .partitions_count = 1};
@@ -153,13 +153,13 @@ TEST(kafka_admin, reassigns_and_cancels)
 {
     struct cluster_sim *cluster = start_cluster();
 
-    reassign(cluster, NULL, "error 85");
+    reassign(cluster, nullptr, "error 85");
     reassign(cluster, "19", "error 39");
     reassign(cluster, "13", "");
     cluster_sim_pause(cluster, 2, true);
     expect_moves(cluster, "132 +3 -2");
     cluster_sim_run(cluster, 5 * NS_PER_S);
-    reassign(cluster, NULL, "");
+    reassign(cluster, nullptr, "");
     cluster_sim_pause(cluster, 2, false);
     cluster_sim_run(cluster, 20 * NS_PER_S);
     expect_moves(cluster, "");
@@ -236,8 +236,8 @@ TEST(kafka_admin, alters_configurations_incrementally)
     } cases[] = {
         {ASK_TOPIC, "cleanup.policy", "compact", 2, ""},
         {ASK_TOPIC, "retention.ms", "1", 2, "error 40"},
-        {ASK_TOPIC, "retention.ms", NULL, 0, "error 42"},
-        {ASK_TOPIC, "retention.ms", NULL, 1, ""},
+        {ASK_TOPIC, "retention.ms", nullptr, 0, "error 42"},
+        {ASK_TOPIC, "retention.ms", nullptr, 1, ""},
         {ASK_TOPIC, "retention.ms", "1", -1, "error 42"},
         {"missing", "retention.ms", "1", 0, "error 3"},
         {"4", "leader.replication.throttled.rate", "1000", 0, ""},
@@ -246,9 +246,9 @@ TEST(kafka_admin, alters_configurations_incrementally)
         {"", "num.partitions", "7", 0, ""},
         {"", "num.partitions", "0", 0, "error 42"},
         {"", "log.retention.ms", "5000", 0, ""},
-        {"", "log.retention.ms", NULL, 1, ""},
-        {"", "no.such.setting", NULL, 1, ""},
-        {ASK_TOPIC, "no.such.setting", NULL, 1, ""},
+        {"", "log.retention.ms", nullptr, 1, ""},
+        {"", "no.such.setting", nullptr, 1, ""},
+        {ASK_TOPIC, "no.such.setting", nullptr, 1, ""},
         {"", "log.cleanup.policy", "compact", 2, "error 42"},
         {"", "node.data_dir", "elsewhere", 0, "error 42"},
     };

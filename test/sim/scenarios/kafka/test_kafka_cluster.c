@@ -121,7 +121,7 @@ static void create(const char *name, int32_t partitions, int16_t replicas)
 static const char *resize(int32_t number, uint32_t count, bool is_allowed)
 {
     static const int32_t ids[] = {1, 2, 3};
-    struct kafka_reassignable_partition partition = {number, count > 0 ? ids : NULL, count};
+    struct kafka_reassignable_partition partition = {number, count > 0 ? ids : nullptr, count};
     struct kafka_reassignable_topic topic = {ask_text("a"), {&partition}, 1};
 
     return ASK(AlterPartitionReassignments, "error_code",
@@ -178,7 +178,7 @@ TEST(kafka_cluster, sets_a_quota_right_after_a_restart)
     start(1);
     cluster_sim_crash(world.cluster, 0);
     cluster_sim_start_nodes(world.cluster, 1);
-    CHECK_TEXT(set_quota("ann", NULL, 5), "0");
+    CHECK_TEXT(set_quota("ann", nullptr, 5), "0");
     cluster_sim_destroy(world.cluster);
 }
 
@@ -286,9 +286,9 @@ static uint32_t pause_after(const char *user, const char *client, uint64_t count
 
 TEST(kafka_cluster, quotas_of_client_ids_follow_kafkas_precedence)
 {
-    static const char *const entities[][2] = {{NULL, "*"},  {NULL, "app"}, {"*", NULL},
-                                              {"*", "*"},   {"*", "app"},  {"ann", NULL},
-                                              {"ann", "*"}, {"ann", "app"}};
+    static const char *const entities[][2] = {{nullptr, "*"}, {nullptr, "app"}, {"*", nullptr},
+                                              {"*", "*"},     {"*", "app"},     {"ann", nullptr},
+                                              {"ann", "*"},   {"ann", "app"}};
     struct kafka_quota_component app = {ask_text("client-id"), 0, ask_text("app")};
     start(1);
     world.access.super_users = "root";
@@ -298,7 +298,7 @@ TEST(kafka_cluster, quotas_of_client_ids_follow_kafkas_precedence)
         CHECK_INT(pause_after("ann", "app", 5 * rate), 4);
         CHECK_INT(pause_after("bob", "app", 0) == 4, !entities[index][0]);
         CHECK_INT(pause_after("ann", "other", 0) == 4, !entities[index][1]);
-        CHECK_INT(pause_after("ann", NULL, 0) == 4, !entities[index][1]);
+        CHECK_INT(pause_after("ann", nullptr, 0) == 4, !entities[index][1]);
         CHECK_INT(pause_after("root", "app", 0) == 4, index == 1);
         run_seconds(5);
     }
@@ -317,7 +317,7 @@ static const char *page(const char *topic, int32_t number, int32_t limit)
     struct kafka_partition_cursor cursor = {ask_text(topic), number};
 
     return ASK(DescribeTopicPartitions, "name topic_name partition_index",
-               .describe_topic_partitions = {{NULL}, 0, limit, {&cursor}, 1});
+               .describe_topic_partitions = {{nullptr}, 0, limit, {&cursor}, 1});
 }
 
 TEST(kafka_cluster, lists_partitions_in_pages)
@@ -340,7 +340,7 @@ TEST(kafka_cluster, names_the_invalid_records_of_a_batch)
     builder_init(&builder, (struct bytes_mut){data, sizeof data});
     for (int index = 0; index < 4; index++) {
         const struct record record = {.key = index % 2 ? (struct bytes){0} : ask_text("key")};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     struct kafka_produce_request_partition partition = {
         0,

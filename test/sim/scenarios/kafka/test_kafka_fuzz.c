@@ -131,7 +131,7 @@ static void run_seed(struct kafka_fuzzer *fuzzer, uint64_t seed)
                                       .link_ns = NS_PER_MS / 5,
                                       .shards = {2, 3, 1},
                                       .mailbox_max = (uint32_t)(seed % 3),
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr,
                                       .on_log = kafka_fuzzer_on_log,
                                       .on_exit = kafka_fuzzer_on_exit,
                                       .ctx = fuzzer});
@@ -151,7 +151,7 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
     static struct kafka_fuzzer fuzzer;
     char *range = getenv("PYRALOG_FUZZ_SEEDS");
     uint64_t first = range ? strtoull(range, &range, 10) : 1;
-    uint64_t last = range ? (*range ? strtoull(range + 1, NULL, 10) : first) : case_scale(SEEDS);
+    uint64_t last = range ? (*range ? strtoull(range + 1, nullptr, 10) : first) : case_scale(SEEDS);
 
     for (uint64_t seed = first; seed <= last; seed++) {
         print_message("# seed %llu\n", (unsigned long long)seed);
@@ -162,7 +162,7 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
      * and succeeds only in some runs. */
     bool have_all_succeeded = true;
     for (int16_t key = 0; key < KAFKA_API_KEY_END && last - first + 1 >= SEEDS; key++) {
-        const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
+        const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : nullptr;
         if (name &&
             !kafka_fuzz_is_one_of(name, " AlterReplicaLogDirs UnregisterBroker SaslHandshake "
                                         "SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "

@@ -341,13 +341,13 @@ TEST(kafka_metadata, reports_clients_that_keep_asking_and_never_arrive)
         enum verdict verdict;
     } steps[] = {
         {{KAFKA_API_Metadata, ASK_TOPIC, 1, false}, VERDICT_PROBLEM},
-        {{KAFKA_API_Metadata, NULL, 1, false}, VERDICT_HEALTHY},
+        {{KAFKA_API_Metadata, nullptr, 1, false}, VERDICT_HEALTHY},
         {{KAFKA_API_Metadata, "missing", 1, false}, VERDICT_HEALTHY},
         {{KAFKA_API_Metadata, ASK_TOPIC, 5, false}, VERDICT_HEALTHY},
         {{KAFKA_API_Metadata, ASK_TOPIC, 5, true}, VERDICT_HEALTHY},
         {{KAFKA_API_Metadata, ASK_TOPIC, 2, true}, VERDICT_WARNING},
-        {{KAFKA_API_FindCoordinator, NULL, 1, false}, VERDICT_PROBLEM},
-        {{KAFKA_API_ListGroups, NULL, 5, false}, VERDICT_HEALTHY}, /* A client arrives. */
+        {{KAFKA_API_FindCoordinator, nullptr, 1, false}, VERDICT_PROBLEM},
+        {{KAFKA_API_ListGroups, nullptr, 5, false}, VERDICT_HEALTHY}, /* A client arrives. */
         {{KAFKA_API_Metadata, ASK_TOPIC, 1, false}, VERDICT_HEALTHY},
     };
     struct cluster_sim *cluster = cluster_sim_bootstrap(1, 1);

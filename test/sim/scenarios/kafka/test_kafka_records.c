@@ -47,8 +47,8 @@ static void add_batches(struct connection *connection, const struct kafka_record
         connection->bytes += rest.count;
         while (rest.count > 0) {
             struct batch_header header;
-            CHECK_INT(batch_header_read(rest, &header, NULL), PYR_OK);
-            CHECK_INT(batch_verify(rest, &header, NULL), PYR_OK);
+            CHECK_INT(batch_header_read(rest, &header, nullptr), PYR_OK);
+            CHECK_INT(batch_verify(rest, &header, nullptr), PYR_OK);
             connection->offset = batch_offset_end(&header);
             connection->record_count += header.record_count;
             rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
@@ -68,7 +68,7 @@ static void add_hint(struct connection *connection,
         CHECK_INT(endpoints[index].host.data[strlen("node")], '0' + endpoints[index].node_id);
         found += endpoints[index].node_id == connection->leader.leader_id;
     }
-    CHECK_INT(found, leader != NULL);
+    CHECK_INT(found, leader != nullptr);
 }
 
 static void on_fetch(struct connection *connection, const struct kafka_fetch_response *response)
@@ -188,8 +188,9 @@ static int16_t produce(struct connection *connection, int32_t partition, int32_t
         identity.base_sequence = sequence;
     }
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("k")}, NULL),
-              PYR_OK);
+    CHECK_INT(
+        builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("k")}, nullptr),
+        PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &identity);
     struct kafka_produce_request_partition row = {partition, {batch.data, batch.count}};
     struct kafka_produce_request_topic topic = {.name = ask_text(ASK_TOPIC),

@@ -201,7 +201,7 @@ static int64_t append_batch(struct fixture *fixture, int32_t index)
     for (int32_t count = 0; count < BATCH_RECORDS; count++) {
         const struct record record = {.timestamp = timestamp_of(index * BATCH_RECORDS + count),
                                       .value = {value, sizeof value}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     struct bytes_mut batch = {packed + BATCH_HEADER_BYTES, sizeof packed - BATCH_HEADER_BYTES};
     if (index % 2 == 1) {

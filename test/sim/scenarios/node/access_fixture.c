@@ -12,14 +12,14 @@ static void on_native_frame(void *ctx, struct bytes frame)
     struct native *client = ctx;
     struct wire_arena arena = {.data = client->rows, .bytes = sizeof client->rows};
     struct wire_message message;
-    assert_int_equal(wire_decode(frame, &arena, &message, NULL), PYR_OK);
+    assert_int_equal(wire_decode(frame, &arena, &message, nullptr), PYR_OK);
     if (message.kind == WIRE_THROTTLED) {
         client->pause_ms = message.as.throttled.pause_ms;
         return;
     }
     arena.used = 0;
     frame.data = memcpy(client->frame, frame.data, frame.count);
-    client->has_response = wire_decode(frame, &arena, &client->response, NULL) == PYR_OK;
+    client->has_response = wire_decode(frame, &arena, &client->response, nullptr) == PYR_OK;
 }
 
 static void on_native_close(void *ctx)

@@ -130,7 +130,7 @@ static const char *replace_acl(struct damage_fixture *fixture)
                                                        .changes = entries,
                                                        .change_count = fixture->round > 1 ? 2 : 1}};
 
-    return ask_any(fixture, &request, &response) == PYR_OK ? NULL : "cannot change an ACL";
+    return ask_any(fixture, &request, &response) == PYR_OK ? nullptr : "cannot change an ACL";
 }
 
 static const char *commit_offset(struct damage_fixture *fixture)
@@ -149,7 +149,7 @@ static const char *commit_offset(struct damage_fixture *fixture)
                                                   .log = readers->log,
                                                   .generation = -1}};
 
-    return ask_any(fixture, &request, &response) == PYR_OK ? NULL : "cannot commit an offset";
+    return ask_any(fixture, &request, &response) == PYR_OK ? nullptr : "cannot commit an offset";
 }
 
 static const char *move_share_group(struct damage_fixture *fixture)
@@ -158,7 +158,7 @@ static const char *move_share_group(struct damage_fixture *fixture)
                                                .partition = SIM_TXN_COMPACTED,
                                                .offset = fixture->round};
 
-    return ask_workers(fixture, &request) ? NULL : "cannot move a share group";
+    return ask_workers(fixture, &request) ? nullptr : "cannot move a share group";
 }
 
 /* Write a record whose timestamp is the round to @topic. */
@@ -175,7 +175,7 @@ static const char *put_round(struct damage_fixture *fixture, const char *topic)
     struct wire_message request = request_for(fixture, WIRE_PRODUCE, topic, &log);
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     request.payload = (struct bytes){batch.data, batch.count};
     request.as.produce = (struct wire_produce){.log = log,
@@ -183,7 +183,7 @@ static const char *put_round(struct damage_fixture *fixture, const char *topic)
                                                .timeout_ms = 5000,
                                                .token = -1,
                                                .expected_end = -1};
-    return ask_any(fixture, &request, &response) == PYR_OK ? NULL : "cannot produce";
+    return ask_any(fixture, &request, &response) == PYR_OK ? nullptr : "cannot produce";
 }
 
 /* Write one transaction to each of the client's topics. */
@@ -224,7 +224,7 @@ static const char *transact(struct damage_fixture *fixture, bool is_commit)
     }
     request.api = KAFKA_API_EndTxn;
     fixture->record_count += is_commit ? KEYS : 0;
-    return ask_kafka(fixture, &request) ? NULL : "cannot end a transaction";
+    return ask_kafka(fixture, &request) ? nullptr : "cannot end a transaction";
 }
 
 const char *damage_fixture_write(struct damage_fixture *fixture)
@@ -241,7 +241,7 @@ const char *damage_fixture_write(struct damage_fixture *fixture)
     TRY_TEXT(put_round(fixture, TIERED_TOPIC));
     TRY_TEXT(move_share_group(fixture));
     run_ms(fixture, 100); /* For the markers. */
-    return NULL;
+    return nullptr;
 }
 
 /* -- Checks -- */
@@ -258,7 +258,7 @@ static const char *check_acl(struct damage_fixture *fixture)
     const struct wire_access_response *list = &response.as.access_response;
     bool is_right =
         list->row_count == 1 && bytes_equal(list->rows[0].name, acl_of(fixture, false, name).name);
-    return is_right ? NULL : "an ACL is lost, or a removed one has returned";
+    return is_right ? nullptr : "an ACL is lost, or a removed one has returned";
 }
 
 /* Return the timestamp of the last record of @topic, or -1 if a read fails. Add the number of its
@@ -300,7 +300,7 @@ static const char *check_records(struct damage_fixture *fixture,
 
     for (bool has_advanced = true; has_advanced; request.offset = read->offset) {
         if (!ask_kafka(fixture, &request)) {
-            return may_fail ? NULL : "cannot read a topic";
+            return may_fail ? nullptr : "cannot read a topic";
         }
         for (uint32_t index = 0; index < read->record_count; index++) {
             aborted_count += read->records[index].number == ABORTED;
@@ -315,7 +315,7 @@ static const char *check_records(struct damage_fixture *fixture,
     bool has_all =
         count <= fixture->record_count && count + fixture->lost_count >= fixture->record_count;
     bool is_complete = newest_count == KEYS && (log != SIM_TXN_LEFT || has_all);
-    return is_complete ? NULL : "records are silently missing";
+    return is_complete ? nullptr : "records are silently missing";
 }
 
 static const char *check_table(struct damage_fixture *fixture, bool may_fail)
@@ -329,14 +329,14 @@ static const char *check_table(struct damage_fixture *fixture, bool may_fail)
     request.as.table_scan = (struct wire_table_scan){
         .query = {.log = log, .level = WIRE_LEVEL_LEADER, .timeout_ms = 1000}};
     if (ask_any(fixture, &request, &response) != PYR_OK) {
-        return may_fail ? NULL : "cannot read the table";
+        return may_fail ? nullptr : "cannot read the table";
     }
     txn_client_take_rows(read, &response.as.table_entries);
     uint32_t newest_count = 0;
     for (uint32_t index = 0; index < read->record_count; index++) {
         newest_count += read->records[index].number == fixture->table_round;
     }
-    return newest_count == KEYS ? NULL : "the table serves old values";
+    return newest_count == KEYS ? nullptr : "the table serves old values";
 }
 
 /* Check @topic, which has got one record in each of @rounds. */
@@ -348,9 +348,9 @@ static const char *check_rounds(struct damage_fixture *fixture,
     int64_t count = 0;
 
     if (last_round(fixture, topic, &count) < 0) {
-        return may_fail ? NULL : "cannot read a restored or tiered topic";
+        return may_fail ? nullptr : "cannot read a restored or tiered topic";
     }
-    return count + fixture->lost_count >= rounds ? NULL
+    return count + fixture->lost_count >= rounds ? nullptr
                                                  : "a restored or tiered topic lacks records";
 }
 
@@ -362,7 +362,7 @@ static const char *check_share_group(struct damage_fixture *fixture)
         return "cannot describe a share group";
     }
     bool is_right = fixture->workers.response.starts[SIM_TXN_COMPACTED] == fixture->round;
-    return is_right ? NULL : "the offset of a share group is lost";
+    return is_right ? nullptr : "the offset of a share group is lost";
 }
 
 const char *damage_fixture_check(struct damage_fixture *fixture, bool may_lack_records)
@@ -398,7 +398,7 @@ static const char *accept_loss(struct damage_fixture *fixture, const char *topic
             return "the loss cannot be accepted";
         }
         if (!loss->is_damaged) {
-            return NULL;
+            return nullptr;
         }
         if (loss->record_count > 0 && loss->end != end) {
             end = loss->end;
@@ -415,11 +415,11 @@ const char *damage_fixture_accept_losses(struct damage_fixture *fixture)
         TRY_TEXT(accept_loss(fixture, txn_client_topic(log)));
     }
     TRY_TEXT(accept_loss(fixture, TIERED_TOPIC));
-    TRY_TEXT(fixture->is_restored ? accept_loss(fixture, ASK_TOPIC) : NULL);
+    TRY_TEXT(fixture->is_restored ? accept_loss(fixture, ASK_TOPIC) : nullptr);
     if (fixture->lost_count > 0 && fixture->damage_count == 0) {
         return "the node has not reported its loss";
     }
-    return NULL;
+    return nullptr;
 }
 
 bool damage_fixture_fails_verify(struct damage_fixture *fixture, int32_t number)
@@ -447,7 +447,7 @@ const char *damage_fixture_restore_topic(struct damage_fixture *fixture)
         return "cannot restore the deleted topic";
     }
     fixture->is_restored = true;
-    return NULL;
+    return nullptr;
 }
 
 /* -- The cluster -- */
@@ -607,7 +607,8 @@ void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
                                                          .interval_ns = NS_PER_S,
                                                          .fanout = 3},
                                                 .scrub_interval_ns = 4 * NS_PER_S,
-                                                .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                                .is_verbose =
+                                                    getenv("PYRALOG_SIM_VERBOSE") != nullptr,
                                                 .on_log = on_log,
                                                 .on_exit = on_exit_of_node,
                                                 .on_start = on_start_of_node,

@@ -17,7 +17,7 @@ static void on_log(void *ctx, int32_t, const char *event, const char *text)
 
     fixture->has_aborted |= strcmp(event, "transactions_lost") == 0;
     fixture->has_lost_wal |= strcmp(event, "wal_lost") == 0;
-    fixture->has_rejected_files |= strstr(text, "may be from before a compaction") != NULL;
+    fixture->has_rejected_files |= strstr(text, "may be from before a compaction") != nullptr;
     fixture->has_lost_state |= strcmp(event, "producer_state_lost") == 0;
     if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
         (void)snprintf(fixture->message, sizeof fixture->message, "%s", text);
@@ -57,7 +57,7 @@ void fixture_start_node(struct fixture *fixture,
         &(struct cluster_sim_options){.nodes = 1,
                                       .seed = case_seed(7),
                                       .inline_from = inline_from,
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr,
                                       .on_log = on_log,
                                       .ctx = fixture});
     cluster_sim_start(fixture->cluster, 0);
@@ -113,7 +113,7 @@ void fixture_produce(struct fixture *fixture, int count)
                                       .value = fixture_value_at(fixture->end)};
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         const struct wire_message request = {.kind = WIRE_PRODUCE,
                                              .payload = {batch.data, batch.count},
@@ -135,7 +135,7 @@ bool begins_with_record(struct bytes data, int64_t offset)
     if (data.count == 0) {
         return false;
     }
-    CHECK_INT(batch_read_verified(data, &header, NULL), PYR_OK);
+    CHECK_INT(batch_read_verified(data, &header, nullptr), PYR_OK);
     record_iter_init(&walk, &header, batch_records(data, &header));
     if (!record_iter_next(&walk, &record)) {
         return false;
@@ -162,7 +162,7 @@ void fixture_put_back(struct fixture *fixture, const char *path, struct bytes_mu
 {
     struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk});
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
 
     CHECK_INT(io_open(sim_io(sim), path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
     io_close(sim_io(sim), file);

@@ -29,7 +29,7 @@ struct replica *replica_on(struct scene *scene, int32_t number)
     const struct hosted_partition *hosted =
         hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log);
 
-    return hosted ? hosted->replica : NULL;
+    return hosted ? hosted->replica : nullptr;
 }
 
 /* Return the number of the leader's node, or -1. */
@@ -37,7 +37,7 @@ static int32_t find_leader(struct scene *scene)
 {
     for (int32_t number = 0; number < scene->nodes; number++) {
         if (cluster_sim_is_up(scene->cluster, number) && replica_on(scene, number) &&
-            replica_leads(replica_on(scene, number), NULL)) {
+            replica_leads(replica_on(scene, number), nullptr)) {
             return number;
         }
     }
@@ -128,7 +128,7 @@ struct bytes_mut batch_for(int64_t offset)
 
     (void)snprintf(value, sizeof value, "record %03d", (int)offset);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     return builder_seal(&builder, &BATCH_IDENTITY_NONE);
 }
 
@@ -345,7 +345,7 @@ void scene_start(struct scene *scene, int32_t nodes)
     scene->cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = nodes,
                                       .seed = case_seed(7),
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr,
                                       .on_log = note_damage,
                                       .ctx = scene});
     cluster_sim_start_nodes(scene->cluster, nodes);

@@ -138,7 +138,7 @@ static bool is_one_of(const char *name, const char *names)
 {
     char word[64];
     (void)snprintf(word, sizeof word, " %s ", name);
-    return strstr(names, word) != NULL;
+    return strstr(names, word) != nullptr;
 }
 
 /* Make a generated request name the test's topic and pass the checks before authorization. */
@@ -219,7 +219,7 @@ static void check_refused(struct kafka_peer *peer,
 {
     /* These are open to every user. The listings show only what the user may see. */
     static const char after_login[] = " DescribeCluster ListGroups ListTransactions ";
-    kafka_connect_as(peer, 0, NULL);
+    kafka_connect_as(peer, 0, nullptr);
     call_generated(peer, api, version);
     CHECK(peer->is_closed && !peer->has_response);
     /* The oldest versions of these have no place for the error, or no usable batches. */
@@ -427,7 +427,7 @@ TEST(access, refuses_every_native_request)
             continue;
         }
         address_fields(&request);
-        CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
+        CHECK_INT(call(connect_as(0, nullptr), request), PYR_ERR_UNAUTHENTICATED);
         bool is_listing = kind == WIRE_METADATA || kind == WIRE_NODE_STATUS ||
                           kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG ||
                           kind == WIRE_TXN_LIST || kind == WIRE_GROUP_CONFIG_LIST ||
@@ -461,7 +461,8 @@ TEST(access, shows_only_what_a_user_may_describe)
         CHECK_INT(ann->response.as.metadata_response.topic_count, topic_count);
         CHECK_INT(call(ann, status), PYR_OK);
         struct bytes json = ann->response.as.node_status_response.json;
-        CHECK_INT(memmem(json.data, json.count, ASK_TOPIC, strlen(ASK_TOPIC)) != NULL, topic_count);
+        CHECK_INT(memmem(json.data, json.count, ASK_TOPIC, strlen(ASK_TOPIC)) != nullptr,
+                  topic_count);
         CHECK_INT(call(ann, fetch_of(world.log)), PYR_ERR_DENIED);
         alter(allow(ACL_WRITE, ACL_TOPIC, ASK_TOPIC), 0);
     }
@@ -527,7 +528,7 @@ TEST(access, a_node_that_may_be_behind_does_not_refuse_for_good)
     set_token("bob", false);
 
     CHECK_INT(call(connect_as(2, "ann"), fetch_of(world.log)), PYR_ERR_BUSY);
-    CHECK_INT(send_login(connect_as(2, NULL), "TOKEN", bytes_of_text("bob")), PYR_ERR_BUSY);
+    CHECK_INT(send_login(connect_as(2, nullptr), "TOKEN", bytes_of_text("bob")), PYR_ERR_BUSY);
     cluster_sim_destroy(world.cluster);
 }
 
@@ -569,7 +570,7 @@ TEST(access, a_refusal_by_id_names_only_a_topic_that_the_user_may_see)
             CHECK_INT(call(ann, requests[index]), PYR_ERR_DENIED);
             struct bytes text = ann->response.as.outcome.message;
             CHECK_INT(memmem(text.data, text.count, "'" ASK_TOPIC "'", strlen(ASK_TOPIC) + 2) !=
-                          NULL,
+                          nullptr,
                       may_see);
         }
         alter(allow(ACL_DESCRIBE, ACL_TOPIC, ASK_TOPIC), 0);
@@ -596,7 +597,7 @@ TEST(access, ends_the_login_of_a_deleted_credential)
 
     kafka_call(&ann, KAFKA_API_Metadata, 1, &request);
     CHECK(ann.is_closed && !ann.has_response);
-    CHECK_INT(send_login(connect_as(2, NULL), "TOKEN", bytes_of_text("ann")),
+    CHECK_INT(send_login(connect_as(2, nullptr), "TOKEN", bytes_of_text("ann")),
               PYR_ERR_UNAUTHENTICATED);
     cluster_sim_destroy(world.cluster);
     kafka_client_deinit(&ann.client);
@@ -630,7 +631,7 @@ TEST(access, delays_failed_logins_and_limits_guesses)
         .as.login = {bytes_of_text("TOKEN"), bytes_of_text("x"), {0}}};
     world_open();
     uint64_t start_ns = cluster_sim_now_ns(world.cluster);
-    struct native *client = connect_as(0, NULL);
+    struct native *client = connect_as(0, nullptr);
     CHECK_INT(call(client, guess), PYR_ERR_UNAUTHENTICATED);
     CHECK(cluster_sim_now_ns(world.cluster) - start_ns >= 500 * NS_PER_MS);
     cluster_sim_run(world.cluster, NS_PER_S);
@@ -640,14 +641,15 @@ TEST(access, delays_failed_logins_and_limits_guesses)
     (void)connect_as(0, ACCESS_ADMIN);
 
     send_guesses((struct wire_login){bytes_of_text("PLAIN"), {plain, sizeof plain - 2}, {0}});
-    CHECK_INT(send_login(connect_as(0, NULL), "PLAIN", (struct bytes){plain, sizeof plain - 1}),
+    CHECK_INT(send_login(connect_as(0, nullptr), "PLAIN", (struct bytes){plain, sizeof plain - 1}),
               PYR_ERR_BUSY);
     (void)connect_as(0, "ann");
     cluster_sim_run(world.cluster, NS_PER_S);
     (void)connect_as(0, ACCESS_ADMIN);
 
     world.access.has_tls = false;
-    CHECK_INT(send_login(connect_as(0, NULL), "TOKEN", bytes_of_text("ann")), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(send_login(connect_as(0, nullptr), "TOKEN", bytes_of_text("ann")),
+              PYR_ERR_UNSUPPORTED);
     cluster_sim_destroy(world.cluster);
 }
 
@@ -689,8 +691,8 @@ TEST(access, survives_hostile_logins)
     world_open();
     int logins = world.logins;
     for (int round = 0; round < 300; round++) {
-        struct native *client = connect_as(0, NULL);
-        kafka_connect_as(&peer, 0, NULL);
+        struct native *client = connect_as(0, nullptr);
+        kafka_connect_as(&peer, 0, nullptr);
         for (uint64_t count = 1 + prng_below(&world.prng, 4); count > 0; count--) {
             send_hostile_login(client, &peer);
             cluster_sim_run(world.cluster, prng_below(&world.prng, 3) * 50 * NS_PER_MS);

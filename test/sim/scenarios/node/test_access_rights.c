@@ -97,7 +97,8 @@ static void open_queue(uint8_t version)
     uint8_t memory[2 * BATCH_HEADER_BYTES];
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.value = bytes_of_text("job")}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){.value = bytes_of_text("job")}, nullptr),
+              PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     struct produce_op produce = {.op.kind = OP_PRODUCE,
                                  .batch = {batch.data, batch.count},
@@ -202,7 +203,7 @@ static bool matches_topic_for(const char *user)
     CHECK_INT(run_on_leader(user, find_coordinator(), &again.base.op), STATUS_OK);
     const struct membership *group = membership_find(
         &groups_of(leader_replica(find_coordinator()))->memberships, join.base.group);
-    return memmem(group->scan.data, group->scan.count, &world.topic, TOPIC_ID_BYTES) != NULL;
+    return memmem(group->scan.data, group->scan.count, &world.topic, TOPIC_ID_BYTES) != nullptr;
 }
 
 /* The time that a match takes would reveal the name. */

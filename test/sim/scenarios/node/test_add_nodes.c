@@ -49,7 +49,7 @@ static struct growing growing_start_from(int32_t founders, int32_t nodes, uint64
                                                 .can_grow = true,
                                                 .on_exit = on_exit_of_first,
                                                 .is_verbose =
-                                                    getenv("PYRALOG_SIM_VERBOSE") != NULL};
+                                                    getenv("PYRALOG_SIM_VERBOSE") != nullptr};
     struct growing growing = {.cluster = cluster_sim_create(&options),
                               .nodes = nodes,
                               .founders = founders};
@@ -510,14 +510,14 @@ TEST(add_nodes, controller_that_is_behind_keeps_the_added_voters)
     struct cluster_node first;
     struct controller_result result;
     CHECK(metadata_image_node(current, (struct node_id){1}, &first));
-    CHECK_INT(metadata_image_create(manager->broker->io, first.id, 1, &manager->meta, NULL),
+    CHECK_INT(metadata_image_create(manager->broker->io, first.id, 1, &manager->meta, nullptr),
               PYR_OK);
     const struct controller_ctx ctx = {.meta = manager->meta,
                                        .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX}};
-    CHECK_INT(cluster_node_register(&ctx, &first, &result, NULL), PYR_OK);
+    CHECK_INT(cluster_node_register(&ctx, &first, &result, nullptr), PYR_OK);
     batch_set_offset_and_epoch(result.batch, 0, 1);
     const struct bytes batch = {result.batch.data, result.batch.count};
-    CHECK_INT(metadata_image_apply_batches(manager->meta, batch, NULL), PYR_OK);
+    CHECK_INT(metadata_image_apply_batches(manager->meta, batch, nullptr), PYR_OK);
 
     reassignment_update_metadata_log(manager);
 

@@ -30,8 +30,8 @@ static void on_done(struct op *op)
     const struct view_topic *topic = topic_at(pending->session.broker);
 
     pending->is_done = true;
-    pending->has_topic = topic != NULL;
-    pending->has_leaders = topic != NULL;
+    pending->has_topic = topic != nullptr;
+    pending->has_leaders = topic != nullptr;
     for (int32_t number = 0; topic && number < topic->topic.partition_count; number++) {
         pending->has_leaders &= view_leader(&topic->partitions[number]).node.value != 0;
     }
@@ -240,9 +240,9 @@ static int64_t produce(struct cluster_sim *cluster,
     ASSERT(partition);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     CHECK_INT(
-        builder_add(&builder, &(struct record){.timestamp = io_now_wall_ms(broker->io)}, NULL),
+        builder_add(&builder, &(struct record){.timestamp = io_now_wall_ms(broker->io)}, nullptr),
         PYR_OK);
-    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = timestamp_ms}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = timestamp_ms}, nullptr), PYR_OK);
     struct produce_op write = {
         .op = {.kind = OP_PRODUCE, .log = partition->log, .shard_key = partition->shard_key},
         .batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},

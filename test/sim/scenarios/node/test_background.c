@@ -122,8 +122,8 @@ TEST(background, offline_tools_read_a_batch_that_the_wal_has_compressed)
     struct offline offline;
     struct cursor cursor;
     struct cursor_batch batch = {0};
-    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    cursor_open(&offline, offline_log_find(&offline, NULL, &log), &cursor);
+    CHECK_INT(offline_open_batches(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
+    cursor_open(&offline, offline_log_find(&offline, nullptr, &log), &cursor);
     bool is_found = false;
     while (cursor_next(&cursor, &batch)) {
         is_found = is_found || memmem(batch.data.data, batch.data.count, value, strlen(value));
@@ -150,7 +150,8 @@ TEST(background, compresses_a_large_batch)
     partition->options.compression = BATCH_CODEC_GZIP;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     CHECK_INT(builder_add(&builder,
-                          &(struct record){.timestamp = 1, .value = {value, sizeof value}}, NULL),
+                          &(struct record){.timestamp = 1, .value = {value, sizeof value}},
+                          nullptr),
               PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
 

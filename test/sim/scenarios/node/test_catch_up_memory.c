@@ -39,7 +39,7 @@ static void produce(struct cluster_sim *cluster, const char *topic, size_t value
     int32_t leader = 0;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     request.payload = (struct bytes){batch.data, batch.count};
     CHECK(ask_partition(cluster, 0, topic, &request.as.produce.log, &leader));

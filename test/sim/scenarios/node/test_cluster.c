@@ -341,7 +341,7 @@ static bool is_full_member(struct cluster_sim *cluster, int32_t number, uint32_t
         const struct partition *log = shard_partition_first(shard);
         for (; log; log = log->next) {
             const struct consensus *consensus =
-                log->replica ? replica_consensus(log->replica) : NULL;
+                log->replica ? replica_consensus(log->replica) : nullptr;
             voting += consensus && consensus->set.half_count == 1 &&
                       consensus->number != QUORUM_NO_MEMBER && log->offset_committed > 0;
         }
@@ -635,7 +635,7 @@ static int64_t start_at(struct cluster_sim *cluster, int32_t number)
     uint32_t index = dir_shard_of(TOPIC "-0", cluster_sim_shard_count(cluster, number));
     const struct partition *log = shard_partition_find(
         broker_storage_shard(cluster_sim_broker(cluster, number, index)), TOPIC "-0");
-    CHECK(log != NULL);
+    CHECK(log != nullptr);
     return log->record_start.value;
 }
 
@@ -801,7 +801,7 @@ static void flood(struct cluster_sim *cluster,
     for (uint64_t turn = 0; turn < count; turn++) {
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         const struct record record = {.timestamp = 1, .value = ask_text(value)};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct wire_message request = {.kind = WIRE_PRODUCE,
                                        .correlation = CLUSTER_SIM_POSTED + turn + 1,

@@ -158,7 +158,7 @@ static void produce_on_resume(const char *topic, int64_t suspend_ms)
     struct wire_message response;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct wire_message request = {.kind = WIRE_PRODUCE,
                                    .payload = {memory, builder_seal(&builder, &producer).count},
                                    .as.produce = {.log = hosted->partition->id,
@@ -198,7 +198,7 @@ static void put_key(int64_t ttl_ms)
 
 static void on_op_done(struct op *op)
 {
-    op->done = NULL;
+    op->done = nullptr;
 }
 
 static void ask_coordinator(const char *topic, struct op *op)
@@ -267,7 +267,7 @@ static void create_everything(void)
 
 static bool has_key(const char *key)
 {
-    return kv_engine_get(&table_of(leader_of("table"))->engine, ask_text(key)) != NULL;
+    return kv_engine_get(&table_of(leader_of("table"))->engine, ask_text(key)) != nullptr;
 }
 
 static int64_t table_record_count(void)
@@ -350,7 +350,7 @@ TEST(expiry_clock, deletes_a_new_key_on_time_after_a_weekend)
 
 static bool warns_of_clock(void)
 {
-    return health_last_error(cluster_sim_broker(site.cluster, 0, 0), "clock_behind") != NULL;
+    return health_last_error(cluster_sim_broker(site.cluster, 0, 0), "clock_behind") != nullptr;
 }
 
 /* Let a single node age its data by a year through @pass, and then correct its clock. */

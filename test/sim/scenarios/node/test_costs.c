@@ -97,7 +97,7 @@ void *counting_memcpy(void *to, const void *from, size_t bytes)
 {
     /* The simulated disk stores data by copying single blocks. */
     if (is_counting && bytes >= VALUE_BYTES / 2 && bytes != BLOCK_BYTES) {
-        copy_count += memmem(from, bytes, marker, sizeof marker) != NULL;
+        copy_count += memmem(from, bytes, marker, sizeof marker) != nullptr;
     }
     return real_memcpy(to, from, bytes);
 }
@@ -111,7 +111,7 @@ static void on_frame(void *ctx, struct bytes frame)
     alignas(16) uint8_t memory[1024];
     struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
     struct wire_message response;
-    CHECK_INT(wire_decode(frame, &arena, &response, NULL), PYR_OK);
+    CHECK_INT(wire_decode(frame, &arena, &response, nullptr), PYR_OK);
     run->success_count += response.kind == WIRE_PRODUCE_RESPONSE
                               ? response.as.produce_response.error == PYR_OK
                               : response.payload.count > VALUE_BYTES;
@@ -226,7 +226,7 @@ static struct wire_message produce_request(size_t bytes)
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     const struct record record = {.timestamp = 1, .value = {value, bytes}};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     return (struct wire_message){
         .kind = WIRE_PRODUCE,
@@ -420,7 +420,7 @@ static int32_t count_regressions(struct shape shape, const double *actual, const
 {
     int32_t regressions = 0;
     for (int32_t count = 0; count < COUNT_END; count++) {
-        bool is_exact = strstr(count_names[count], "_copies") != NULL;
+        bool is_exact = strstr(count_names[count], "_copies") != nullptr;
         double tolerance = (is_exact ? 0 : expected[count] * TOLERANCE_PERCENT / 100) + 0.3;
         bool has_grown = actual[count] > expected[count] + tolerance;
         if (has_grown || actual[count] < expected[count] - tolerance) {
@@ -436,7 +436,7 @@ static int32_t count_regressions(struct shape shape, const double *actual, const
 TEST(costs, have_not_grown)
 {
     static struct table table;
-    bool is_writing = getenv("PYRALOG_COSTS_WRITE") != NULL;
+    bool is_writing = getenv("PYRALOG_COSTS_WRITE") != nullptr;
     int32_t regressions = 0;
     read_table(&table);
 

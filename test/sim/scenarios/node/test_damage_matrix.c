@@ -156,7 +156,7 @@ static const struct file_kind *kind_of(const char *path)
         }
     }
     fail_msg("'%s' is a new kind of file; add it to `kinds`", path);
-    return NULL;
+    return nullptr;
 }
 
 static int compare_paths(const void *left, const void *right)
@@ -244,7 +244,7 @@ static const char *start_victim(const struct cell *cell)
 {
     static struct pyr_error error;
 
-    return cluster_sim_try_start(fixture.cluster, cell->victim, &error) == PYR_OK ? NULL
+    return cluster_sim_try_start(fixture.cluster, cell->victim, &error) == PYR_OK ? nullptr
                                                                                   : error.message;
 }
 
@@ -287,7 +287,7 @@ static const char *start_with_shortages(const struct cell *cell)
         struct sim_disk *before = sim_disk_copy(cluster_sim_disk(fixture.cluster, cell->victim));
         fixture.on_start = inject_shortage;
         enum pyr_err err = cluster_sim_try_start(fixture.cluster, cell->victim, &error);
-        fixture.on_start = NULL;
+        fixture.on_start = nullptr;
         if (err != PYR_OK && nth == START_STEPS_MAX) {
             return error.message;
         }
@@ -298,7 +298,7 @@ static const char *start_with_shortages(const struct cell *cell)
         sim_faults_clear(injection.sim);
         pid_t child = sim_fault_count(injection.sim) > 0 ? fork() : 0;
         if (child == 0) {
-            return NULL;
+            return nullptr;
         }
         if (!has_succeeded(child)) {
             (void)printf("# the shortage came at step %" PRIu64 "\n", nth);
@@ -360,7 +360,7 @@ static const char *await_health(void)
         }
         cluster_sim_run(fixture.cluster, NS_PER_S);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Let @seconds pass, and wait for the victim to heal. */
@@ -372,7 +372,7 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
             return "a node has exited";
         }
         if (second >= seconds && is_healed(cell, is_strict)) {
-            return NULL;
+            return nullptr;
         }
     }
     return "a replica stays damaged or closed";
@@ -406,12 +406,12 @@ static const char *strike(struct cell *cell, bool may_lose)
         cluster_sim_run(fixture.cluster, SCRUB_S * NS_PER_S);
         fixture.exit_count = 0;
     }
-    TRY_TEXT(cell->shortage ? start_with_shortages(cell) : NULL);
-    TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? NULL : start_victim(cell));
+    TRY_TEXT(cell->shortage ? start_with_shortages(cell) : nullptr);
+    TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? nullptr : start_victim(cell));
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
     int seconds = cell->moment == RUNNING_AFTER ? SCRUB_S : 1;
-    TRY_TEXT(cell->moment == RUNNING_BEFORE ? NULL : await_healing(cell, seconds, false));
-    TRY_TEXT(holds_transactions(cell, may_lose) ? NULL : damage_fixture_write(&fixture));
+    TRY_TEXT(cell->moment == RUNNING_BEFORE ? nullptr : await_healing(cell, seconds, false));
+    TRY_TEXT(holds_transactions(cell, may_lose) ? nullptr : damage_fixture_write(&fixture));
     damage_fixture_checkpoint(&fixture);
     return await_healing(cell, SCRUB_S, !may_lose);
 }
@@ -483,14 +483,14 @@ static const char *run_cell(struct cell *cell)
         cluster_sim_crash(fixture.cluster, cell->victim);
     }
     if (!choose_file(cell)) {
-        return (cell->kind->flags & KIND_IS_OPTIONAL) ? NULL : "the workload left no such file";
+        return (cell->kind->flags & KIND_IS_OPTIONAL) ? nullptr : "the workload left no such file";
     }
     /* A table with a gap refuses writes until the loss is accepted. */
     fixture.spares_table = raises_suspicion(cell) ||
                            (is_only_copy && strstr(cell->path, txn_client_topic(SIM_TXN_TABLE)));
     TRY_TEXT(strike(cell, may_lose));
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
-    TRY_TEXT(may_lose ? NULL : await_health());
+    TRY_TEXT(may_lose ? nullptr : await_health());
     /* Before the checkpoint, WAL replay or a compaction may replace the file without reading it.
      * A start that has failed logs nothing. */
     bool must_log = is_paired && cell->moment >= RUNNING_AFTER && !cell->shortage;
@@ -503,7 +503,7 @@ static const char *run_cell(struct cell *cell)
         TRY_TEXT(await_healing(cell, SCRUB_S, !may_lose));
         TRY_TEXT(damage_fixture_check(&fixture, may_lose));
     }
-    return may_lose ? accept_losses(cell) : NULL;
+    return may_lose ? accept_losses(cell) : nullptr;
 }
 
 /* Run @cell in a child process, and return whether it has passed. */
@@ -576,7 +576,7 @@ static uint32_t run_moment(enum moment moment, const struct shortage *shortage)
             continue;
         }
         if (!pattern || fnmatch(pattern, cell.name, FNM_EXTMATCH) == 0) {
-            failures += !cell_passes(&cell, pattern != NULL);
+            failures += !cell_passes(&cell, pattern != nullptr);
         }
     }
     return failures;
@@ -596,7 +596,7 @@ static void run_matrix(int32_t nodes, uint32_t epochs_max, const char *wal_path)
         if (moment == RUNNING_AFTER) {
             damage_fixture_checkpoint(&fixture);
         }
-        failures += run_moment(moment, NULL);
+        failures += run_moment(moment, nullptr);
     }
     damage_fixture_stop(&fixture);
     CHECK_INT(failures, 0);
@@ -605,7 +605,7 @@ static void run_matrix(int32_t nodes, uint32_t epochs_max, const char *wal_path)
 /* SEG-20, SEG-21, SEG-22 */
 TEST(damage_matrix, one_node)
 {
-    run_matrix(1, 0, NULL);
+    run_matrix(1, 0, nullptr);
 }
 
 SLOW_TEST(damage_matrix, one_node_that_runs_short_during_the_repair)
@@ -625,12 +625,12 @@ SLOW_TEST(damage_matrix, one_node_that_runs_short_during_the_repair)
 
 TEST(damage_matrix, three_nodes)
 {
-    run_matrix(3, 0, NULL);
+    run_matrix(3, 0, nullptr);
 }
 
 SLOW_TEST(damage_matrix, three_nodes_with_forgotten_epochs)
 {
-    run_matrix(3, 2, NULL);
+    run_matrix(3, 2, nullptr);
 }
 
 SLOW_TEST(damage_matrix, one_node_with_a_wal_directory)

@@ -115,7 +115,7 @@ static enum pyr_err produce(struct site *site, const char *log, int count)
         struct builder builder;
         site->key++;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct wire_message response;
         struct wire_message request = {.kind = WIRE_PRODUCE,

@@ -344,7 +344,7 @@ TEST(failover, a_leader_reports_the_error_that_writes_get)
     struct cluster_sim *cluster = fixture.cluster;
     const int32_t followers[] = {(fixture.leader + 1) % NODES, (fixture.leader + 2) % NODES};
     struct reported_replica replica = {.is_leader = false};
-    const struct hosted_partition *hosted = NULL;
+    const struct hosted_partition *hosted = nullptr;
     cluster_sim_slow_disk(cluster, followers[0], 100 * NS_PER_MS);
     cluster_sim_slow_disk(cluster, followers[1], 100 * NS_PER_MS);
     cluster_sim_crash(cluster, fixture.leader);

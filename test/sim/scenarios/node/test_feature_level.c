@@ -20,7 +20,7 @@ static void check_level(struct cluster_sim *cluster, enum feature_level level)
         struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
         struct identity stored;
         CHECK_INT(metadata_image_counts(broker->manager->meta).feature_level, level);
-        CHECK_INT(identity_load(broker_node_of(broker)->dir, &stored, NULL), PYR_OK);
+        CHECK_INT(identity_load(broker_node_of(broker)->dir, &stored, nullptr), PYR_OK);
         CHECK_INT(stored.feature_level, FEATURE_LEVEL_MAX); /* It never falls. */
     }
 }
@@ -56,9 +56,9 @@ static void lower_level(struct cluster_sim *cluster)
 
     CHECK(!manager->has_pending_change && metadata_image_cluster(manager->meta, &record.as.self));
     record.as.self.feature_level = FEATURE_LEVEL_NONE;
-    CHECK_INT(cluster_write_record(&ctx, &record, &manager->change, NULL), PYR_OK);
+    CHECK_INT(cluster_write_record(&ctx, &record, &manager->change, nullptr), PYR_OK);
     CHECK_INT(hosted_append(manager->log, manager->change.batch, manager->change.expected_end,
-                            &manager->append_result, NULL),
+                            &manager->append_result, nullptr),
               PYR_OK);
 }
 

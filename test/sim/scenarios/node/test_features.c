@@ -43,7 +43,7 @@ static enum task_result try_toy(struct task *task)
 
 static void stop_toy(struct task *task)
 {
-    ((struct toy_state *)feature_state(task->hosted, &toy_feature))->task = NULL;
+    ((struct toy_state *)feature_state(task->hosted, &toy_feature))->task = nullptr;
     toy.stopped_count++;
 }
 
@@ -69,7 +69,7 @@ static bool poll_toy(struct hosted_partition *hosted, void *state)
     struct toy_state *own = state;
 
     CHECK(hosted_is_of_topic(hosted, ASK_TOPIC));
-    if (!own->task && replica_leads(hosted->replica, NULL)) {
+    if (!own->task && replica_leads(hosted->replica, nullptr)) {
         own->task = task_start(&toy_task, hosted);
         toy.started_count++;
     }

@@ -86,7 +86,7 @@ static enum pyr_err produce(struct fixture *fixture, int count)
     static uint8_t memory[RECORD_BYTES + 256];
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.value = {value, sizeof value}}, NULL),
+    CHECK_INT(builder_add(&builder, &(struct record){.value = {value, sizeof value}}, nullptr),
               PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     (void)find_leader(fixture);

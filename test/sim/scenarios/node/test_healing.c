@@ -37,7 +37,7 @@ static int32_t leader_of(const struct fixture *fixture)
     for (int32_t number = 0; number < NODES; number++) {
         if (cluster_sim_is_up(fixture->cluster, number) &&
             hosted_find(cluster_sim_broker(fixture->cluster, number, 0), &fixture->log) &&
-            replica_leads(replica_on(fixture, number), NULL)) {
+            replica_leads(replica_on(fixture, number), nullptr)) {
             return number;
         }
     }
@@ -81,7 +81,7 @@ static void produce(struct fixture *fixture, int32_t leader, int count, uint64_t
         const struct record record = {.key = {&key, 1}, .value = {value, sizeof value}};
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
         struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct wire_message request = {.kind = WIRE_PRODUCE,
                                        .shard = ASK_SHARD,

@@ -116,9 +116,9 @@ static void write_record(struct world *world, int64_t producer, uint8_t key)
     }
     const struct record record = {.key = {&key, 1}, .value = {value, sizeof value}};
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     CHECK_INT(hosted_append_if(hosted_on(world, world->leader), builder_seal(&builder, &identity),
-                               &request, &response, NULL),
+                               &request, &response, nullptr),
               PYR_OK);
     CHECK_INT(response.result, REPLICA_APPENDED);
     world->keys[world->end] = key;
@@ -132,7 +132,7 @@ static void end_transaction(struct world *world, int64_t producer, enum outcome 
                                   .number = ++world->ended[producer]};
     struct replica_response response;
     struct replica *replica = hosted_on(world, world->leader)->replica;
-    CHECK_INT(replica_append_marker(replica, &marker, 0, &response, NULL), PYR_OK);
+    CHECK_INT(replica_append_marker(replica, &marker, 0, &response, nullptr), PYR_OK);
     CHECK_INT(response.result, REPLICA_APPENDED);
     for (int64_t offset = 0; offset < world->end; offset++) {
         if (world->producers[offset] == producer && world->outcomes[offset] == OPEN) {
@@ -189,7 +189,7 @@ static int collect(const struct fetch_op *fetch, bool *seen)
     for (struct batch_iter iter = {.rest = {joined, bytes}}; batch_iter_next(&iter);) {
         const struct batch_header *header = &iter.header;
         struct marker marker;
-        CHECK_INT(batch_verify(iter.data, header, NULL), PYR_OK);
+        CHECK_INT(batch_verify(iter.data, header, nullptr), PYR_OK);
         CHECK(header->epoch > 0);
         if (marker_read(iter.data, header, &marker)) {
             int64_t *end = &aborted_to[marker.producer_id];
@@ -321,10 +321,10 @@ static void damage_batch(struct world *world, int64_t offset)
                                       .offset_end = INT64_MAX};
     int64_t raw = partition_raw_floor(partition, (struct record_offset){offset});
     struct segment_view view;
-    struct io_file *file = NULL;
+    struct io_file *file = nullptr;
     char path[PATH_BYTES_MAX];
-    CHECK_INT(segment_log_view(partition->segments, raw, &view, NULL), PYR_OK);
-    CHECK_INT(log_reader_read(&reader, &view, want, NULL), PYR_OK);
+    CHECK_INT(segment_log_view(partition->segments, raw, &view, nullptr), PYR_OK);
+    CHECK_INT(log_reader_read(&reader, &view, want, nullptr), PYR_OK);
     segment_log_path(path, view.dir, view.info.identity.offset_base);
     CHECK_INT(io_open(view.io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_write_whole(view.io, file, ask_text("damage"),

@@ -88,7 +88,7 @@ static void send_batch(struct overload *overload, uint32_t index, enum acks acks
     char log_name[16];
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct batch_identity identity = {.producer_id = index + 1,
                                             .base_sequence = producer->sequence};
     struct bytes_mut batch = builder_seal(&builder, &identity);

@@ -25,7 +25,7 @@ struct large {
 static uint64_t number_from(const char *variable, uint64_t fallback)
 {
     const char *text = getenv(variable);
-    return text ? strtoull(text, NULL, 10) : fallback;
+    return text ? strtoull(text, nullptr, 10) : fallback;
 }
 
 static struct large large_start(int32_t nodes, uint64_t seed)
@@ -35,7 +35,7 @@ static struct large large_start(int32_t nodes, uint64_t seed)
                                           .link_ns = NS_PER_MS / 5,
                                           .grace_ns = NS_PER_S,
                                           .metadata_segment_bytes = 16 * KIB,
-                                          .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL};
+                                          .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr};
     for (int32_t number = 0; number < nodes; number++) {
         options.shards[number] = 1 + (uint32_t)number % 3;
     }

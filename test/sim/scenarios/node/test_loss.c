@@ -181,8 +181,8 @@ TEST(loss, a_lookup_by_time_finds_the_last_records_after_their_repair)
     fixture_inflict(&fixture, path, DAMAGE_BIT, POSITION);
     struct segment_log *segments = fixture_partition(&fixture)->segments;
 
-    CHECK_INT(segment_log_view_time(segments, fixture.timestamp_ms, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_find_time(&view, fixture.timestamp_ms, &offset, NULL), PYR_OK);
+    CHECK_INT(segment_log_view_time(segments, fixture.timestamp_ms, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_find_time(&view, fixture.timestamp_ms, &offset, nullptr), PYR_OK);
 
     CHECK_INT(view.info.identity.offset_base, 0);
     segment_log_view_release(segments, &view);
@@ -781,8 +781,8 @@ TEST(loss, a_lookup_by_time_does_not_pass_records_that_the_wal_has_lost)
     fixture_lose_wal(&fixture);
     struct segment_log *segments = fixture_partition(&fixture)->segments;
 
-    CHECK_INT(segment_log_view_time(segments, fixture.start_ms, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_find_time(&view, fixture.start_ms, &offset, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(segment_log_view_time(segments, fixture.start_ms, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_view_find_time(&view, fixture.start_ms, &offset, nullptr), PYR_ERR_CORRUPT);
 
     segment_log_view_release(segments, &view);
     cluster_sim_destroy(fixture.cluster);

@@ -38,7 +38,7 @@ static void lose_snapshot(struct fixture *fixture, const char *path)
         sim_create(&(struct sim_options){.disk = cluster_sim_disk(fixture->cluster, 0)});
 
     (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
-    CHECK_INT(state_file_remove(sim_io(sim), dir, SNAPSHOT_FILE_NAME, NULL), PYR_OK);
+    CHECK_INT(state_file_remove(sim_io(sim), dir, SNAPSHOT_FILE_NAME, nullptr), PYR_OK);
     sim_destroy(sim);
 }
 
@@ -385,7 +385,7 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
     int64_t position = find_batch(&load, BATCH_DATA, path);
 
     fixture_inflict(fixture, path, DAMAGE_BIT, position);
-    CHECK_INT(replica_accept_loss(fixture_partition(fixture)->replica, NULL), PYR_OK);
+    CHECK_INT(replica_accept_loss(fixture_partition(fixture)->replica, nullptr), PYR_OK);
     fixture_run_s(fixture, 5);
     fixture_inflict(fixture, path, DAMAGE_BIT, position); /* The sector is readable again. */
     fixture_run_s(fixture, 30);
@@ -420,7 +420,7 @@ TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_memory)
 static bool is_examining_loss(struct fixture *fixture)
 {
     const struct broker_shard *broker = cluster_sim_broker(fixture->cluster, 0, 0);
-    const struct hosted_partition *hosted = broker ? hosted_find(broker, &fixture->log) : NULL;
+    const struct hosted_partition *hosted = broker ? hosted_find(broker, &fixture->log) : nullptr;
 
     return hosted && hosted->replica && hosted->replica->loss;
 }
@@ -528,7 +528,7 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
     int64_t epoch_start = replica->consensus.leadership.epoch_start;
 
     await_final_gaps(fixture);
-    CHECK_INT(replica_accept_loss(replica, NULL), PYR_OK);
+    CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
     replica->consensus.leadership.epoch_start = INT64_MAX;
     fixture_run_s(fixture, 2);
     CHECK(replica_loss(replica));

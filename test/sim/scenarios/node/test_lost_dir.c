@@ -129,7 +129,7 @@ TEST(lost_dir, a_node_refuses_its_next_write_and_resumes_once_the_directory_is_b
 
         struct bytes_mut space;
         struct partition *partition = shard->partitions;
-        CHECK_INT(partition_reserve(partition, 100, &space, NULL), PYR_ERR_FAILED);
+        CHECK_INT(partition_reserve(partition, 100, &space, nullptr), PYR_ERR_FAILED);
 
         expect_exit(&site, loss);
         if (loss >= LOSS_MOVED) {

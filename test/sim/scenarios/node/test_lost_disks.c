@@ -36,7 +36,7 @@ static struct hosted_partition *hosted_on(struct scene *scene,
                                           const struct log_id *log)
 {
     if (!cluster_sim_is_up(scene->cluster, number)) {
-        return NULL;
+        return nullptr;
     }
     return hosted_find(cluster_sim_broker(scene->cluster, number, 0), log);
 }
@@ -100,7 +100,7 @@ static bool has_full_quorums(struct scene *scene, const struct log_id *log)
             continue;
         }
         const struct hosted_partition *hosted = hosted_on(scene, number, log);
-        const struct consensus *consensus = hosted ? &hosted->replica->consensus : NULL;
+        const struct consensus *consensus = hosted ? &hosted->replica->consensus : nullptr;
         if (!consensus || consensus->number == QUORUM_NO_MEMBER || consensus->set.half_count > 1 ||
             consensus->role == CONSENSUS_STOPPED || consensus->forced.excluded_count > 0) {
             return false;
@@ -144,7 +144,7 @@ static void scene_start_with(struct scene *scene,
         .rules = {.voter_count = nodes, .write_quorum = write_quorum, .read_quorum = read_quorum}};
     options.seed = case_seed((uint64_t)write_quorum);
     options.link_ns = 5 * NS_PER_MS;
-    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr;
     scene->cluster = cluster_sim_create(&options);
     cluster_sim_start_nodes(scene->cluster, nodes);
     wait_s(scene, 5);

@@ -120,7 +120,7 @@ static struct scene scene_start(int32_t nodes, int32_t replicas)
         &(struct cluster_sim_options){.nodes = nodes,
                                       .seed = case_seed(1),
                                       .link_ns = NS_PER_MS,
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr});
     cluster_sim_start_nodes(scene.cluster, nodes);
     wait_s(scene.cluster, 5);
     sim_put_settings(&create, (struct sim_settings){.replication_factor = (uint32_t)replicas});

@@ -124,7 +124,7 @@ TEST(memory, tracks_a_restarted_peer_whose_handshake_found_no_memory)
     cluster_sim_start(cluster, 1);
     const struct broker_node *restarted = cluster_sim_broker(cluster, 1, 0)->node;
     size_t bytes = broker_handshake(restarted, 0, (struct bytes_mut){frame, sizeof frame});
-    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &hello, NULL),
+    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &hello, nullptr),
               PYR_OK);
     io_testing_fail_allocation(broker->io, 1);
     cluster->nodes[0].held_frame_count++;
@@ -181,7 +181,7 @@ static bool change_topic_with_failure(bool is_deletion, uint64_t nth)
     cluster_sim_run(cluster, 10 * NS_PER_S);
 
     CHECK(is_deletion || ask_partition(cluster, controller, ASK_TOPIC, &log, &leader));
-    bool is_hosted = hosted_find(cluster_sim_broker(cluster, number, 0), &log) != NULL;
+    bool is_hosted = hosted_find(cluster_sim_broker(cluster, number, 0), &log) != nullptr;
     CHECK_INT(is_hosted, !is_deletion);
     cluster_sim_destroy(cluster);
     return has_failed;

@@ -65,7 +65,7 @@ static void files_shrink(struct cluster_sim *cluster)
 static bool has_replica(struct cluster_sim *cluster, int32_t number, const char *name)
 {
     uint32_t index = dir_shard_of(name, cluster_sim_shard_count(cluster, number));
-    return shard_partition_find(cluster_sim_broker(cluster, number, index)->shard, name) != NULL;
+    return shard_partition_find(cluster_sim_broker(cluster, number, index)->shard, name) != nullptr;
 }
 
 /* Query node @number for three seconds. It must never report the topic as missing just because it
@@ -95,7 +95,7 @@ static void check_up_to_date(struct cluster_sim *cluster, int32_t number)
     const struct metadata_image *first = manager_at(cluster, 0)->meta;
     struct cluster_topic topic;
     CHECK_INT(metadata_image_end(manager->meta), metadata_image_end(first));
-    CHECK_INT(metadata_image_check(manager->meta, NULL), PYR_OK);
+    CHECK_INT(metadata_image_check(manager->meta, nullptr), PYR_OK);
     CHECK_INT(metadata_image_counts(manager->meta).requests, CLUSTER_REQUESTS_MAX);
     CHECK_INT(metadata_image_counts(manager->meta).nodes, NODES);
     CHECK(metadata_image_topic_by_name(manager->meta, ASK_TOPIC, &topic));
@@ -441,10 +441,10 @@ TEST(cluster_sim, retries_a_malformed_metadata_record_once_per_second)
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * S);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("")}, NULL),
+    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("")}, nullptr),
               PYR_OK);
     CHECK_INT(hosted_append(manager_at(cluster, 0)->log,
-                            builder_seal(&builder, &BATCH_IDENTITY_NONE), -1, &response, NULL),
+                            builder_seal(&builder, &BATCH_IDENTITY_NONE), -1, &response, nullptr),
               PYR_OK);
 
     for (int round = 0; round < 2; round++) {

@@ -63,9 +63,9 @@ static bool is_restored(const struct sim_disk *disk, const char *path)
                                      .end.segment = 1};
     struct segment_metadata metadata;
 
-    CHECK_INT(segment_log_identify(startup.io, startup.dir, &metadata, NULL), PYR_OK);
+    CHECK_INT(segment_log_identify(startup.io, startup.dir, &metadata, nullptr), PYR_OK);
     startup.log = metadata.log;
-    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+    CHECK_INT(segment_mirror_restore(&startup, nullptr), PYR_OK);
     sim_destroy(sim);
     sim_disk_destroy(damaged);
     return startup.has_repaired;

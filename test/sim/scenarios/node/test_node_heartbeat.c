@@ -120,7 +120,7 @@ TEST(node_heartbeat, keeps_the_leases_of_an_idle_cluster_at_any_distance)
     for (size_t index = 0; index < COUNT_OF(links_ns); index++) {
         struct cluster_sim *cluster = start_idle_cluster(2, links_ns[index]);
         const struct hosted_partition *leader = cluster_sim_broker(cluster, 0, 1)->all;
-        while (!replica_leads(leader->replica, NULL)) {
+        while (!replica_leads(leader->replica, nullptr)) {
             leader = leader->all_next;
         }
         for (int ms = 0; ms < 2000; ms++) {
@@ -174,15 +174,18 @@ static enum pyr_err split(enum wire_kind kind, int32_t sender, size_t missing_by
                                    .version = WIRE_VERSION,
                                    .shard = 7,
                                    .sender.node = {sender}};
-    CHECK_INT(wire_encode(&message, (struct bytes_mut){inner, sizeof inner}, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, (struct bytes_mut){inner, sizeof inner}, &bytes, nullptr),
+              PYR_OK);
     const struct wire_heartbeat_part part = {{inner, bytes - missing_bytes}};
     message = (struct wire_message){.kind = WIRE_NODE_HEARTBEAT,
                                     .version = WIRE_VERSION,
                                     .sender.node = {1},
                                     .as.node_heartbeat = {.parts = &part, .part_count = 1}};
-    CHECK_INT(wire_encode(&message, (struct bytes_mut){outer, sizeof outer}, &bytes, NULL), PYR_OK);
+    CHECK_INT(wire_encode(&message, (struct bytes_mut){outer, sizeof outer}, &bytes, nullptr),
+              PYR_OK);
 
-    enum pyr_err err = node_heartbeat_split((struct bytes){outer, bytes}, count_part, &count, NULL);
+    enum pyr_err err =
+        node_heartbeat_split((struct bytes){outer, bytes}, count_part, &count, nullptr);
     CHECK_INT(count, err == PYR_OK);
     return err;
 }

@@ -37,10 +37,10 @@ static uint32_t count_topic_dirs(const struct sim_disk *disk, const char *event)
     uint32_t data = 0;
     uint32_t number = 0;
     uint32_t count = 0;
-    const char *name = NULL;
+    const char *name = nullptr;
 
     CHECK_INT(disk_find(disk, DATA_DIR, &data), 0);
-    for (size_t index = 0; (name = disk_name(disk, data, index, &number)) != NULL; index++) {
+    for (size_t index = 0; (name = disk_name(disk, data, index, &number)) != nullptr; index++) {
         expect_no_quarantine(disk, name, event);
         count += strstr(name, ASK_TOPIC "-") ? 1 : 0;
     }

@@ -59,7 +59,7 @@ static enum status produce(const char *host, int64_t id, int32_t sequence)
     bool is_done = false;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){0}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
     struct produce_op op = {.op = {.kind = OP_PRODUCE,
                                    .log = world.log,
                                    .timeout_ms = 5000,
@@ -192,7 +192,7 @@ static enum replica_append_result append_marker(const char *host, int64_t id)
     struct hosted_partition *hosted = hosted_on(world.leader);
     struct replica_response response;
 
-    CHECK_INT(replica_append_marker(hosted->replica, &marker, account_of(host), &response, NULL),
+    CHECK_INT(replica_append_marker(hosted->replica, &marker, account_of(host), &response, nullptr),
               PYR_OK);
     hosted_wake(hosted);
     cluster_sim_run(world.cluster, 10 * NS_PER_MS);

@@ -63,7 +63,7 @@ TEST(repeated_damage, a_lost_batch_counts_as_an_abort_even_if_more_batches_follo
     uint8_t data[2 * BATCH_HEADER_BYTES] = {0};
     struct digest_entry entry;
     struct segment_batch batch;
-    const char *why = NULL;
+    const char *why = nullptr;
     batch_build_lost(&(struct batch_lost){.offset_count = 1}, data);
 
     CHECK_INT(

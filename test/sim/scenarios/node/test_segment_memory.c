@@ -81,7 +81,7 @@ static enum pyr_err write_record(int32_t gap)
     struct builder builder;
 
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     put_be32(memory + BATCH_ATTRIBUTES_POSITION + 2, (uint32_t)gap); /* The last offset delta. */
     put_be32(memory + BATCH_ATTRIBUTES_POSITION - 4,
@@ -122,7 +122,7 @@ static void check_owner(int32_t node)
 
 TEST(segment_memory, seals_full_segments_long_before_the_wal_is_full)
 {
-    begin(1, (const char *[]){"segment.bytes", "4096", NULL});
+    begin(1, (const char *[]){"segment.bytes", "4096", nullptr});
     for (int index = 0; index < 120; index++) {
         write_slowly(1, 0);
         CHECK(log_on(0)->shard->full_tail_bytes < 270 * KIB);
@@ -133,7 +133,7 @@ TEST(segment_memory, seals_full_segments_long_before_the_wal_is_full)
 
 TEST(segment_memory, defers_rolls_on_every_replica_while_the_owner_is_short)
 {
-    begin(3, (const char *[]){"segment.bytes", "4096", NULL});
+    begin(3, (const char *[]){"segment.bytes", "4096", nullptr});
     leave_little_memory();
     write_slowly(80, 0);
     int32_t follower = (world.leader + 1) % world.nodes;
@@ -158,7 +158,7 @@ TEST(segment_memory, defers_rolls_on_every_replica_while_the_owner_is_short)
 /* Without any memory, a record is kept for at most about twice the retention time of 20 steps. */
 TEST(segment_memory, lets_retention_work_without_memory)
 {
-    begin(1, (const char *[]){"segment.ms", "3600000", "retention.ms", "36000000", NULL});
+    begin(1, (const char *[]){"segment.ms", "3600000", "retention.ms", "36000000", nullptr});
     cluster_sim_fill_state(world.cluster, 0, 0);
     for (int64_t end = 1; end <= 150; end++) {
         write_slowly(1, HALF_HOUR_MS);
@@ -171,7 +171,7 @@ TEST(segment_memory, lets_retention_work_without_memory)
 TEST(segment_memory, keeps_the_maximum_compaction_lag_without_memory)
 {
     begin(1, (const char *[]){"cleanup.policy", "compact", "segment.bytes", "4096",
-                              "max.compaction.lag.ms", "3600000", NULL});
+                              "max.compaction.lag.ms", "3600000", nullptr});
     write_slowly(20, HALF_HOUR_MS);
     CHECK(segment_count(0) >= 15);
     cluster_sim_fill_state(world.cluster, 0, 0);
@@ -189,7 +189,7 @@ TEST(segment_memory, refuses_gaps_that_force_more_segments_than_fit)
     enum pyr_err err = PYR_OK;
     int count = 0;
 
-    begin(1, (const char *[]){NULL});
+    begin(1, (const char *[]){nullptr});
     leave_little_memory();
     for (; count < 200 && err == PYR_OK; count++) {
         err = write_record(INT32_MAX - 1);
@@ -202,7 +202,7 @@ TEST(segment_memory, refuses_gaps_that_force_more_segments_than_fit)
 
 SLOW_TEST(segment_memory, takes_writes_for_a_year_of_hourly_segments)
 {
-    begin(1, (const char *[]){"segment.ms", "3600000", NULL});
+    begin(1, (const char *[]){"segment.ms", "3600000", nullptr});
     /* That is the part of one in 100 partitions. */
     cluster_sim_fill_state(world.cluster, 0, 128 * KIB);
     write_slowly(365 * 48, HALF_HOUR_MS);

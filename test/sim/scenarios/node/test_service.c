@@ -91,7 +91,8 @@ static struct bytes batch_of(uint8_t *memory, size_t bytes, int64_t timestamp)
     memset(value, (int)timestamp, bytes);
     builder_init(&builder, (struct bytes_mut){memory, bytes + 256});
     CHECK_INT(builder_add(&builder,
-                          &(struct record){.timestamp = timestamp, .value = {value, bytes}}, NULL),
+                          &(struct record){.timestamp = timestamp, .value = {value, bytes}},
+                          nullptr),
               PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     return (struct bytes){batch.data, batch.count};
@@ -128,8 +129,8 @@ static int64_t check_batches(struct bytes batches, int64_t offset)
 {
     while (batches.count > 0) {
         struct batch_header header;
-        CHECK_INT(batch_header_read(batches, &header, NULL), PYR_OK);
-        CHECK_INT(batch_verify(batches, &header, NULL), PYR_OK);
+        CHECK_INT(batch_header_read(batches, &header, nullptr), PYR_OK);
+        CHECK_INT(batch_verify(batches, &header, nullptr), PYR_OK);
         CHECK(!batch_is_control(&header)); /* OFS-2 */
         CHECK_INT(header.base_offset, offset++);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
@@ -379,7 +380,7 @@ static void on_fetched(void *ctx, struct bytes frame)
 {
     struct reader *reader = ctx;
     struct wire_message response;
-    CHECK_INT(wire_decode(frame, &(struct wire_arena){0}, &response, NULL), PYR_OK);
+    CHECK_INT(wire_decode(frame, &(struct wire_arena){0}, &response, nullptr), PYR_OK);
     reader->responses++;
     reader->with_records += check_batches(response.payload, reader->offset) > reader->offset;
 }
@@ -643,9 +644,9 @@ static bool reports_problem(struct world *world, const char *words)
     static char json[1 << 16];
     struct strbuf text = strbuf_of(json, sizeof json);
     struct json writer = json_to_strbuf(&text);
-    json_begin_object(&writer, NULL);
+    json_begin_object(&writer, nullptr);
     health_put_json(world->owner, &writer);
-    return strstr(json, words) != NULL;
+    return strstr(json, words) != nullptr;
 }
 
 TEST(health, reports_a_stalled_write_until_it_completes)
@@ -793,7 +794,7 @@ TEST(health, reports_a_job_that_keeps_failing_until_it_succeeds)
 
     run_ms(&world, 150000);
     CHECK(reports_problem(&world, "cannot remove"));
-    cluster_sim_disk_fault(world.cluster, 0, NULL);
+    cluster_sim_disk_fault(world.cluster, 0, nullptr);
     run_ms(&world, 62000);
     CHECK(reports_problem(&world, "\"problems\":[]"));
     cluster_sim_destroy(world.cluster);

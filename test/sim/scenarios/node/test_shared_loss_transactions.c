@@ -77,7 +77,7 @@ static void expect_provisional_states(struct scene *scene)
     for (int32_t turn = 0; turn < 3000 * NODES; turn++) {
         const struct hosted_partition *hosted =
             hosted_find(cluster_sim_broker(scene->cluster, turn % NODES, 0), &scene->log);
-        const struct replica *replica = hosted ? hosted->replica : NULL;
+        const struct replica *replica = hosted ? hosted->replica : nullptr;
         if (replica && replica->state.is_known && replica->state.producers.gap_end > 0 &&
             replica->damage_queue.gaps != GAPS_CONFIRMED) {
             provisional_count++;

@@ -42,7 +42,7 @@ static struct replica *replica_on(struct scene *scene, int32_t number)
     struct hosted_partition *hosted =
         hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log);
 
-    return hosted ? hosted->replica : NULL;
+    return hosted ? hosted->replica : nullptr;
 }
 
 /* Return why the replica on node @number has stopped, or "". */
@@ -116,7 +116,7 @@ static void scene_start(struct scene *scene, uint64_t seed)
         &(struct cluster_sim_options){.nodes = NODES,
                                       .seed = case_seed(seed),
                                       .takes_snapshots = true,
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != nullptr,
                                       .on_exit = note_exit,
                                       .ctx = scene});
     cluster_sim_start_nodes(scene->cluster, NODES);
@@ -176,7 +176,7 @@ TEST(snapshots, a_reverted_process_exits_and_its_next_start_finds_the_loss)
         CHECK(strstr(scene.exit_message, "reverted to a snapshot"));
         cluster_sim_start(scene.cluster, number);
         wait_s(&scene, 10);
-        CHECK_INT(strstr(failure_of(&scene, number), "has lost acknowledged") != NULL, has_lost);
+        CHECK_INT(strstr(failure_of(&scene, number), "has lost acknowledged") != nullptr, has_lost);
         expect_records(&scene);
         scene_end(&scene);
     }
@@ -294,7 +294,7 @@ static void post_batch(struct scene *scene, int32_t number, int count)
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     for (int index = 0; index < count; index++) {
         const struct record record = {.timestamp = 1, .value = ask_text("c")};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     struct wire_message request = {.kind = WIRE_PRODUCE,

@@ -72,7 +72,7 @@ static void create_parents(struct io *io, char *path)
     for (char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
         *slash = '\0';
         if (io_create_dir(io, path) == 0) {
-            CHECK_INT(io_dir_sync_parent(io, path, NULL), PYR_OK);
+            CHECK_INT(io_dir_sync_parent(io, path, nullptr), PYR_OK);
         }
         *slash = '/';
     }
@@ -95,9 +95,9 @@ static void copy_dir(struct sim_disk *source, const char *from, const char *to)
         create_parents(io, copy);
         struct bytes_mut contents = sim_damage_read(source, path);
         CHECK_INT(io_path_replace(io, copy, "/copy.new",
-                                  (struct bytes){contents.data, contents.count}, true, NULL),
+                                  (struct bytes){contents.data, contents.count}, true, nullptr),
                   PYR_OK);
-        CHECK_INT(io_dir_sync_parent(io, copy, NULL), PYR_OK);
+        CHECK_INT(io_dir_sync_parent(io, copy, nullptr), PYR_OK);
         free(contents.data);
     }
     sim_destroy(sim);
@@ -109,8 +109,8 @@ static void give_up_wal(void)
     struct sim *sim = sim_create(&(struct sim_options){.disk = first_disk()});
     struct offline offline;
 
-    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
-    CHECK_INT(wal_dir_give_up(&offline.dir, NULL), PYR_OK);
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, nullptr), PYR_OK);
+    CHECK_INT(wal_dir_give_up(&offline.dir, nullptr), PYR_OK);
     offline_close(&offline);
     sim_destroy(sim);
 }

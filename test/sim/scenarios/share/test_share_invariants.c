@@ -59,7 +59,7 @@ static void share_heartbeat(int32_t epoch)
 static void start_queue(void)
 {
     fixture_start();
-    (void)produce(NULL, "abc");
+    (void)produce(nullptr, "abc");
     share_heartbeat(0);
 }
 
@@ -123,13 +123,13 @@ TEST(queues, lock_a_record_until_its_release_or_expiry)
 static struct hosted_share *loaded_share(enum test_client index)
 {
     int32_t node = fixture.clients[index].node;
-    struct hosted_share *found = NULL;
+    struct hosted_share *found = nullptr;
 
     for (uint32_t shard = 0; shard < cluster_sim_shard_count(fixture.cluster, node); shard++) {
         const struct broker_shard *broker = cluster_sim_broker(fixture.cluster, node, shard);
         for (struct hosted_partition *one = broker->all; one && !found; one = one->all_next) {
             struct partition_shares *shares = feature_state(one, &share_feature);
-            found = shares ? LIST_FRONT(&shares->all, struct hosted_share, link) : NULL;
+            found = shares ? LIST_FRONT(&shares->all, struct hosted_share, link) : nullptr;
         }
     }
     ASSERT(found);
@@ -152,7 +152,7 @@ TEST(queues, are_polled_for_a_write_only_while_a_fetch_waits)
     struct hosted_share *share = loaded_share(FIRST);
     share->blocked_ns = 1; /* A poll resets this. */
 
-    (void)produce(NULL, "d");
+    (void)produce(nullptr, "d");
 
     CHECK_INT(share->blocked_ns, 1);
     CHECK_TEXT(fetch(FIRST), "d1");
@@ -235,7 +235,7 @@ TEST(queues, choose_the_latest_offset_only_once)
     CHECK_INT(ASK(IncrementalAlterConfigs, .reset = "latest")->error, KAFKA_NONE);
     fixture_run_ms(1000);
     CHECK_TEXT(fetch(FIRST), "");
-    (void)produce(NULL, "de");
+    (void)produce(nullptr, "de");
 
     fixture_restart_all();
 
@@ -248,7 +248,7 @@ TEST(queues, choose_the_latest_offset_only_once)
 TEST(queues, start_at_the_time_that_the_latest_settings_give)
 {
     fixture_start();
-    (void)produce(NULL, "abc");
+    (void)produce(nullptr, "abc");
     CHECK_TEXT(fetch(FIRST), "");
     fixture_run_ms(20000);
     share_heartbeat(0);
@@ -257,7 +257,7 @@ TEST(queues, start_at_the_time_that_the_latest_settings_give)
     member_client_send(&fixture.clients[ADMIN],
                        &(struct sim_member_request){.api = KAFKA_API_IncrementalAlterConfigs,
                                                     .reset = "by_duration:PT15S"});
-    const struct metadata_view *view = NULL;
+    const struct metadata_view *view = nullptr;
     struct broker_shard *leader =
         cluster_sim_broker(fixture.cluster, fixture.clients[FIRST].node, 0);
     for (int ms = 0; !view || view->applied_end == view->received_end; ms++) {
@@ -277,7 +277,7 @@ TEST(queues, start_at_the_time_that_the_latest_settings_give)
 TEST(queues, start_at_the_end_if_all_stored_records_are_too_old)
 {
     fixture_start();
-    (void)produce(NULL, "abc");
+    (void)produce(nullptr, "abc");
     fixture_run_ms(10000);
     fixture_restart_all();
     CHECK_INT(ASK(IncrementalAlterConfigs, .reset = "by_duration:PT5S")->error, KAFKA_NONE);
@@ -285,7 +285,7 @@ TEST(queues, start_at_the_end_if_all_stored_records_are_too_old)
     share_heartbeat(0);
     CHECK_TEXT(fetch(FIRST), "");
 
-    (void)produce(NULL, "de");
+    (void)produce(nullptr, "de");
     CHECK_TEXT(fetch(FIRST), "d1e1");
     fixture_stop();
 }
@@ -299,7 +299,7 @@ TEST(queues, delay_a_redelivery_but_not_the_other_records)
     CHECK_INT(acknowledge(FIRST, 0, SHARE_RELEASE), KAFKA_NONE);
     CHECK_INT(acknowledge(FIRST, 1, SHARE_ACCEPT), KAFKA_NONE);
     CHECK_INT(acknowledge(FIRST, 2, SHARE_ACCEPT), KAFKA_NONE);
-    (void)produce(NULL, "d");
+    (void)produce(nullptr, "d");
     CHECK_TEXT(fetch(FIRST), "d1");
     CHECK_INT(acknowledge(FIRST, 3, SHARE_ACCEPT), KAFKA_NONE);
     fixture_run_ms(1900);
@@ -423,7 +423,7 @@ TEST(queues, show_a_reset_to_the_next_session)
 {
     start_queue();
     CHECK_TEXT(fetch(FIRST), "a1b1c1");
-    (void)produce(NULL, "de");
+    (void)produce(nullptr, "de");
     CHECK_INT(ASK(AlterShareGroupOffsets, .offset = 4)->error, KAFKA_NON_EMPTY_GROUP);
     share_heartbeat(-1);
     CHECK_INT(ASK(AlterShareGroupOffsets, .offset = 4)->error, KAFKA_NONE);

@@ -140,7 +140,7 @@ void produce(struct world *world, const char *key, struct bytes value)
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     CHECK_INT(produce_batch(world, builder_seal(&builder, &BATCH_IDENTITY_NONE)).error, PYR_OK);
 }
 
@@ -156,7 +156,7 @@ enum pyr_err produce_run(struct world *world,
     for (int number = first; number < first + RUN_KEYS; number++) {
         (void)snprintf(key, sizeof key, "%047d", number);
         const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     return produce_batch(world, builder_seal(&builder, identity)).error;
 }

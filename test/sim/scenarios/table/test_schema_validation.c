@@ -124,7 +124,7 @@ static enum pyr_err produce_id(struct world *world, uint8_t id)
 
     field[SCHEMA_PREFIX_BYTES - 1] = id;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     return produce_batch(world, builder_seal(&builder, &BATCH_IDENTITY_NONE)).error;
 }
 

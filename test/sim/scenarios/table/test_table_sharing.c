@@ -124,7 +124,7 @@ static struct wire_message request_of(const struct served *table, struct shape s
         const struct record record = {.timestamp = 1,
                                       .key = ask_text(key),
                                       .value = ask_text(value)};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     const struct bytes batch = {plain, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
     size_t bytes = compress_copy_batch(BATCH_CODEC_GZIP, batch,

@@ -217,7 +217,7 @@ static struct kv_snapshot_header snapshot_of(struct world *world, int32_t number
     char dir[PATH_BYTES_MAX];
     dir_path(hosted->broker->node->dir, hosted->partition->name, dir);
     segment_path_join(ret_path, dir, SEGMENT_TABLE_FILE_NAME);
-    CHECK_INT(kv_snapshot_reader_open(&reader, hosted->broker->io, ret_path, NULL), PYR_OK);
+    CHECK_INT(kv_snapshot_reader_open(&reader, hosted->broker->io, ret_path, nullptr), PYR_OK);
     kv_snapshot_reader_close(&reader);
     return reader.header;
 }

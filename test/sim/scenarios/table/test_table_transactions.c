@@ -79,7 +79,7 @@ static void world_begin(struct world *world, struct sim_settings settings)
 
 static void on_done(struct op *op)
 {
-    op->ctx = NULL;
+    op->ctx = nullptr;
 }
 
 static void submit(struct world *world, int32_t number, struct session *session, struct op *op)
@@ -178,7 +178,7 @@ static void put(struct world *world, struct writer *writer, const char *key, con
                                   .key = ask_text(key),
                                   .value = value ? ask_text(value) : (struct bytes){0}};
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     CHECK_INT(produce(world, writer, &builder, 1), STATUS_OK);
 }
 
@@ -198,7 +198,7 @@ static enum status put_many(struct world *world,
         const struct record record = {.timestamp = 1,
                                       .key = ask_text(value),
                                       .value = {(const uint8_t *)value, bytes}};
-        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+        CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     }
     return produce(world, writer, &builder, count);
 }
@@ -220,7 +220,7 @@ static enum pyr_err apply(struct world *world,
     struct table_write_op write = write_of(world, &change);
     struct session session;
     write.args.seen_ranges = range;
-    write.args.seen_range_count = range != NULL;
+    write.args.seen_range_count = range != nullptr;
     submit(world, world->leader, &session, &write.produce.op);
     return status_error(finish(world, &write.produce.op));
 }
@@ -290,18 +290,18 @@ TEST(table_transactions, shows_only_committed_writes)
     world_begin(&world, (struct sim_settings){.table_indexes = ask_text("v:bytes:0:1")});
     struct writer slow = writer_of(&world, "slow");
     struct writer fast = writer_of(&world, "fast");
-    put(&world, NULL, "a", "5");
-    put(&world, &slow, "a", NULL);
+    put(&world, nullptr, "a", "5");
+    put(&world, &slow, "a", nullptr);
     put(&world, &slow, "b", "6");
     put(&world, &fast, "c", "1");
-    put(&world, NULL, "d", "2");
+    put(&world, nullptr, "d", "2");
     expect(&world, "v", "d=2@4 a=5@0");
     end(&world, &fast, true);
     expect(&world, "v", "c=1@3 d=2@4 a=5@0");
     CHECK_INT(stat_of(&world).version_end, 1); /* A watch from here misses nothing. */
     end(&world, &slow, false);
     expect(&world, "", "a=5@0 c=1@3 d=2@4");
-    put(&world, &slow, "c", NULL);
+    put(&world, &slow, "c", nullptr);
     end(&world, &slow, true);
     expect(&world, "v", "d=2@4 a=5@0");
     CHECK_INT(stat_of(&world).version_end, 9);
@@ -319,7 +319,7 @@ TEST(table_transactions, last_record_of_a_key_wins_before_and_after_compaction)
     put(&world, &first, "b", "1");
     put(&world, &first, "c", "1");
     put(&world, &second, "a", "2");
-    put(&world, NULL, "b", NULL);
+    put(&world, nullptr, "b", nullptr);
     end(&world, &second, true);
     put(&world, &second, "c", "aborted");
     end(&world, &first, true);
@@ -327,7 +327,7 @@ TEST(table_transactions, last_record_of_a_key_wins_before_and_after_compaction)
     expect(&world, "", "a=2@3 c=1@2");
 
     for (int round = 0; round < 3; round++) {
-        CHECK_INT(put_many(&world, NULL, 0, BIG_COUNT, BIG_BYTES), STATUS_OK);
+        CHECK_INT(put_many(&world, nullptr, 0, BIG_COUNT, BIG_BYTES), STATUS_OK);
     }
     run_ms(&world, 120000);
     restart_all(&world);
@@ -347,19 +347,20 @@ TEST(table_transactions, write_waits_only_for_its_keys)
     struct wire_table_change change = {.key = ask_text("a"),
                                        .value = ask_text("1"),
                                        .ttl_ms = 2000};
-    CHECK_INT(apply(&world, change, NULL), PYR_OK);
+    CHECK_INT(apply(&world, change, nullptr), PYR_OK);
     put(&world, &writer, "a", "2");
     change = (struct wire_table_change){.key = ask_text("a"),
                                         .value = ask_text("3"),
                                         .condition = PYR_KV_IF_VERSION,
                                         .version = 1};
-    CHECK_INT(apply(&world, change, NULL), PYR_ERR_BUSY); /* Meanwhile, the old value expires. */
+    CHECK_INT(apply(&world, change, nullptr), PYR_ERR_BUSY); /* Meanwhile, the old value expires. */
     CHECK(strstr(world.text, "an open Kafka transaction has written key 'a'"));
 
     struct table_write_op waiting = write_of(&world, &change);
     submit(&world, world.leader, &session, &waiting.produce.op);
     CHECK_INT(apply(&world,
-                    (struct wire_table_change){.key = ask_text("b"), .value = ask_text("4")}, NULL),
+                    (struct wire_table_change){.key = ask_text("b"), .value = ask_text("4")},
+                    nullptr),
               PYR_OK);
     expect(&world, "", "b=4@2");
     CHECK(waiting.produce.op.ctx);
@@ -382,11 +383,11 @@ TEST(table_transactions, pins_and_read_sets_notice_a_commit)
     struct world world;
     world_begin(&world, (struct sim_settings){0});
     struct writer writer = writer_of(&world, "writer");
-    put(&world, NULL, "a", "1");
-    put(&world, NULL, "b", "1");
-    put(&world, NULL, "c", "1");
+    put(&world, nullptr, "a", "1");
+    put(&world, nullptr, "b", "1");
+    put(&world, nullptr, "c", "1");
     put(&world, &writer, "b", "2");
-    put(&world, &writer, "c", NULL);
+    put(&world, &writer, "c", nullptr);
     const struct wire_table_seen_range range = {.end = ask_text("c"),
                                                 .key_count = 2,
                                                 .version_end = 5};
@@ -447,7 +448,7 @@ TEST(table_transactions, pending_writes_have_a_memory_limit)
         CHECK(count < 2 * MIB / BIG_BYTES);
     }
     CHECK(count > MIB / BIG_BYTES && strstr(world.text, "open transactions may use 2097152 bytes"));
-    put(&world, NULL, "a", "1");
+    put(&world, nullptr, "a", "1");
     end(&world, &writer, false);
     CHECK_INT(stat_of(&world).keys, 1);
 

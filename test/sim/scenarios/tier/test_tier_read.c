@@ -155,7 +155,7 @@ static void check_error(struct tiered *fixture, int32_t number, enum pyr_err err
 {
     const struct wire_fetch_response response = tiered_fetch(fixture, number, 0).as.fetch_response;
     CHECK_INT(response.error, err);
-    CHECK(memmem(response.message.data, response.message.count, text, strlen(text)) != NULL);
+    CHECK(memmem(response.message.data, response.message.count, text, strlen(text)) != nullptr);
     tiered_run(fixture, 1100); /* The cache stops retrying. */
 }
 

@@ -264,7 +264,7 @@ TEST(tier_upload, keeps_a_trim_that_is_uncommitted_when_a_round_ends)
     isolate(fixture, leader, true);
     cluster_sim_wake(fixture->cluster, leader);
     CHECK_INT(
-        replica_trim(replica, (struct record_offset){20}, &(struct replica_proposal){0}, NULL),
+        replica_trim(replica, (struct record_offset){20}, &(struct replica_proposal){0}, nullptr),
         PYR_OK);
     int64_t end = replica_status(replica).end;
     sim_store_heal(fixture->store);

@@ -43,9 +43,9 @@ static void on_response(void *ctx,
     struct kafka_frame frame;
     peer->kept.io = peer->client.region.io;
     peer->kept.bytes_max = SIZE_MAX;
-    CHECK_INT(kafka_encode_response(header, response, &peer->kept, &frame, NULL), PYR_OK);
+    CHECK_INT(kafka_encode_response(header, response, &peer->kept, &frame, nullptr), PYR_OK);
     CHECK_INT(kafka_decode_response(kafka_join(&frame, &peer->kept), header, &peer->kept,
-                                    &peer->response, NULL),
+                                    &peer->response, nullptr),
               PYR_OK);
 }
 
@@ -170,7 +170,7 @@ static int16_t produce_at(struct producer *producer, int16_t version, int64_t ti
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     const struct record record = {.timestamp = timestamp_ms, .value = ask_text("paid")};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
     struct bytes_mut batch = builder_seal(
         &builder, &(struct batch_identity){producer->id, producer->epoch, producer->sequence,
                                            .is_transactional = true});
@@ -453,7 +453,7 @@ TEST(kafka_transactions, are_listed_and_described)
     list = ASK(ListTransactions, list_transactions, 1, names, 2, .duration_filter = -1);
     CHECK(list->transaction_states_count == 1 && list->unknown_state_filters_count == 1);
     CHECK_INT(list->transaction_states->producer_id, producer.id);
-    list = ASK(ListTransactions, list_transactions, 1, NULL, 0, ids, 3, -1, {0});
+    list = ASK(ListTransactions, list_transactions, 1, nullptr, 0, ids, 3, -1, {0});
     CHECK_INT(list->transaction_states_count, 2);
     list = ASK(ListTransactions, list_transactions, 1, .duration_filter = 10);
     CHECK_INT(list->transaction_states_count, 3);

@@ -272,7 +272,7 @@ static const char *consume(enum sim_txn_log log)
     again[0] = '\0';
     for (int64_t offset = 0; offset < read->stable;) {
         const struct wire_message response = ask_native(log, offset);
-        txn_client_consume(read, response.payload, offset, NULL);
+        txn_client_consume(read, response.payload, offset, nullptr);
         append_names(again, read);
         CHECK(response.as.fetch_response.offset_next > offset);
         offset = response.as.fetch_response.offset_next;

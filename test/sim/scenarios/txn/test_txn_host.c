@@ -28,7 +28,7 @@ struct world {
 
 static void on_done(struct op *op)
 {
-    op->done = NULL;
+    op->done = nullptr;
 }
 
 static void submit(struct world *world, struct message_op *op, enum op_kind kind)

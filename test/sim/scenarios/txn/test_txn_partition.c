@@ -36,7 +36,7 @@ static void run_ms(uint64_t ms)
 
 static void on_done(struct op *op)
 {
-    op->done = NULL;
+    op->done = nullptr;
     service_release(op);
 }
 
@@ -123,7 +123,7 @@ static struct bytes_mut build(int32_t sequence)
                                             .is_transactional = true};
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){world.batches[sequence], BATCH_SPACE});
-    CHECK_INT(builder_add(&builder, &(struct record){.value = ask_text("v")}, NULL), PYR_OK);
+    CHECK_INT(builder_add(&builder, &(struct record){.value = ask_text("v")}, nullptr), PYR_OK);
     return builder_seal(&builder, &identity);
 }
 
@@ -227,7 +227,7 @@ TEST(txn_partition, aborts_only_a_transaction_that_no_coordinator_knows)
     begin();
     const struct txn_write orphan = {.producer_id = world.producer + 1, .number = 1};
     cluster_sim_wake(world.cluster, world.leader);
-    CHECK_INT(txn_append(leading(), &orphan, build(0), -1, &response, NULL), STATUS_OK);
+    CHECK_INT(txn_append(leading(), &orphan, build(0), -1, &response, nullptr), STATUS_OK);
     CHECK_INT(wait_for(start_write(0)), STATUS_OK);
     CHECK_INT(stable_offset(), 0);
     run_ms(70000);
