@@ -27,4 +27,3 @@ base_lib = static_library('base', base_sources, objects: hot_lib.extract_all_obj
   implicit_include_directories: false, include_directories: includes, dependencies: [dep_xxhash, dep_isal], kwargs: module)
 base_dep = declare_dependency(link_with: base_lib, include_directories: includes,
   dependencies: [dep_xxhash, dep_isal])
-embed_script = files('embed.py')

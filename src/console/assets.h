@@ -4,10 +4,7 @@
  */
 #pragma once
 
-#include "base/embedded.h"
 #include "protocol/http/route.h"
-
-extern const struct embedded_file console_files[];
 
 /** Serve the file that the route's first argument names, or index.html if it has no argument.
  * Returns PYR_ERR_NOT_FOUND if the console has no such file. */

@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The HTML report's template, embedded in the program.
-load_page = custom_target('load-page', input: 'report.html', output: 'load_page.c',
-  command: [python, embed_script, '@OUTPUT@', 'load/report_files.h', 'load_pages', '@INPUT@'])
-load_lib = static_library('load', load_page,
+load_lib = static_library('load',
   'ack_log.c',
   'compare.c',
   'crash_demo.c',

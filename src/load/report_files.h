@@ -7,15 +7,11 @@
  */
 #pragma once
 
-#include "base/embedded.h"
 #include "load/report.h"
 
 /* The exit status when performance is worse than the baseline by more than the allowed percentage
  * (--fail-over=PERCENT). */
 enum { RESULTS_STATUS_REGRESSED = 4 };
-
-/* The only entry is report.html. */
-extern const struct embedded_file load_pages[];
 
 /** Check that the --report files can be written and the --baseline file can be read, before a run
  * that may take hours. */

@@ -99,11 +99,16 @@ void http_api_close(struct http_api *api)
 
 /* -- The cluster -- */
 
+/* The word __TIME__ keeps ccache, which does not know #embed, from reusing a stale object file. */
+static const uint8_t openapi_json[] = {
+#embed "openapi.json" suffix(, 0)
+};
+
 static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *)
 {
     /* The schema TopicConfigs gets its properties from the table of settings. */
     static const char marker[] = "\"TopicConfigs\": {";
-    const char *document = (const char *)http_api_files[0].content.data;
+    const char *document = (const char *)openapi_json;
     const char *schema = strstr(document, marker);
     struct json json = json_to_file(request->out);
     ASSERT(schema);

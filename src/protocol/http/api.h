@@ -10,7 +10,6 @@
 
 #include <pthread.h>
 
-#include "base/embedded.h"
 #include "base/node_id.h"
 #include "protocol/http/worker.h"
 #include "security/tls_context.h"
@@ -19,9 +18,6 @@
 struct client_login;
 struct io;
 struct logger;
-
-/* The only entry is the OpenAPI description. */
-extern const struct embedded_file http_api_files[];
 
 /* A schema registry that the node uses instead of the cluster's own. */
 struct external_registry {

@@ -1,7 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-http_openapi = custom_target('openapi', input: 'openapi.json', output: 'openapi.c',
-  command: [python, embed_script, '@OUTPUT@', 'protocol/http/api.h', 'http_api_files', '@INPUT@'])
 http_lib = static_library('http', 'api.c', 'authorization.c', 'body.c', 'login.c', 'queue.c', 'record_filter.c', 'records.c', 'route.c', 'tables.c',
-  'schemas.c', 'sql.c', 'users.c', 'worker.c', http_openapi, include_directories: includes, implicit_include_directories: false, dependencies: [admin_dep, schema_remote_dep],
+  'schemas.c', 'sql.c', 'users.c', 'worker.c', include_directories: includes, implicit_include_directories: false, dependencies: [admin_dep, schema_remote_dep],
   kwargs: cold_module)
 http_dep = declare_dependency(link_with: http_lib, include_directories: includes, dependencies: [admin_dep, schema_remote_dep])
