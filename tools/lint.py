@@ -365,7 +365,7 @@ def mutable_symbols(object_path):
 STATE_ALLOWED = {
     "src/io/turn.c": {"current_turn"},  # A blocking call must know which thread makes it.
     "src/io/affinity.c": {"cores_before_pin"},  # Belongs to a thread, like its affinity.
-    "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
+    "src/server/process/map_guard.c": {"this_thread"},  # A signal handler takes no context.
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
     "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.
     "src/transport/http_client.c": {"curl", "curl_once"},  # libcurl is loaded once per process.

@@ -20,8 +20,8 @@
 #include "cli/common/interrupt.h"
 #include "cli/deployer.h"
 #include "server/dev_cluster.h"
-#include "server/process_memory.h"
-#include "server/resources.h"
+#include "server/process/process_memory.h"
+#include "server/process/resources.h"
 
 enum { NODES_DEFAULT = 3 };
 

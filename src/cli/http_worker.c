@@ -8,7 +8,7 @@
 
 #include "cli/data/sql.h"
 #include "schema/parse/check.h"
-#include "server/sandbox.h"
+#include "server/process/sandbox.h"
 
 enum pyr_err http_worker_read_job(struct worker_header *ret_header,
                                   struct bytes *ret_job,

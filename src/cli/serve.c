@@ -19,9 +19,9 @@
 #include "cli/common/interrupt.h"
 #include "cli/deployer.h"
 #include "config/validate.h"
-#include "server/sd_notify.h"
+#include "server/process/sd_notify.h"
+#include "server/process/signals.h"
 #include "server/server.h"
-#include "server/signals.h"
 
 /* How often the TLS files are checked for changes, or for having become valid. */
 enum { TLS_POLL_MS = 2000 };

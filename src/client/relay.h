@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Lets a sandboxed ("confined") process use the cluster without access to the network, a key or a
- * password; see server/sandbox.h. The parent process runs a relay, which connects and logs in for
- * the confined client, and then copies bytes in both directions.
+ * password; see server/process/sandbox.h. The parent process runs a relay, which connects and logs
+ * in for the confined client, and then copies bytes in both directions.
  *
  *     confined client              relay                       node
  *         address  -------------->  |

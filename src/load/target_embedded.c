@@ -12,7 +12,7 @@
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "load/target.h"
-#include "server/resources.h"
+#include "server/process/resources.h"
 
 #define NAP_NS INT64_C(20000) /* The polling interval for acknowledgements. */
 

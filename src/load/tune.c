@@ -27,7 +27,7 @@
 #include "load/run.h"
 #include "load/tune_search.h"
 #include "server/dev_cluster.h"
-#include "server/resources.h"
+#include "server/process/resources.h"
 
 enum { POLL_MS = 20 };
 

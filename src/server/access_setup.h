@@ -6,8 +6,8 @@
 
 #include "config/keys.h"
 #include "node/service/access_ops.h"
-#include "server/logger.h"
 #include "server/oauth.h"
+#include "server/process/logger.h"
 
 struct server_access {
     struct access_control control;

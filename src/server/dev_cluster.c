@@ -19,7 +19,7 @@
 #include "config/validate.h"
 #include "io/system.h"
 #include "server/load_config.h"
-#include "server/process_memory.h"
+#include "server/process/process_memory.h"
 #include "server/server.h"
 #include "transport/socket_address.h"
 

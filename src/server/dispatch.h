@@ -28,7 +28,7 @@
 #pragma once
 
 #include "config/keys.h"
-#include "server/logger.h"
+#include "server/process/logger.h"
 #include "server/shard_thread.h"
 
 enum peer_state {

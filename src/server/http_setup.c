@@ -14,13 +14,13 @@
 #include "schema/registry/registry.h"
 #include "server/certificates.h"
 #include "server/dispatch.h"
-#include "server/free_port.h"
-#include "server/http.h"
-#include "server/pages.h"
-#include "server/profiler.h"
-#include "server/sandbox.h"
+#include "server/http/http.h"
+#include "server/http/pages.h"
+#include "server/http/profiler.h"
+#include "server/http/tracer.h"
+#include "server/process/free_port.h"
+#include "server/process/sandbox.h"
 #include "server/server_internal.h"
-#include "server/tracer.h"
 
 /* -- Callbacks of the pages -- */
 

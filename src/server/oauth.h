@@ -10,7 +10,7 @@
 
 #include "config/keys.h"
 #include "security/jwt.h"
-#include "server/logger.h"
+#include "server/process/logger.h"
 
 struct oauth;
 

@@ -8,13 +8,13 @@
  * A failed start is rolled back, and its error names the setting to change. If an fsync fails
  * later, `failed` is called and the process must exit immediately without closing anything.
  *
- * Threads: start and stop from one thread. Memory: see server/memory_plan.h.
+ * Threads: start and stop from one thread. Memory: see server/process/memory_plan.h.
  */
 #pragma once
 
 #include "config/keys.h"
-#include "server/logger.h"
-#include "server/resources.h"
+#include "server/process/logger.h"
+#include "server/process/resources.h"
 
 struct client_login;
 struct pyr_client;

@@ -31,8 +31,8 @@
 
 #include "io/mailbox.h"
 #include "node/broker_shard.h"
-#include "server/memory_release.h"
-#include "server/socket_server.h"
+#include "server/connection/memory_release.h"
+#include "server/connection/socket_server.h"
 #include "server/turn_monitor.h"
 #include "stats/snapshot.h"
 #include "transport/transport.h"

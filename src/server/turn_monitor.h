@@ -8,7 +8,7 @@
 #pragma once
 
 #include "io/turn.h"
-#include "server/logger.h"
+#include "server/process/logger.h"
 #include "stats/snapshot.h"
 
 /* Set the first three fields, and zero the rest. */

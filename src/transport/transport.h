@@ -6,7 +6,7 @@
  * transport does not interpret the contents. Each end sees a connection as one of three kinds:
  *
  *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      transport_listen
- *   transport_connect       SERVER   <----- frames ------> a node's client port (server/channel.h)
+ *   transport_connect       SERVER   <----- frames ------> a node's client port (server/connection)
  *
  * Two nodes have one control connection per direction. The sender opens it, starts with a handshake
  * that the receiver validates, and reconnects if it is lost. Responses usually travel on the

@@ -6,9 +6,10 @@
  * Covers cli/serve.c, cli/dev.c, cli/common/interrupt.c, server/server.c, server/shard_thread.c,
  * server/dispatch.c, server/dev_cluster.c and monitor/host/collect_stats.c. cluster/test_tls.py
  * starts nodes with TLS, and covers security/tls_context.c, security/tls_session.c,
- * transport/tls_stream.c, transport/http_client.c and server/tls_relay.c. cluster/test_auth.py
+ * transport/tls_stream.c, transport/http_client.c and server/http/tls_relay.c. cluster/test_auth.py
  * covers server/access_setup.c. cluster/test_listeners.py covers config/listeners.c,
- * node/controller/listeners.c, security/jwt.c, server/named_listeners.c and server/oauth.c.
+ * node/controller/listeners.c, security/jwt.c, server/connection/named_listeners.c and
+ * server/oauth.c.
  */
 #include <arpa/inet.h>
 #include <poll.h>

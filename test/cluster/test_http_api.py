@@ -2,7 +2,7 @@
 """Tests the HTTP API of a real cluster, with curl and with hostile requests.
 
 Every JSON response is checked against openapi.json. Covers protocol/http/api.c, protocol/http/records.c,
-protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c, client/admin/call.c, cli/cluster/admin.c and server/http.c.
+protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c, client/admin/call.c, cli/cluster/admin.c and server/http/http.c.
 """
 
 import base64

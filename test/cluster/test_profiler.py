@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests profiles of running nodes. Covers server/profiler.c, profile/budget_report.c and cli/cluster/profile.c."""
+"""Tests profiles of running nodes. Covers server/http/profiler.c, profile/budget_report.c and cli/cluster/profile.c."""
 
 import contextlib
 import csv

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the slow log and the trace export, with slow disks, slow links and a failing collector.
 
-Covers node/service/tracing.c, server/tracer.c and cli/cluster/slow.c.
+Covers node/service/tracing.c, server/http/tracer.c and cli/cluster/slow.c.
 """
 
 import contextlib

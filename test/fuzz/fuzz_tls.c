@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fuzzes security/tls_session.c, transport/tls_stream.c and server/tls_relay.c.
+ * Fuzzes security/tls_session.c, transport/tls_stream.c and server/http/tls_relay.c.
  *
  * The subject, which is one of those three, echoes what it reads from a Unix socket. The other end,
  * the remote, is plain OpenSSL, so that an input can get past the handshake. The input chooses the
@@ -40,7 +40,7 @@ static int poll_once(struct pollfd *watched, nfds_t count, int timeout_ms);
 /* NOLINTNEXTLINE(readability-identifier-naming): replaces a function. */
 #define poll poll_once
 /* NOLINTNEXTLINE(bugprone-suspicious-include): the macros above must apply to it. */
-#include "server/tls_relay.c"
+#include "server/http/tls_relay.c"
 #undef poll
 
 #define NODE_URI(id) "pyralog://fuzz/node/" #id

@@ -31,7 +31,7 @@ fuzz_targets = {
   # Two sources instead of the transport's library, which the fuzz build would otherwise not need.
   'tls': declare_dependency(dependencies: [io_dep, security_dep],
     sources: files('../../src/transport/socket_address.c', '../../src/transport/tls_stream.c',
-      '../../src/transport/socket_memory.c', '../../src/server/socket_set.c')),
+      '../../src/transport/socket_memory.c', '../../src/server/connection/socket_set.c')),
   'wal': [wal_dep, sim_dep],
   'wire': wire_dep,
 }

@@ -80,9 +80,16 @@ MAY_INCLUDE = {
 LAYERS = {
     "partition": ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", "offline", ""],
     "node": ["shard", "peer", "service", "feature", "data", "replica", "controller", ""],
+    "server": ["process", "connection", "http", ""],
 }
 # The headers that every layer may include. node/internal.h joins the state that all layers declare.
-SHARED_HEADERS = {"partition/partition_limits.h", "node/node_limits.h", "node/internal.h"}
+SHARED_HEADERS = {
+    "partition/partition_limits.h",
+    "node/node_limits.h",
+    "node/internal.h",
+    "server/server_limits.h",
+    "server/connection/channel_limits.h",
+}
 
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
 # (the heap, exit) is among the banned calls of rules_code.py.

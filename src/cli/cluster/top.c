@@ -16,7 +16,7 @@
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
-#include "server/signals.h"
+#include "server/process/signals.h"
 
 enum { KEY_MS = 50 }; /* Poll interval for new snapshots and resizes. */
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "server/resources.h"
+#include "server/process/resources.h"
 
 enum pyr_err config_args_report(const struct args_command *command,
                                 const struct config_problems *problems,

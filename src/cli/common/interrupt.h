@@ -11,7 +11,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "server/signals.h"
+#include "server/process/signals.h"
 
 /* While nodes shut down cleanly, a second signal ends the process at once. This loses no data,
  * because the next start recovers from disk. */

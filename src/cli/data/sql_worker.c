@@ -17,7 +17,7 @@
 #include "protocol/http/body.h"
 #include "protocol/http/schemas.h"
 #include "protocol/http/sql.h"
-#include "server/sandbox.h"
+#include "server/process/sandbox.h"
 #include "sql/schemas.h"
 
 enum { RESULT_MIB_MAX = 8, SQLITE_MIB_MAX = 64 };

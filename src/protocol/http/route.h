@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * HTTP routes: the interface between the HTTP server (server/http.h) and the handlers of its pages.
+ * HTTP routes: the interface between the HTTP server (server/http/http.h) and the handlers of its
+ * pages.
  *
  * A handler runs on its connection's own thread, concurrently with other handlers, and may block.
  * It writes the response body to `out`. If it returns an error, the server discards that body and

@@ -3,7 +3,7 @@
  * Runs the hostile part of a request in a process of its own, `pyralog http-worker`.
  *
  * A worker has its own memory limit, can be killed, and cannot crash the node. It is confined
- * (server/sandbox.h) and holds no secret: if it needs the cluster, it uses a relay
+ * (server/process/sandbox.h) and holds no secret: if it needs the cluster, it uses a relay
  * (client/relay.h), which logs in as the caller.
  *
  * The worker's standard input and output are one socket. The node sends a struct worker_header and

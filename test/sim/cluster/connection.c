@@ -12,7 +12,7 @@
 #include "node/service/service.h"
 #include "sim/cluster/internal.h"
 
-/* As in server/channel_limits.h. */
+/* As in server/connection/channel_limits.h. */
 enum { IDLE_BYTES = 1024, TICK_MS = 250, STALLED_TICKS_MAX = 4 };
 
 /* -- The node's end -- */
@@ -166,7 +166,7 @@ static bool may_read(struct cluster_sim_connection *connection)
            connection_memory_admits(&connection->memory, connection->unread->count, is_idle, 0);
 }
 
-/* Apply the rules of server/reclaim.h, though not to the largest connection first. */
+/* Apply the rules of server/connection/reclaim.h, though not to the largest connection first. */
 static void reclaim(struct cluster_sim_connection *connection)
 {
     struct connection_memory *memory = &connection->memory;

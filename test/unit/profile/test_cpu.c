@@ -2,7 +2,7 @@
 /*
  * Tests profile/cpu.c and profile/sampler.c. Work is measured in CPU time, as the samples are, so a
  * busy machine does not change the results. test/cluster/test_profiler.py covers
- * profile/budget_report.c, server/profiler.c and cli/cluster/profile.c.
+ * profile/budget_report.c, server/http/profiler.c and cli/cluster/profile.c.
  */
 #include <fcntl.h>
 #include <glob.h>

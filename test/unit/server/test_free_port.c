@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests port reservation in server/free_port.c.
+ * Tests port reservation in server/process/free_port.c.
  */
 #include <netinet/in.h>
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "lib/case.h"
-#include "server/free_port.h"
+#include "server/process/free_port.h"
 
 /* Listen on @port with SO_REUSEADDR, as a node does. */
 static int listener_at(long port)

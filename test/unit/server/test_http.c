@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the HTTP endpoints: server/http.c, server/pages.c, protocol/http/route.c,
+ * Tests the HTTP endpoints: server/http/http.c, server/http/pages.c, protocol/http/route.c,
  * transport/http_client.c, stats/report.c and console/assets.c.
  */
 #include <arpa/inet.h>
@@ -13,8 +13,8 @@
 
 #include "lib/case.h"
 #include "protocol/protocol_limits.h"
-#include "server/http.h"
-#include "server/pages.h"
+#include "server/http/http.h"
+#include "server/http/pages.h"
 #include "transport/http_client.h"
 
 enum { RESPONSE_BYTES = 1 << 20 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/logger.c: output formats, rate limiting, and that logging never blocks. Also covers
- * server/turn_monitor.c.
+ * Tests server/process/logger.c: output formats, rate limiting, and that logging never blocks. Also
+ * covers server/turn_monitor.c.
  */
 #include <fcntl.h>
 #include <pthread.h>
@@ -10,7 +10,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "server/logger.h"
+#include "server/process/logger.h"
 #include "server/server_limits.h"
 #include "server/turn_monitor.h"
 

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "lib/case.h"
-#include "server/map_guard.h"
+#include "server/process/map_guard.h"
 
 TEST(map_guard, copies_up_to_the_first_unreadable_page)
 {

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/memory_plan.c: the budget follows the host, and other sizes follow the budget.
+ * Tests server/process/memory_plan.c: the budget follows the host, and other sizes follow the
+ * budget.
  */
 #include "lib/case.h"
-#include "server/memory_plan.h"
+#include "server/process/memory_plan.h"
 
 static struct config_loaded loaded;
 

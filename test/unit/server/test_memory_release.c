@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests when a load counts as fallen: server/memory_release.c. cluster/test_network.py checks the
- * memory of a real node.
+ * Tests when a load counts as fallen: server/connection/memory_release.c. cluster/test_network.py
+ * checks the memory of a real node.
  */
 #include "lib/case.h"
-#include "server/memory_release.h"
+#include "server/connection/memory_release.h"
 
 /* Return one bit per reading, set if the load had fallen. The @loads are in KiB. */
 static uint32_t falls_of(const uint64_t *loads, uint32_t count)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/process_memory.c.
+ * Tests server/process/process_memory.c.
  */
 #include <sys/mman.h>
 
 #include "io/budget.h"
 #include "lib/case.h"
-#include "server/process_memory.h"
+#include "server/process/process_memory.h"
 
 static uint64_t measure_overhead(struct io *io)
 {

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/resources.c and server/host_facts.c against fake /proc and /sys file systems.
+ * Tests server/process/resources.c and server/process/host_facts.c against fake /proc and /sys file
+ * systems.
  */
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "lib/case.h"
-#include "server/host_facts.h"
-#include "server/resources.h"
+#include "server/process/host_facts.h"
+#include "server/process/resources.h"
 
 /* Write @text to the file @name below @root, creating its directories. */
 static void put(const char *root, const char *name, const char *text)

@@ -2,7 +2,7 @@
 /*
  * Tests that a confined process cannot do what it could before, with each mechanism on its own.
  *
- * Covers server/sandbox.c.
+ * Covers server/process/sandbox.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -20,7 +20,7 @@
 #include "base/bytes.h"
 #include "base/limits.h"
 #include "lib/case.h"
-#include "server/sandbox.h"
+#include "server/process/sandbox.h"
 
 enum confinement { FREE, ENTERED, SEALED };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/sd_notify.c against a local socket.
+ * Tests server/process/sd_notify.c against a local socket.
  */
 #include <fcntl.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "lib/case.h"
-#include "server/sd_notify.h"
+#include "server/process/sd_notify.h"
 
 /* Bind to @address; a leading zero byte makes it abstract. */
 static int listen_at(const char *address, size_t count)

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/signals.c. Each case runs in a child process, because signal state is process-wide.
+ * Tests server/process/signals.c. Each case runs in a child process, because signal state is
+ * process-wide.
  */
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/case.h"
-#include "server/signals.h"
+#include "server/process/signals.h"
 
 enum { GENEROUS_MS = 60000 };
 

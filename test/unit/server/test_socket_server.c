@@ -3,8 +3,9 @@
  * Tests client connections over real sockets, with an echo protocol and a clock that the test
  * advances. All processors run on the test's thread.
  *
- * Covers server/socket_server.c, server/channel.c, server/channel_stream.c,
- * server/reclaim.c, server/request_pool.c and node/service/client_memory.c.
+ * Covers server/connection/socket_server.c, server/connection/channel.c,
+ * server/connection/channel_stream.c, server/connection/reclaim.c, server/connection/request_pool.c
+ * and node/service/client_memory.c.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -20,8 +21,8 @@
 #include "base/prng.h"
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "server/channel.h"
-#include "server/free_port.h"
+#include "server/connection/channel.h"
+#include "server/process/free_port.h"
 
 enum { HOST_ONE = 0x7f000001, HOST_TWO = 0x7f000002 };
 

@@ -2,7 +2,7 @@
 /*
  * Compares the charges for real sockets with what the kernel holds for them.
  *
- * Covers server/socket_set.c and transport/socket_memory.c.
+ * Covers server/connection/socket_set.c and transport/socket_memory.c.
  */
 #include <errno.h>
 #include <linux/sock_diag.h>
@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "lib/case.h"
-#include "server/socket_set.h"
+#include "server/connection/socket_set.h"
 
 enum { BUDGET_BYTES = 128 << 20, PATIENCE_MS = 60000 };
 

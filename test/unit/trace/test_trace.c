@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests trace/trace.c and trace/slow_log.c. The OTLP output is checked by
- * cluster/test_tracing.py, which also covers node/service/tracing.c, server/tracer.c and
+ * cluster/test_tracing.py, which also covers node/service/tracing.c, server/http/tracer.c and
  * cli/cluster/slow.c.
  */
 #include <cjson/cJSON.h>
