@@ -41,7 +41,7 @@ def headers(root):
     texts = {}
 
     def visit(name):
-        text = (root / "include" / name).read_text()
+        text = (root / "include" / name).read_text().replace("__extension__ enum PYR_NODISCARD", "enum")
         for included in re.findall(r"^#include <(pyralog/\w+\.h)>", text, re.M):
             visit(included)
         texts[name] = text
@@ -57,7 +57,7 @@ def declarations(text):
         head, _, body = line.partition(" { ")
         if body:
             yield "\n    ".join([head + " {", *re.findall(r"\w[^;,]*[;,]?", body.removesuffix(" };"))]) + "\n};"
-        elif "__attribute__" not in line:
+        elif not line.startswith(("#define PYR_API", "#define PYR_NODISCARD")):
             yield line
 
 
@@ -66,7 +66,7 @@ def stable_api(root):
     versions, lines = symbol_versions(root), []
     for header in headers(root):
         for line in declarations(header.partition(" * Unstable:")[0]):
-            if function := re.match(r"PYR_API (?:PYR_MUST_CHECK )?([^(]*?(\w+)\(.*)", line):
+            if function := re.match(r"PYR_API ([^(]*?(\w+)\(.*)", line):
                 line = f"/* {versions.get(function[2])} */ {function[1]}"
             lines.append(line + "\n")
     return PREAMBLE + "".join(lines)

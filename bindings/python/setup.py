@@ -71,11 +71,11 @@ def build_library():
 def read_declarations():
     """Return the preprocessed text of Pyralog's headers, without that of the system's headers."""
     lines, is_ours = [], False
-    for line in run("cc", "-E", "-D__attribute__(x)=", f"-I{INCLUDE}", f"-I{HERE}", "-", stdin=SOURCE).splitlines():
+    for line in run("cc", "-E", "-D__attribute__(x)=", "-D__extension__=", f"-I{INCLUDE}", f"-I{HERE}", "-", stdin=SOURCE).splitlines():
         if marker := re.match(r'# \d+ "(.*)"', line):
             is_ours = Path(marker[1]).parent in (INCLUDE / "pyralog", HERE)
         elif is_ours:
-            lines.append(line)
+            lines.append(line.replace("[[__nodiscard__]]", ""))
     return "\n".join([*lines, CALLBACK] + [f"static const int64_t {name};" for name in MACROS])
 
 

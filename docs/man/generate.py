@@ -126,7 +126,7 @@ def paragraphs(text):
 
 def declaration(code, text):
     """Return the entry of a function, type or macro, which the comment @text describes."""
-    head, _, members = re.sub(r"PYR_API |PYR_MUST_CHECK |(?<=\()\s+", "", code).partition(" {")
+    head, _, members = re.sub(r"PYR_API |(?<=\()\s+", "", code).partition(" {")
     heads = head.splitlines() if head.startswith("#") else [head]
     description = paragraphs(text)[1:]
     description += tagged_list(
@@ -139,8 +139,14 @@ def page_name(header):
     return header.stem if header.stem == "pyralog" else f"pyr_{header.stem}"
 
 
+def header_items(header):
+    """Return the pairs of comment and code in @header, without the mark for the compiler on enum pyr_err."""
+    text = re.sub(rf"{COMMENT}\n#if defined\(__clang__\).*?#endif\n|__extension__ |PYR_NODISCARD ", "", header.read_text(), flags=re.S)
+    return filter(any, ITEM.findall(text))
+
+
 def header_page(directory, version, header, related):
-    _license, (opening, _), *items = filter(any, ITEM.findall(header.read_text()))
+    _license, (opening, _), *items = header_items(header)
     summary, _, overview = comment_text(opening).partition("\n\n")
     name = page_name(header)
     body = [

@@ -123,7 +123,7 @@ def comment_blocks(text):
 
 def declaration_blocks(code, text):
     """Return the entry of a function, type or macro, which the comment @text describes."""
-    head, _, members = re.sub(r"PYR_API |PYR_MUST_CHECK |(?<=\()\s+", "", code).partition(" {")
+    head, _, members = re.sub(r"PYR_API |(?<=\()\s+", "", code).partition(" {")
     if members:
         rows = [(member, f"{man.comment_text(above)} {man.comment_text(beside)}") for above, member, beside in man.MEMBER.findall(members)]
         return [f"### `{head}`", *comment_blocks(text), term_table("Value" if head.startswith("enum") else "Field", rows)]
@@ -141,7 +141,7 @@ def c_api(headers):
     """Describe each of @headers on a page."""
     pages, rows = {}, []
     for header in headers:
-        _license, (opening, _), *items = filter(any, man.ITEM.findall(header.read_text()))
+        _license, (opening, _), *items = man.header_items(header)
         blocks = [f"# {header.name}", *comment_blocks(man.comment_text(opening))]
         for comment, code in items:
             text = man.comment_text(comment)

@@ -81,30 +81,30 @@ PYR_API void pyr_arrow_options_init(struct pyr_arrow_options *options);
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_INVALID: a partition does not exist.
  * PYR_ERR_OUT_OF_RANGE: a range starts past the end of its partition.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_open_topic(struct pyr_client *client,
-                                                         const char *topic,
-                                                         const struct pyr_arrow_options *options,
-                                                         struct pyr_arrow **ret_arrow,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_open_topic(struct pyr_client *client,
+                                          const char *topic,
+                                          const struct pyr_arrow_options *options,
+                                          struct pyr_arrow **ret_arrow,
+                                          struct pyr_error *reterr);
 
 /** Like pyr_arrow_open_topic, for the table @kv, which is called @name. Schemas come from the
  * registry of @client, which may be NULL. Each reader scans the table again, as pyr_kv_scan
  * does. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_open_table(struct pyr_kv *kv,
-                                                         const char *name,
-                                                         struct pyr_client *client,
-                                                         const struct pyr_arrow_options *options,
-                                                         struct pyr_arrow **ret_arrow,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_open_table(struct pyr_kv *kv,
+                                          const char *name,
+                                          struct pyr_client *client,
+                                          const struct pyr_arrow_options *options,
+                                          struct pyr_arrow **ret_arrow,
+                                          struct pyr_error *reterr);
 
 /** Close @arrow (NULL does nothing), after its readers. */
 PYR_API void pyr_arrow_close(struct pyr_arrow *arrow);
 
 /** Do some of the work of finding the columns, which can require reading all records. Call this
  * until *@ret_is_done is true. From then on, @arrow is thread-safe. After an error, close it. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_prepare(struct pyr_arrow *arrow,
-                                                      bool *ret_is_done,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_prepare(struct pyr_arrow *arrow,
+                                       bool *ret_is_done,
+                                       struct pyr_error *reterr);
 
 /** Return the ranges of @arrow, each with one partition and its actual offsets, and store their
  * number. A table has none. They are valid until @arrow is closed. */
@@ -112,15 +112,15 @@ PYR_API const struct pyr_arrow_range *pyr_arrow_ranges(const struct pyr_arrow *a
                                                        size_t *ret_count);
 
 /** Describe the columns of the prepared @arrow. The caller must release @ret_schema. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_schema(const struct pyr_arrow *arrow,
-                                                     struct ArrowSchema *ret_schema,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_schema(const struct pyr_arrow *arrow,
+                                      struct ArrowSchema *ret_schema,
+                                      struct pyr_error *reterr);
 
 /** Open a reader at the start of the prepared @arrow. Only one thread at a time may use it. The
  * caller must close it with pyr_arrow_reader_close. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
-                                                          struct pyr_arrow_reader **ret_reader,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
+                                           struct pyr_arrow_reader **ret_reader,
+                                           struct pyr_error *reterr);
 
 /** Close @reader (NULL does nothing). */
 PYR_API void pyr_arrow_reader_close(struct pyr_arrow_reader *reader);
@@ -132,9 +132,9 @@ PYR_API void pyr_arrow_reader_close(struct pyr_arrow_reader *reader);
  * and the next call continues after them. Any other error ends the reader, and later calls repeat
  * it. PYR_ERR_INVALID: a record cannot be decoded, or does not fit the columns.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_arrow_reader_next(struct pyr_arrow_reader *reader,
-                                                          struct ArrowArray *ret_batch,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_arrow_reader_next(struct pyr_arrow_reader *reader,
+                                           struct ArrowArray *ret_batch,
+                                           struct pyr_error *reterr);
 
 /** Return the gap that the last pyr_arrow_reader_next has reported, or NULL if there was none. */
 PYR_API const struct pyr_batch *pyr_arrow_reader_gap(const struct pyr_arrow_reader *reader);

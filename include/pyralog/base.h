@@ -16,15 +16,22 @@ extern "C" {
 /* Marks a symbol that the shared library exports. All other symbols are hidden. */
 #define PYR_API __attribute__((visibility("default")))
 
-/* Makes the compiler warn if the caller ignores the return value. */
-#define PYR_MUST_CHECK __attribute__((warn_unused_result))
+/* Marks a type, so that the compiler warns if a caller ignores a result of that type. GCC needs the
+ * syntax of C23 for that, which __extension__ allows in older standards too. */
+#if defined(__clang__)
+#define PYR_NODISCARD __attribute__((warn_unused_result))
+#elif __GNUC__ >= 11
+#define PYR_NODISCARD [[__nodiscard__]]
+#else
+#define PYR_NODISCARD
+#endif
 
 /*
  * -- Errors --
  *
  * The numeric values are stable and never reused, because they appear in the wire protocol and in
  * files. src/base/err.def lists each code's description, its exit status and whether it is
- * retriable.
+ * retriable. The compiler warns about a call whose error is ignored.
  *
  *     struct pyr_error error;
  *     struct pyr_log *log;
@@ -35,7 +42,7 @@ extern "C" {
  *         pyr_log_close(log);
  *     }
  */
-enum pyr_err {
+__extension__ enum PYR_NODISCARD pyr_err {
     PYR_OK = 0,
     PYR_ERR_INVALID = 1,      /* An argument or option is invalid. */
     PYR_ERR_CORRUPT = 2,      /* Data from disk or from a peer failed validation. */

@@ -118,10 +118,10 @@ PYR_API void pyr_client_options_init(struct pyr_client_options *options);
  * (PYR_ERR_UNAUTHENTICATED) are reported by the first request. PYR_ERR_INVALID: @addresses is empty
  * or malformed, the login is incomplete, or the profile or a TLS file cannot be used.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_client_open(const char *addresses,
-                                                    const struct pyr_client_options *options,
-                                                    struct pyr_client **ret_client,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_client_open(const char *addresses,
+                                     const struct pyr_client_options *options,
+                                     struct pyr_client **ret_client,
+                                     struct pyr_error *reterr);
 
 /** Close @client (NULL does nothing). Close its producers and consumers first. */
 PYR_API void pyr_client_close(struct pyr_client *client);
@@ -241,10 +241,10 @@ struct pyr_cluster {
  * The caller must free the result with pyr_cluster_free. PYR_ERR_NOT_FOUND: the topic does not
  * exist. PYR_ERR_IO: no node is reachable; the message has the last connection error.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_cluster_read(struct pyr_client *client,
-                                                     const char *topic,
-                                                     struct pyr_cluster **ret_cluster,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_cluster_read(struct pyr_client *client,
+                                      const char *topic,
+                                      struct pyr_cluster **ret_cluster,
+                                      struct pyr_error *reterr);
 
 /** Free @cluster and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_cluster_free(struct pyr_cluster *cluster);
@@ -259,10 +259,10 @@ PYR_API void pyr_topic_options_init(struct pyr_topic_options *options);
  * option is invalid, such as more replicas than nodes. PYR_ERR_TIMEOUT: the topic may or may not be
  * created, or it exists but a partition has no leader yet; the message says which.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
-                                                     const char *name,
-                                                     const struct pyr_topic_options *options,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_create(struct pyr_client *client,
+                                      const char *name,
+                                      const struct pyr_topic_options *options,
+                                      struct pyr_error *reterr);
 
 /**
  * Change the options of the topic @name. Read @options with pyr_cluster_read and modify them.
@@ -271,10 +271,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
  * PYR_ERR_CONDITION: the topic has changed since it was read. PYR_ERR_UNSUPPORTED: an option cannot
  * be changed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_alter(struct pyr_client *client,
-                                                    const char *name,
-                                                    const struct pyr_topic_options *options,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_alter(struct pyr_client *client,
+                                     const char *name,
+                                     const struct pyr_topic_options *options,
+                                     struct pyr_error *reterr);
 
 /* A topic setting by name, such as {"retention.ms", "60000"}. Every setting is available in this
  * form; docs/reference/topic-configuration.md lists them. */
@@ -285,21 +285,21 @@ struct pyr_config {
 
 /** Like pyr_topic_create, with the @count settings in @configs, which take precedence over
  * @options. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create_with(struct pyr_client *client,
-                                                          const char *name,
-                                                          const struct pyr_topic_options *options,
-                                                          const struct pyr_config *configs,
-                                                          size_t count,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_create_with(struct pyr_client *client,
+                                           const char *name,
+                                           const struct pyr_topic_options *options,
+                                           const struct pyr_config *configs,
+                                           size_t count,
+                                           struct pyr_error *reterr);
 
 /** Change the @count settings in @configs on the topic @name, all or none. Thread-safe. Blocks.
  * PYR_ERR_INVALID: a name or a value is invalid. PYR_ERR_NOT_FOUND: the topic does not exist.
  * PYR_ERR_TIMEOUT: the outcome is unknown. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_configure(struct pyr_client *client,
-                                                        const char *name,
-                                                        const struct pyr_config *configs,
-                                                        size_t count,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_configure(struct pyr_client *client,
+                                         const char *name,
+                                         const struct pyr_config *configs,
+                                         size_t count,
+                                         struct pyr_error *reterr);
 
 /** Return whether the topic setting @name is accepted for Kafka's tools, but never has an
  * effect. */
@@ -316,11 +316,11 @@ struct pyr_topic_setting {
 
 /** Read all settings of the topic @name into a new array of *@ret_count elements. Free it with
  * pyr_topic_settings_free. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
-                                                            const char *name,
-                                                            struct pyr_topic_setting **ret_settings,
-                                                            size_t *ret_count,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
+                                             const char *name,
+                                             struct pyr_topic_setting **ret_settings,
+                                             size_t *ret_count,
+                                             struct pyr_error *reterr);
 
 /** Free the result of pyr_topic_settings_read. NULL does nothing. */
 PYR_API void pyr_topic_settings_free(struct pyr_topic_setting *settings);
@@ -328,27 +328,27 @@ PYR_API void pyr_topic_settings_free(struct pyr_topic_setting *settings);
 /** Delete the topic @name and its records. pyr_topic_restore can undo this for a limited time.
  * Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
  * unknown. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete(struct pyr_client *client,
-                                                     const char *name,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_delete(struct pyr_client *client,
+                                      const char *name,
+                                      struct pyr_error *reterr);
 
 /** Restore the deleted topic @name with all its records. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: no
  * such topic was deleted, or its grace period has expired. PYR_ERR_EXISTS: the name has been
  * reused. PYR_ERR_TIMEOUT: the outcome is unknown. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_restore(struct pyr_client *client,
-                                                      const char *name,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_restore(struct pyr_client *client,
+                                       const char *name,
+                                       struct pyr_error *reterr);
 
 /** Delete the records of @partition of @topic below @offset permanently; @offset becomes the log
  * start offset. A consumer that reaches the deleted range is told which offsets are missing (see
  * enum pyr_gap). Thread-safe. Blocks.
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_OUT_OF_RANGE: @offset is past the
  * acknowledged records. PYR_ERR_TIMEOUT: the outcome is unknown. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
-                                                            const char *topic,
-                                                            uint32_t partition,
-                                                            int64_t offset,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
+                                             const char *topic,
+                                             uint32_t partition,
+                                             int64_t offset,
+                                             struct pyr_error *reterr);
 
 /*
  * -- Replicas --
@@ -388,11 +388,11 @@ struct pyr_replicas {
 /** Query the status of each replica of @partition of @topic. Thread-safe. Blocks. The caller must
  * free the result with pyr_replicas_free. PYR_ERR_NOT_FOUND: the topic does not exist.
  * PYR_ERR_INVALID: the partition does not exist. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_replicas_read(struct pyr_client *client,
-                                                      const char *topic,
-                                                      uint32_t partition,
-                                                      struct pyr_replicas **ret_replicas,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_replicas_read(struct pyr_client *client,
+                                       const char *topic,
+                                       uint32_t partition,
+                                       struct pyr_replicas **ret_replicas,
+                                       struct pyr_error *reterr);
 
 /** Free @replicas and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_replicas_free(struct pyr_replicas *replicas);
@@ -408,12 +408,12 @@ PYR_API void pyr_replicas_free(struct pyr_replicas *replicas);
  * being removed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
  * unknown.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_replicas_move(struct pyr_client *client,
-                                                      const char *topic,
-                                                      uint32_t partition,
-                                                      const int32_t *nodes,
-                                                      size_t node_count,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_replicas_move(struct pyr_client *client,
+                                       const char *topic,
+                                       uint32_t partition,
+                                       const int32_t *nodes,
+                                       size_t node_count,
+                                       struct pyr_error *reterr);
 
 /**
  * Transfer leadership of @partition of @topic to @node, or to the follower with the least lag if
@@ -424,11 +424,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_replicas_move(struct pyr_client *client,
  * follower, is not responding. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the
  * transfer may still complete.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_leader_move(struct pyr_client *client,
-                                                    const char *topic,
-                                                    uint32_t partition,
-                                                    int32_t node,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_leader_move(struct pyr_client *client,
+                                     const char *topic,
+                                     uint32_t partition,
+                                     int32_t node,
+                                     struct pyr_error *reterr);
 
 /**
  * Run the administrative @operation, such as "delete_records", with @arguments of the form
@@ -439,12 +439,12 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_leader_move(struct pyr_client *client,
  * PYR_ERR_NOT_FOUND: the operation, or its topic or group, does not exist. PYR_ERR_INVALID: an
  * argument is unknown or malformed. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_admin_call(struct pyr_client *client,
-                                                   const char *operation,
-                                                   const char *const *arguments,
-                                                   size_t argument_count,
-                                                   char **ret_json,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_admin_call(struct pyr_client *client,
+                                    const char *operation,
+                                    const char *const *arguments,
+                                    size_t argument_count,
+                                    char **ret_json,
+                                    struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

@@ -136,10 +136,10 @@ PYR_API void pyr_consumer_options_init(struct pyr_consumer_options *options);
 
 /** Open a consumer with no partitions assigned. @options may be NULL. Thread-safe. The caller must
  * close it with pyr_consumer_close. PYR_ERR_NO_MEMORY: out of memory. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_open(struct pyr_client *client,
-                                                      const struct pyr_consumer_options *options,
-                                                      struct pyr_consumer **ret_consumer,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_open(struct pyr_client *client,
+                                       const struct pyr_consumer_options *options,
+                                       struct pyr_consumer **ret_consumer,
+                                       struct pyr_error *reterr);
 
 /** Close @consumer (NULL does nothing). Batches that it returned become invalid. It first leaves
  * its group, which blocks, unless pyr_consumer_leave_within was called. */
@@ -153,18 +153,18 @@ PYR_API void pyr_consumer_close(struct pyr_consumer *consumer);
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_INVALID: the partition does not exist.
  * PYR_ERR_IO: no node is reachable. After an error, some of the partitions may be assigned.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
-                                                        const char *topic,
-                                                        int32_t partition,
-                                                        int64_t offset,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
+                                         const char *topic,
+                                         int32_t partition,
+                                         int64_t offset,
+                                         struct pyr_error *reterr);
 
 /** Assign like pyr_consumer_assign, starting at the first record at or after @timestamp_ms. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
-                                                             const char *topic,
-                                                             int32_t partition,
-                                                             int64_t timestamp_ms,
-                                                             struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
+                                              const char *topic,
+                                              int32_t partition,
+                                              int64_t timestamp_ms,
+                                              struct pyr_error *reterr);
 
 /** Stop reading @partition of @topic, or PYR_PARTITION_ALL. Unassigned partitions are ignored. */
 PYR_API void pyr_consumer_unassign(struct pyr_consumer *consumer,
@@ -189,10 +189,10 @@ PYR_API void pyr_consumer_resume(struct pyr_consumer *consumer,
  * fetched data is corrupt. PYR_ERR_IO: no node is reachable. PYR_ERR_NOT_FOUND: the topic was
  * deleted. A poll also reports failures to commit the group's offsets.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
-                                                      int64_t timeout_ms,
-                                                      struct pyr_batch *ret_batch,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
+                                       int64_t timeout_ms,
+                                       struct pyr_batch *ret_batch,
+                                       struct pyr_error *reterr);
 
 /** Interrupt the current poll, or else the next one, with PYR_ERR_CLOSED, for example to shut down.
  * Thread-safe. */
@@ -207,9 +207,9 @@ PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
  * The descriptor belongs to the consumer: do not read or close it, and remove it from the event
  * loop before closing the consumer. Errors: PYR_ERR_NO_FILES, PYR_ERR_NO_MEMORY.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
-                                                            int *ret_fd,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
+                                             int *ret_fd,
+                                             struct pyr_error *reterr);
 
 /** Describe up to @capacity assigned partitions in @ret_partitions, and return how many the
  * consumer has. Does not wait. */
@@ -297,17 +297,17 @@ PYR_API void pyr_group_options_init(struct pyr_group_options *options);
  * PYR_ERR_NOT_FOUND: a topic does not exist. PYR_ERR_INVALID: the consumer is already in a group,
  * or an option is invalid. PYR_ERR_IO: no node is reachable.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
-                                                      const char *group,
-                                                      const struct pyr_group_options *options,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
+                                       const char *group,
+                                       const struct pyr_group_options *options,
+                                       struct pyr_error *reterr);
 
 /** Join like pyr_consumer_join, without blocking. Polls report a missing topic or an unreachable
  * cluster, and the consumer keeps trying. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
-                                                            const char *group,
-                                                            const struct pyr_group_options *options,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
+                                             const char *group,
+                                             const struct pyr_group_options *options,
+                                             struct pyr_error *reterr);
 
 /** Return whether a poll has applied the group's assignment, and none has revoked it since. The
  * assignment is empty if the other members have all the partitions. */
@@ -325,9 +325,9 @@ PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);
  * pyr_consumer_descriptor is readable; or close the consumer, which then does not wait. After any
  * other error, the consumer has left, but its last commit failed.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
-                                                              int64_t timeout_ms,
-                                                              struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
+                                               int64_t timeout_ms,
+                                               struct pyr_error *reterr);
 
 /**
  * Commit the offsets of all records returned so far. Blocks. After a seek, nothing is committed for
@@ -337,13 +337,12 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_leave_within(struct pyr_consume
  * poll handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown. PYR_ERR_INVALID: the
  * consumer is not in a group.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr);
 
 /** Commit like pyr_consumer_commit, without waiting for the result. If it fails, the next commit
  * covers the same offsets, and a poll reports a permanent error. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
-                                                              struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
+                                               struct pyr_error *reterr);
 
 /**
  * Wait up to @timeout_ms (negative: forever) for the commits that were started, and return their
@@ -352,15 +351,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consume
  * PYR_ERR_TIMEOUT: a commit is still in flight. PYR_ERR_IO: no node has answered it in time. Other
  * errors are those of pyr_consumer_commit.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
-                                                             int64_t timeout_ms,
-                                                             struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
+                                              int64_t timeout_ms,
+                                              struct pyr_error *reterr);
 
 /** Like pyr_consumer_descriptor, but for pyr_consumer_commit_wait. Watch it only while that
  * function returns PYR_ERR_TIMEOUT. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
-                                                                   int *ret_fd,
-                                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
+                                                    int *ret_fd,
+                                                    struct pyr_error *reterr);
 
 /**
  * Commit @offset for @partition of @topic and wait for the result. @offset is the next record that
@@ -372,18 +371,18 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_descriptor(struct pyr_co
  * PYR_ERR_CONDITION: the partition is not, or no longer, assigned to this consumer.
  * PYR_ERR_TIMEOUT: the offset may or may not be committed.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
-                                                               const char *topic,
-                                                               uint32_t partition,
-                                                               int64_t offset,
-                                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
+                                                const char *topic,
+                                                uint32_t partition,
+                                                int64_t offset,
+                                                struct pyr_error *reterr);
 
 /** Commit like pyr_consumer_commit_offset, without waiting; see pyr_consumer_commit_start. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
-                                                                     const char *topic,
-                                                                     uint32_t partition,
-                                                                     int64_t offset,
-                                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
+                                                      const char *topic,
+                                                      uint32_t partition,
+                                                      int64_t offset,
+                                                      struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

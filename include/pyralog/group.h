@@ -112,9 +112,9 @@ struct pyr_group {
 
 /** List the groups of all types. Thread-safe. Blocks. The caller must free the result with
  * pyr_groups_free. PYR_ERR_IO: no node is reachable. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_groups_read(struct pyr_client *client,
-                                                    struct pyr_groups **ret_groups,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_groups_read(struct pyr_client *client,
+                                     struct pyr_groups **ret_groups,
+                                     struct pyr_error *reterr);
 
 /** Free @groups and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_groups_free(struct pyr_groups *groups);
@@ -122,10 +122,10 @@ PYR_API void pyr_groups_free(struct pyr_groups *groups);
 /** Describe the members and offsets of @group. Thread-safe. Blocks. The caller must free the result
  * with pyr_group_free. PYR_ERR_NOT_FOUND: the group does not exist. PYR_ERR_IO: no node is
  * reachable. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_group_read(struct pyr_client *client,
-                                                   const char *group,
-                                                   struct pyr_group **ret_group,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_group_read(struct pyr_client *client,
+                                    const char *group,
+                                    struct pyr_group **ret_group,
+                                    struct pyr_error *reterr);
 
 /** Free @group and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_group_free(struct pyr_group *group);
@@ -139,27 +139,27 @@ PYR_API void pyr_group_free(struct pyr_group *group);
  * not exist. PYR_ERR_INVALID: the partition does not exist. PYR_ERR_TIMEOUT: the outcome is
  * unknown.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_group_reset(struct pyr_client *client,
-                                                    const char *group,
-                                                    const char *topic,
-                                                    int32_t partition,
-                                                    int64_t offset,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_group_reset(struct pyr_client *client,
+                                     const char *group,
+                                     const char *topic,
+                                     int32_t partition,
+                                     int64_t offset,
+                                     struct pyr_error *reterr);
 
 /** Reset like pyr_group_reset, to the start of the batch that holds the first record at or after
  * @timestamp_ms. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_group_reset_time(struct pyr_client *client,
-                                                         const char *group,
-                                                         const char *topic,
-                                                         int32_t partition,
-                                                         int64_t timestamp_ms,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_group_reset_time(struct pyr_client *client,
+                                          const char *group,
+                                          const char *topic,
+                                          int32_t partition,
+                                          int64_t timestamp_ms,
+                                          struct pyr_error *reterr);
 
 /** Delete @group and its committed offsets. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the group does
  * not exist. PYR_ERR_CONDITION: the group has members. PYR_ERR_TIMEOUT: the outcome is unknown. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_group_delete(struct pyr_client *client,
-                                                     const char *group,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_group_delete(struct pyr_client *client,
+                                      const char *group,
+                                      struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

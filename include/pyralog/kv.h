@@ -239,17 +239,17 @@ PYR_API void pyr_kv_options_init(struct pyr_kv_options *options);
  * Errors: those of pyr_store_log; PYR_ERR_NO_MEMORY if the table does not fit in memory_max_size;
  * PYR_ERR_CORRUPT if a record cannot be read.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
-                                                const char *name,
-                                                const struct pyr_kv_options *options,
-                                                struct pyr_kv **ret_kv,
-                                                struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_open(struct pyr_store *store,
+                                 const char *name,
+                                 const struct pyr_kv_options *options,
+                                 struct pyr_kv **ret_kv,
+                                 struct pyr_error *reterr);
 
 /** List the tables of the store in the directory @path, which any process may have open. The caller
  * must free the list with pyr_kv_list_free. Errors: PYR_ERR_NOT_FOUND if @path is not a store. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_list(const char *path,
-                                                struct pyr_kv_list **ret_list,
-                                                struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_list(const char *path,
+                                 struct pyr_kv_list **ret_list,
+                                 struct pyr_error *reterr);
 
 /** Free @list. Does nothing if @list is NULL. */
 PYR_API void pyr_kv_list_free(struct pyr_kv_list *list);
@@ -268,11 +268,11 @@ PYR_API void pyr_kv_list_free(struct pyr_kv_list *list);
  * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_NO_MEMORY; PYR_ERR_CORRUPT,
  * also if the store needs the recovery of pyr_store_open after a power failure.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_read_only(const char *path,
-                                                          const char *name,
-                                                          const struct pyr_kv_options *options,
-                                                          struct pyr_kv **ret_view,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_open_read_only(const char *path,
+                                           const char *name,
+                                           const struct pyr_kv_options *options,
+                                           struct pyr_kv **ret_view,
+                                           struct pyr_error *reterr);
 
 /**
  * Open a read-only view of @kv as it was at @version. A version is an offset in the table's log,
@@ -290,20 +290,19 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_read_only(const char *path,
  * partitions; PYR_ERR_BUSY if the leader of a served table changed during the call, or compacted a
  * transaction that the call was reading.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
-                                                      int64_t version,
-                                                      const struct pyr_kv_options *options,
-                                                      struct pyr_kv **ret_view,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
+                                       int64_t version,
+                                       const struct pyr_kv_options *options,
+                                       struct pyr_kv **ret_view,
+                                       struct pyr_error *reterr);
 
 /** Like pyr_kv_open_as_of, for a view of the keys in one @partition. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_open_as_of(
-    struct pyr_kv *kv,
-    uint32_t partition,
-    int64_t version,
-    const struct pyr_kv_options *options,
-    struct pyr_kv **ret_view,
-    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
+                                                 uint32_t partition,
+                                                 int64_t version,
+                                                 const struct pyr_kv_options *options,
+                                                 struct pyr_kv **ret_view,
+                                                 struct pyr_error *reterr);
 
 /**
  * Connect to the table @name that the cluster of @client serves. Create the table first, with
@@ -326,11 +325,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_open_as_of(
  *
  * Errors: PYR_ERR_NOT_FOUND if there is no such topic; PYR_ERR_INVALID if it is not a table.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_connect(struct pyr_client *client,
-                                                   const char *name,
-                                                   const struct pyr_kv_options *options,
-                                                   struct pyr_kv **ret_kv,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_connect(struct pyr_client *client,
+                                    const char *name,
+                                    const struct pyr_kv_options *options,
+                                    struct pyr_kv **ret_kv,
+                                    struct pyr_error *reterr);
 
 /** Fill @ret_info with the definition that @kv had when it was opened. Thread-safe. */
 PYR_API void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_info);
@@ -363,26 +362,26 @@ PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
  * The errors of pyr_log_append also apply, except that on a full disk a write that the log has
  * already accepted waits for space, and only later writes are rejected.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_write(struct pyr_kv *kv,
-                                                 const struct pyr_kv_write *writes,
-                                                 size_t count,
-                                                 struct pyr_receipt *ret_receipt,
-                                                 struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_write(struct pyr_kv *kv,
+                                  const struct pyr_kv_write *writes,
+                                  size_t count,
+                                  struct pyr_receipt *ret_receipt,
+                                  struct pyr_error *reterr);
 
 /** Set @key to @value, and remove any TTL. Equivalent to pyr_kv_write with one change. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_put(struct pyr_kv *kv,
-                                               const void *key,
-                                               size_t key_bytes,
-                                               const void *value,
-                                               size_t value_bytes,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_put(struct pyr_kv *kv,
+                                const void *key,
+                                size_t key_bytes,
+                                const void *value,
+                                size_t value_bytes,
+                                struct pyr_error *reterr);
 
 /** Delete @key. Like pyr_kv_write with one change, but returns PYR_ERR_NOT_FOUND if the key does
  * not exist. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
-                                                  const void *key,
-                                                  size_t key_bytes,
-                                                  struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
+                                   const void *key,
+                                   size_t key_bytes,
+                                   struct pyr_error *reterr);
 
 /**
  * Delete the keys that a scan of @range (NULL for all keys) returns, and store their number in
@@ -397,10 +396,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
  * Errors: those of pyr_kv_reader_open, pyr_kv_scan and pyr_kv_write; PYR_ERR_INVALID if @range
  * names an index. A full table accepts the call, unless a snapshot keeps the deleted values.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
-                                                        const struct pyr_kv_range *range,
-                                                        uint64_t *ret_count,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
+                                         const struct pyr_kv_range *range,
+                                         uint64_t *ret_count,
+                                         struct pyr_error *reterr);
 
 /**
  * Atomically add @amount to the counter stored at @key, and return the new value in @ret_sum, which
@@ -411,21 +410,21 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
  * Errors: those of pyr_kv_write; PYR_ERR_INVALID if the current value is not a counter;
  * PYR_ERR_OUT_OF_RANGE if the sum would overflow.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
-                                               const void *key,
-                                               size_t key_bytes,
-                                               int64_t amount,
-                                               int64_t *ret_sum,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_add(struct pyr_kv *kv,
+                                const void *key,
+                                size_t key_bytes,
+                                int64_t amount,
+                                int64_t *ret_sum,
+                                struct pyr_error *reterr);
 
 /** Like pyr_kv_add, with the key and condition of @write, which must have no value. Its TTL applies
  * only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
-                                                     const struct pyr_kv_write *write,
-                                                     int64_t amount,
-                                                     int64_t *ret_sum,
-                                                     struct pyr_receipt *ret_receipt,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
+                                      const struct pyr_kv_write *write,
+                                      int64_t amount,
+                                      int64_t *ret_sum,
+                                      struct pyr_receipt *ret_receipt,
+                                      struct pyr_error *reterr);
 
 /**
  * Write a snapshot of the table, so that the next pyr_kv_open loads it and replays only the records
@@ -439,7 +438,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
  * PYR_ERR_UNSUPPORTED if the log was appended to or trimmed directly, bypassing the table. On
  * error, the previous snapshot is kept.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
 
 /** Fill @ret_stat with the statistics of the embedded table @kv, or with zeros if @kv is served.
  * Thread-safe. */
@@ -447,17 +446,17 @@ PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat);
 
 /** Fill @ret_stat with the statistics of @partition of @kv; for a served table, as its leader
  * reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such partition. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
-                                                          uint32_t partition,
-                                                          struct pyr_kv_stat *ret_stat,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
+                                           uint32_t partition,
+                                           struct pyr_kv_stat *ret_stat,
+                                           struct pyr_error *reterr);
 
 /** Open a reader of @kv. The caller must close it with pyr_kv_reader_close. A reader is not
  * thread-safe, so each reading thread needs its own. Returns PYR_ERR_BUSY if 256 readers are
  * already open. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
-                                                       struct pyr_kv_reader **ret_reader,
-                                                       struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
+                                        struct pyr_kv_reader **ret_reader,
+                                        struct pyr_error *reterr);
 
 /** Close @reader, which invalidates all entries that it returned. Does nothing if @reader is
  * NULL. */
@@ -476,20 +475,20 @@ PYR_API void pyr_kv_reader_set_options(struct pyr_kv_reader *reader,
  * even if the key is overwritten or deleted, until the next pyr_kv_get, pyr_kv_get_many or
  * pyr_kv_release on this reader. @key may point into the previous entry.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
-                                               const void *key,
-                                               size_t key_bytes,
-                                               struct pyr_kv_entry *ret_entry,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
+                                const void *key,
+                                size_t key_bytes,
+                                struct pyr_kv_entry *ret_entry,
+                                struct pyr_error *reterr);
 
 /** Like pyr_kv_get, and store in @ret_ttl_ms how long the key has left to live: at least 1, or 0 if
  * it never expires. Returns PYR_ERR_UNSUPPORTED if a node of version 0.4.0 responds. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
-                                                   const void *key,
-                                                   size_t key_bytes,
-                                                   struct pyr_kv_entry *ret_entry,
-                                                   int64_t *ret_ttl_ms,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
+                                    const void *key,
+                                    size_t key_bytes,
+                                    struct pyr_kv_entry *ret_entry,
+                                    int64_t *ret_ttl_ms,
+                                    struct pyr_error *reterr);
 
 /**
  * Look up @count @keys, which is faster than separate pyr_kv_get calls. The keys may be in
@@ -498,11 +497,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_ttl(struct pyr_kv_reader *reader,
  * A missing key is not an error: its value in @ret_entries is NULL. The entries are valid for as
  * long as those of pyr_kv_get.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
-                                                    const struct pyr_kv_key *keys,
-                                                    size_t count,
-                                                    struct pyr_kv_entry *ret_entries,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
+                                     const struct pyr_kv_key *keys,
+                                     size_t count,
+                                     struct pyr_kv_entry *ret_entries,
+                                     struct pyr_error *reterr);
 
 /**
  * Start a scan of @range (NULL for all keys). Keys are returned in byte order. An index scan is
@@ -515,9 +514,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader
  * Errors: PYR_ERR_UNSUPPORTED if the table is not ordered; PYR_ERR_NOT_FOUND if there is no such
  * index; PYR_ERR_INVALID if a bound for a numeric index is not a number; PYR_ERR_NO_MEMORY.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
-                                                const struct pyr_kv_range *range,
-                                                struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
+                                 const struct pyr_kv_range *range,
+                                 struct pyr_error *reterr);
 
 /**
  * Advance the scan and return whether there is another key. Regardless of concurrent writes, each
@@ -529,15 +528,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
 PYR_API bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry);
 
 /** Return the error that ended the last scan of @reader early, or PYR_OK if there was none. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan_error(const struct pyr_kv_reader *reader,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_scan_error(const struct pyr_kv_reader *reader,
+                                       struct pyr_error *reterr);
 
 /** Estimate the number of entries in @range (NULL for all keys), ignoring its limit. Ends any scan
  * on @reader. Errors: those of pyr_kv_scan. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
-                                                    const struct pyr_kv_range *range,
-                                                    uint64_t *ret_count,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
+                                     const struct pyr_kv_range *range,
+                                     uint64_t *ret_count,
+                                     struct pyr_error *reterr);
 
 /** Store in @ret_versions, which needs one element per partition, the version below which @reader
  * sees all changes from now on. If two calls give the same result, the table did not change between
@@ -545,9 +544,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader
  *
  * While a Kafka transaction is open in a partition, its result is an opaque number of at least 2^62
  * that also says where the open transactions start. Watches and historical views accept it. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
-                                                    int64_t *ret_versions,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
+                                     int64_t *ret_versions,
+                                     struct pyr_error *reterr);
 
 /** Return the current position of the scan, for use as `after` in the range of a later scan that
  * resumes from here. The position is the current key, or the index key in an index scan. It is
@@ -624,21 +623,21 @@ struct pyr_kv_watch;
  * errors may come from pyr_kv_watch_next instead. Unlike version 0, PYR_READ_FIRST is for a caller
  * that knows no keys yet, and accepts that old deletions have been compacted away.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
-                                                      const struct pyr_kv_range *range,
-                                                      int64_t version,
-                                                      struct pyr_kv_watch **ret_watch,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
+                                       const struct pyr_kv_range *range,
+                                       int64_t version,
+                                       struct pyr_kv_watch **ret_watch,
+                                       struct pyr_error *reterr);
 
 /** Like pyr_kv_watch_open, with a separate version for each partition, as returned by
  * pyr_kv_watch_position or pyr_kv_versions. Returns PYR_ERR_INVALID if @version_count is not the
  * number of partitions. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
-                                                        const struct pyr_kv_range *range,
-                                                        const int64_t *versions,
-                                                        size_t version_count,
-                                                        struct pyr_kv_watch **ret_watch,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
+                                         const struct pyr_kv_range *range,
+                                         const int64_t *versions,
+                                         size_t version_count,
+                                         struct pyr_kv_watch **ret_watch,
+                                         struct pyr_error *reterr);
 
 /** Return, for each partition, the version from which pyr_kv_watch_resume would continue after the
  * changes that @watch has returned. It does not pass an open Kafka transaction, so the resumed
@@ -668,17 +667,17 @@ PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
  * Errors: those of pyr_reader_next; PYR_ERR_OUT_OF_RANGE if @watch fell so far behind that it
  * missed changes (read the table again, and watch from there).
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
-                                                      int64_t timeout_ms,
-                                                      struct pyr_record *ret_change,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
+                                       int64_t timeout_ms,
+                                       struct pyr_record *ret_change,
+                                       struct pyr_error *reterr);
 
 /** Store a file descriptor for an event loop in *@ret_fd. Whenever it is readable, call
  * pyr_kv_watch_next with a timeout of 0, which never waits for the network. The rules and errors of
  * pyr_consumer_descriptor apply. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
-                                                            int *ret_fd,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
+                                             int *ret_fd,
+                                             struct pyr_error *reterr);
 
 /**
  * Declare that all events below @version have been processed. Compaction may then remove them from
@@ -688,15 +687,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch 
  * PYR_ERR_OUT_OF_RANGE if @version does not exist yet, and PYR_ERR_INVALID if @kv has several
  * partitions.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
-                                                       int64_t version,
-                                                       struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
+                                        int64_t version,
+                                        struct pyr_error *reterr);
 
 /** Like pyr_kv_events_done, for one @partition. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
-                                                                 uint32_t partition,
-                                                                 int64_t version,
-                                                                 struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
+                                                  uint32_t partition,
+                                                  int64_t version,
+                                                  struct pyr_error *reterr);
 
 /*
  * -- Transactions --
@@ -746,10 +745,10 @@ typedef bool pyr_kv_txn_fn(struct pyr_kv_txn *txn, void *arg);
  * Returns PYR_OK also if @body aborts the transaction. Errors: those of pyr_kv_txn_commit;
  * PYR_ERR_CONDITION after 1000 attempts.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
-                                                    pyr_kv_txn_fn *body,
-                                                    void *arg,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
+                                     pyr_kv_txn_fn *body,
+                                     void *arg,
+                                     struct pyr_error *reterr);
 
 /**
  * Begin a transaction. The caller must end it with pyr_kv_txn_commit or pyr_kv_txn_abort before
@@ -758,9 +757,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
  * A transaction is not thread-safe. It counts as one of the table's readers and holds a snapshot,
  * so overwritten values stay in memory until it ends. Errors: those of pyr_kv_reader_open.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
-                                                     struct pyr_kv_txn **ret_txn,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
+                                      struct pyr_kv_txn **ret_txn,
+                                      struct pyr_error *reterr);
 
 /** Look up @key in the transaction's own writes and then in its snapshot, and return whether it
  * exists. The entry is stored in @ret_entry, unless that is NULL, and stays valid until @txn ends
@@ -787,8 +786,7 @@ PYR_API void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *
 PYR_API bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry);
 
 /** Return the error with which @txn has failed and its commit will fail, or PYR_OK. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn,
-                                                     struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn, struct pyr_error *reterr);
 
 /** Set @key to @value when @txn commits. Both are copied. Like pyr_kv_put, this removes any TTL; to
  * keep it, call pyr_kv_txn_put_ttl. */
@@ -829,9 +827,9 @@ PYR_API void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t 
  *   PYR_ERR_TOO_LARGE    @txn read or wrote more than 32 MiB.
  *   PYR_ERR_UNSUPPORTED  @txn scanned a table that is not ordered.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
-                                                      struct pyr_receipt *ret_receipt,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
+                                       struct pyr_receipt *ret_receipt,
+                                       struct pyr_error *reterr);
 
 /** Discard the writes of @txn and free it. Does nothing if @txn is NULL. */
 PYR_API void pyr_kv_txn_abort(struct pyr_kv_txn *txn);

@@ -209,10 +209,10 @@ PYR_API void pyr_log_options_init(struct pyr_log_options *options);
  *   PYR_ERR_INVALID      More than 64 shards were requested.
  *   PYR_ERR_UNSUPPORTED  The store has more than 64 shards, and no other number was requested.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_open(const char *path,
-                                                   const struct pyr_store_options *options,
-                                                   struct pyr_store **ret_store,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_store_open(const char *path,
+                                    const struct pyr_store_options *options,
+                                    struct pyr_store **ret_store,
+                                    struct pyr_error *reterr);
 
 /** Flush and sync all buffered data, and close @store. Does nothing if @store is NULL. All of its
  * logs must be closed first. */
@@ -262,12 +262,12 @@ PYR_API enum pyr_err pyr_store_write_slow_log(struct pyr_store *store,
  * @options may be NULL. The caller must close the log with pyr_log_close. Returns PYR_ERR_LOCKED if
  * the log is already open.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_log(struct pyr_store *store,
-                                                  const char *topic,
-                                                  uint32_t partition,
-                                                  const struct pyr_log_options *options,
-                                                  struct pyr_log **ret_log,
-                                                  struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_store_log(struct pyr_store *store,
+                                   const char *topic,
+                                   uint32_t partition,
+                                   const struct pyr_log_options *options,
+                                   struct pyr_log **ret_log,
+                                   struct pyr_error *reterr);
 
 /**
  * Delete the log @topic-@partition. The deletion is immediate and durable, and the name can be
@@ -281,10 +281,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_log(struct pyr_store *store,
  * Errors: PYR_ERR_NOT_FOUND if there is no such log; PYR_ERR_DISK_FULL if the log's buffered
  * records cannot be flushed. On error, the log is unchanged.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_delete_log(struct pyr_store *store,
-                                                         const char *topic,
-                                                         uint32_t partition,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_store_delete_log(struct pyr_store *store,
+                                          const char *topic,
+                                          uint32_t partition,
+                                          struct pyr_error *reterr);
 
 /**
  * Restore the deleted log @topic-@partition with all of its records. Blocks. Thread-safe.
@@ -295,18 +295,18 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_delete_log(struct pyr_store *store
  * Errors: PYR_ERR_EXISTS if the name is in use again; PYR_ERR_NOT_FOUND if there is no such deleted
  * log, or its grace period has ended; PYR_ERR_CONDITION if several logs match.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_restore_log(struct pyr_store *store,
-                                                          const char *topic,
-                                                          uint32_t partition,
-                                                          const char *log_id,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_store_restore_log(struct pyr_store *store,
+                                           const char *topic,
+                                           uint32_t partition,
+                                           const char *log_id,
+                                           struct pyr_error *reterr);
 
 /** Open a store with a single log in the directory @path. This combines pyr_store_open and
  * pyr_store_log, and returns the errors of both. Closing the log also closes the store. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_open(const char *path,
-                                                 const struct pyr_log_options *options,
-                                                 struct pyr_log **ret_log,
-                                                 struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_open(const char *path,
+                                  const struct pyr_log_options *options,
+                                  struct pyr_log **ret_log,
+                                  struct pyr_error *reterr);
 
 /**
  * Sync all appended records and close @log. Does nothing if @log is NULL. No other call on @log may
@@ -332,18 +332,18 @@ PYR_API struct pyr_store *pyr_log_store(struct pyr_log *log);
  *   PYR_ERR_FAILED     An fsync failed, and the record may or may not be durable. Reads still work,
  *                      but appends fail until the store is closed and reopened.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append(struct pyr_log *log,
-                                                   const struct pyr_record *record,
-                                                   struct pyr_receipt *ret_receipt,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_append(struct pyr_log *log,
+                                    const struct pyr_record *record,
+                                    struct pyr_receipt *ret_receipt,
+                                    struct pyr_error *reterr);
 
 /** Append @count records as one atomic batch: a crash keeps all of them or none. Otherwise like
  * pyr_log_append. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_batch(struct pyr_log *log,
-                                                         const struct pyr_record *records,
-                                                         size_t count,
-                                                         struct pyr_receipt *ret_receipt,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_append_batch(struct pyr_log *log,
+                                          const struct pyr_record *records,
+                                          size_t count,
+                                          struct pyr_receipt *ret_receipt,
+                                          struct pyr_error *reterr);
 
 /**
  * Append like pyr_log_append_batch, but only if the log has no record at or after @expected_end.
@@ -352,29 +352,29 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_batch(struct pyr_log *log,
  * Returns PYR_ERR_CONDITION if there is a newer record. In that case, read the new records (which
  * may not be committed yet) and decide whether to retry.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_if(struct pyr_log *log,
-                                                      int64_t expected_end,
-                                                      const struct pyr_record *records,
-                                                      size_t count,
-                                                      struct pyr_receipt *ret_receipt,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_append_if(struct pyr_log *log,
+                                       int64_t expected_end,
+                                       const struct pyr_record *records,
+                                       size_t count,
+                                       struct pyr_receipt *ret_receipt,
+                                       struct pyr_error *reterr);
 
 /** Append @count records as one batch, without waiting for them to become durable. The records are
  * copied. To wait for them, pass the receipt's offset_end to pyr_log_wait. Blocks only while the
  * log's buffer is full. Otherwise like pyr_log_append. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_start(struct pyr_log *log,
-                                                         const struct pyr_record *records,
-                                                         size_t count,
-                                                         struct pyr_receipt *ret_receipt,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_append_start(struct pyr_log *log,
+                                          const struct pyr_record *records,
+                                          size_t count,
+                                          struct pyr_receipt *ret_receipt,
+                                          struct pyr_error *reterr);
 
 /** Wait up to @timeout_ms (forever if negative) until all records below @offset_end are as durable
  * as the log's sync policy requires. Returns PYR_ERR_TIMEOUT on timeout, or PYR_ERR_FAILED if they
  * never will be. Thread-safe. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_wait(struct pyr_log *log,
-                                                 int64_t offset_end,
-                                                 int64_t timeout_ms,
-                                                 struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_wait(struct pyr_log *log,
+                                  int64_t offset_end,
+                                  int64_t timeout_ms,
+                                  struct pyr_error *reterr);
 
 /**
  * Sync all records appended so far to stable storage, regardless of the sync policy. Blocks.
@@ -383,7 +383,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_wait(struct pyr_log *log,
  * Returns PYR_ERR_DISK_FULL if some records are still only in memory. The message gives their
  * offsets, and the log keeps trying to write them.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr);
 
 /** Fill @ret_stat with the statistics of @log. In a forked child, has_failed is set and all other
  * fields are zero. Thread-safe. */
@@ -392,9 +392,9 @@ PYR_API void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat);
 /** Advance the log start offset to @offset, and delete the segments that are entirely below it.
  * Takes effect immediately and is crash-safe. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the
  * committed offset. Thread-safe. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_delete_before(struct pyr_log *log,
-                                                          int64_t offset,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_delete_before(struct pyr_log *log,
+                                           int64_t offset,
+                                           struct pyr_error *reterr);
 
 /**
  * Copy @log, with its offsets, into the store in the directory @path, while other threads keep
@@ -410,9 +410,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_delete_before(struct pyr_log *log,
  *   PYR_ERR_OUT_OF_RANGE  Compaction has removed tombstones that the copy lacks; use a new
  *                         directory. Or records were deleted during the call; retry.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_backup(struct pyr_log *log,
-                                                   const char *path,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_backup(struct pyr_log *log,
+                                    const char *path,
+                                    struct pyr_error *reterr);
 
 /**
  * Read all of @log, and repair its damage, while other threads keep using it. @options and
@@ -432,17 +432,17 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_backup(struct pyr_log *log,
  *   PYR_ERR_UNSUPPORTED  The damaged part was compacted, so the backup cannot be used for it.
  *   PYR_ERR_LOCKED       @log belongs to an open table, or another thread is repairing it.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_repair(struct pyr_log *log,
-                                                   const struct pyr_repair_options *options,
-                                                   struct pyr_repair *ret_repair,
-                                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_repair(struct pyr_log *log,
+                                    const struct pyr_repair_options *options,
+                                    struct pyr_repair *ret_repair,
+                                    struct pyr_error *reterr);
 
 /** Find the first record with a timestamp at or after @timestamp_ms. If there is none,
  * @ret_position is the end of the log. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_find_time(struct pyr_log *log,
-                                                      int64_t timestamp_ms,
-                                                      struct pyr_position *ret_position,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_log_find_time(struct pyr_log *log,
+                                       int64_t timestamp_ms,
+                                       struct pyr_position *ret_position,
+                                       struct pyr_error *reterr);
 
 /**
  * Open a reader at @offset, which may also be PYR_READ_FIRST or PYR_READ_END. The caller must close
@@ -451,10 +451,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_find_time(struct pyr_log *log,
  * Returns PYR_ERR_OUT_OF_RANGE if @offset is before the log start or past the log end, or in the
  * cases described at pyr_reader_next.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_open(struct pyr_log *log,
-                                                    int64_t offset,
-                                                    struct pyr_reader **ret_reader,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_reader_open(struct pyr_log *log,
+                                     int64_t offset,
+                                     struct pyr_reader **ret_reader,
+                                     struct pyr_error *reterr);
 
 /** Close @reader, which invalidates all records that it returned. Does nothing if @reader is
  * NULL. */
@@ -473,25 +473,25 @@ PYR_API void pyr_reader_close(struct pyr_reader *reader);
  *                         if compaction removed tombstones for keys that the reader may have seen:
  *                         discard the derived state and seek to PYR_READ_FIRST.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_next(struct pyr_reader *reader,
-                                                    int64_t timeout_ms,
-                                                    struct pyr_record *ret_record,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_reader_next(struct pyr_reader *reader,
+                                     int64_t timeout_ms,
+                                     struct pyr_record *ret_record,
+                                     struct pyr_error *reterr);
 
 /** Return the next one or more complete record batches in Kafka's format, for applications that
  * parse or forward batches themselves. *@ret_data is valid until the next call on this reader.
  * Errors: those of pyr_reader_next. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
-                                                          int64_t timeout_ms,
-                                                          const void **ret_data,
-                                                          size_t *ret_bytes,
-                                                          struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
+                                           int64_t timeout_ms,
+                                           const void **ret_data,
+                                           size_t *ret_bytes,
+                                           struct pyr_error *reterr);
 
 /** Move @reader to @offset. Accepts the same offsets and returns the same errors as
  * pyr_reader_open. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_seek(struct pyr_reader *reader,
-                                                    int64_t offset,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_reader_seek(struct pyr_reader *reader,
+                                     int64_t offset,
+                                     struct pyr_error *reterr);
 
 /** Return the position of the next record that @reader will read. */
 PYR_API struct pyr_position pyr_reader_position(const struct pyr_reader *reader);

@@ -137,11 +137,11 @@ PYR_API void pyr_producer_options_init(struct pyr_producer_options *options);
  * @options may be NULL. The caller must close the producer with pyr_producer_close.
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_IO: no node is reachable.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_open(struct pyr_client *client,
-                                                      const char *topic,
-                                                      const struct pyr_producer_options *options,
-                                                      struct pyr_producer **ret_producer,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_open(struct pyr_client *client,
+                                       const char *topic,
+                                       const struct pyr_producer_options *options,
+                                       struct pyr_producer **ret_producer,
+                                       struct pyr_error *reterr);
 
 /** Flush and close @producer (NULL does nothing). No other call on it may be running. This does not
  * wait for the network if no record is pending, or after pyr_producer_cancel. */
@@ -170,11 +170,11 @@ PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_produce
  * PYR_ERR_NOT_LEADER: the partition had no leader before the timeout; retry. A table whose memory
  * is full returns PYR_ERR_TOO_LARGE.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *producer,
-                                                        int32_t partition,
-                                                        const struct pyr_record *record,
-                                                        struct pyr_receipt *ret_receipt,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_append(struct pyr_producer *producer,
+                                         int32_t partition,
+                                         const struct pyr_record *record,
+                                         struct pyr_receipt *ret_receipt,
+                                         struct pyr_error *reterr);
 
 /**
  * Append the records of @append atomically, as one batch. Otherwise like pyr_producer_append; the
@@ -187,10 +187,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *pro
  *
  *     struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 17};
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
-                                                           const struct pyr_append *append,
-                                                           struct pyr_receipt *ret_receipt,
-                                                           struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
+                                            const struct pyr_append *append,
+                                            struct pyr_receipt *ret_receipt,
+                                            struct pyr_error *reterr);
 
 /**
  * Append @record asynchronously. @delivered, which may be NULL, is called with @ctx and the result.
@@ -200,12 +200,12 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append_if(struct pyr_producer *
  * PYR_ERR_BUSY instead. A polled producer never blocks: it returns PYR_ERR_BUSY while it is full or
  * still opening. If this call fails, nothing was started and @delivered is not called.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *producer,
-                                                       int32_t partition,
-                                                       const struct pyr_record *record,
-                                                       pyr_delivered *delivered,
-                                                       void *ctx,
-                                                       struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_start(struct pyr_producer *producer,
+                                        int32_t partition,
+                                        const struct pyr_record *record,
+                                        pyr_delivered *delivered,
+                                        void *ctx,
+                                        struct pyr_error *reterr);
 
 /**
  * Append the @count @records like pyr_producer_start without a callback, but with less overhead.
@@ -214,11 +214,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *prod
  * If this call fails, the records before the failing one have been started. They are counted in
  * `records_started` of pyr_producer_stat.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
-                                                            int32_t partition,
-                                                            const struct pyr_record *records,
-                                                            size_t count,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
+                                             int32_t partition,
+                                             const struct pyr_record *records,
+                                             size_t count,
+                                             struct pyr_error *reterr);
 
 /* The result of one batch. A producer numbers the records that it accepts, starting at 1. */
 struct pyr_delivery {
@@ -246,8 +246,7 @@ PYR_API void pyr_producer_observe(struct pyr_producer *producer,
  * Return the first error since the last flush among records that had no delivery callback, or
  * PYR_OK. Thread-safe, but must not be called from a delivery callback.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush(struct pyr_producer *producer,
-                                                       struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr);
 
 /**
  * Like pyr_producer_flush, but wait for at most @timeout_ms: 0 does not wait, and -1 has no limit.
@@ -256,10 +255,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush(struct pyr_producer *prod
  * this call are still pending. If there are any, the call also returns PYR_ERR_TIMEOUT, and the
  * producer keeps trying to append them.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
-                                                              int64_t timeout_ms,
-                                                              uint64_t *ret_left,
-                                                              struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
+                                               int64_t timeout_ms,
+                                               uint64_t *ret_left,
+                                               struct pyr_error *reterr);
 
 /**
  * Give up all pending records, so that pyr_producer_close need not wait for the cluster.
@@ -279,9 +278,9 @@ PYR_API void pyr_producer_cancel(struct pyr_producer *producer);
  * Only poll the descriptor; never read or close it. It is valid until pyr_producer_close.
  * PYR_ERR_INVALID: the producer is not polled.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
-                                                            int *ret_fd,
-                                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
+                                             int *ret_fd,
+                                             struct pyr_error *reterr);
 
 /**
  * Wait up to @timeout_ms until the descriptor of the polled @producer is readable, and run the
@@ -296,9 +295,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_descriptor(struct pyr_producer 
  * returns that error of pyr_producer_open once, and starts another attempt. PYR_ERR_INVALID: the
  * producer is not polled.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
-                                                      int64_t timeout_ms,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
+                                       int64_t timeout_ms,
+                                       struct pyr_error *reterr);
 
 /**
  * Fence off from @partition every producer whose token is lower than @producer's. Thread-safe.
@@ -309,9 +308,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_poll(struct pyr_producer *produ
  * stopped. From then on the predecessor's appends fail with PYR_ERR_FENCED. Producers without a
  * token are not affected. PYR_ERR_FENCED: a higher token is already in effect.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
-                                                       uint32_t partition,
-                                                       struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
+                                        uint32_t partition,
+                                        struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

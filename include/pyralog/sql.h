@@ -100,20 +100,20 @@ PYR_API void pyr_sql_options_init(struct pyr_sql_options *options);
  *
  * Errors: those of pyr_cluster_read; PYR_ERR_UNSUPPORTED if the library was built without SQLite.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_open(struct pyr_client *client,
-                                                 const struct pyr_sql_options *options,
-                                                 struct pyr_sql **ret_sql,
-                                                 struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_open(struct pyr_client *client,
+                                  const struct pyr_sql_options *options,
+                                  struct pyr_sql **ret_sql,
+                                  struct pyr_error *reterr);
 
 /** Close @sql (NULL does nothing). Finalize its statements first. */
 PYR_API void pyr_sql_close(struct pyr_sql *sql);
 
 /** Make @kv, such as an embedded table, available as @name, which must not be the name of a topic.
  * @kv must stay open until @sql is closed. Unless @kv is ordered, only lookups by key work. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
-                                                      const char *name,
-                                                      struct pyr_kv *kv,
-                                                      struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
+                                       const char *name,
+                                       struct pyr_kv *kv,
+                                       struct pyr_error *reterr);
 
 /**
  * Compile and plan the one statement in @text. Blocks. The caller must free the statement with
@@ -123,10 +123,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
  * PYR_ERR_INVALID: @text is malformed, names an unknown table or column, or modifies a table.
  * PYR_ERR_CLOSED: on_progress canceled the search of a table for its fields.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
-                                                    const char *text,
-                                                    struct pyr_sql_statement **ret_statement,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
+                                     const char *text,
+                                     struct pyr_sql_statement **ret_statement,
+                                     struct pyr_error *reterr);
 
 /**
  * Run @statement with one of the @count @parameters for each of its placeholders. Blocks. The
@@ -138,20 +138,20 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
  * callback canceled the statement, or if a table was recreated or its indexes changed (execute the
  * statement again).
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
-                                                    const struct pyr_sql_value *parameters,
-                                                    size_t count,
-                                                    struct pyr_sql_result *ret_result,
-                                                    struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
+                                     const struct pyr_sql_value *parameters,
+                                     size_t count,
+                                     struct pyr_sql_result *ret_result,
+                                     struct pyr_error *reterr);
 
 /** Free @statement (NULL does nothing). */
 PYR_API void pyr_sql_finalize(struct pyr_sql_statement *statement);
 
 /** Make @sql sort and keep temporary tables in memory instead of in files, and limit the memory of
  * SQLite in the whole process to @bytes. A statement that needs more gets PYR_ERR_NO_MEMORY. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql,
-                                                         int64_t bytes,
-                                                         struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql,
+                                          int64_t bytes,
+                                          struct pyr_error *reterr);
 
 /* The totals of one or more runs of a statement. Long texts are truncated. */
 struct pyr_sql_profile {
@@ -192,9 +192,9 @@ PYR_API void pyr_sql_session_top(const struct pyr_sql *sql, struct pyr_sql_top *
  *
  * Errors: those of pyr_cluster_read; PYR_ERR_UNSUPPORTED if a node is too old.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
-                                                        struct pyr_sql_top *ret_top,
-                                                        struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
+                                         struct pyr_sql_top *ret_top,
+                                         struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

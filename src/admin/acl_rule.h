@@ -33,9 +33,9 @@ struct acl_list {
 
 /** Add the operation called @name to @rule. Returns PYR_ERR_INVALID if there is no such
  * operation. */
-MUST_CHECK enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
-                                               const char *name,
-                                               struct pyr_error *reterr);
+enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
+                                    const char *name,
+                                    struct pyr_error *reterr);
 
 /** Return the operations that @rule covers on resources of @type, as one bit per enum
  * acl_operation. */
@@ -47,11 +47,11 @@ struct bytes acl_principal_user(const char *principal);
 /** Expand @rule into ACLs for the principal @user, and append them to @list. The new ACLs point
  * into @rule and @user. If @stored is not NULL, append only the ACLs that are in that table.
  * Returns PYR_ERR_INVALID if @list is full. */
-MUST_CHECK enum pyr_err acl_rule_expand(const struct acl_rule *rule,
-                                        const char *user,
-                                        const struct access_table *stored,
-                                        struct acl_list *list,
-                                        struct pyr_error *reterr);
+enum pyr_err acl_rule_expand(const struct acl_rule *rule,
+                             const char *user,
+                             const struct access_table *stored,
+                             struct acl_list *list,
+                             struct pyr_error *reterr);
 
 /** Return whether @table has @acl. */
 bool acl_is_stored(struct access_table table, const struct wire_access *acl);

@@ -62,6 +62,4 @@ void engine_sleep(struct client *client, uint32_t pause_ms);
 
 /** Pause for @pause_ms between two polls of the cluster. Returns PYR_ERR_TIMEOUT if that reaches
  * the limit of @client. */
-MUST_CHECK enum pyr_err engine_pause(struct client *client,
-                                     uint32_t pause_ms,
-                                     struct pyr_error *reterr);
+enum pyr_err engine_pause(struct client *client, uint32_t pause_ms, struct pyr_error *reterr);

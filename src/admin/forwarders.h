@@ -70,9 +70,9 @@ struct forwarder_list {
 /** Append to @list the status of each forwarder (a process that copies records to another cluster)
  * whose group the user may describe. Only the first 16 groups with a forwarder's name are read. The
  * caller must free the list's rows, even after an error. Blocks. */
-MUST_CHECK enum pyr_err forwarders_read(struct pyr_client *client,
-                                        struct forwarder_list *list,
-                                        struct pyr_error *reterr);
+enum pyr_err forwarders_read(struct pyr_client *client,
+                             struct forwarder_list *list,
+                             struct pyr_error *reterr);
 
 /** Write @list as the array "forwarders" of @json or, if that is NULL, as a table to @out. */
 void forwarders_put(FILE *out, struct json *json, const struct forwarder_list *list);

@@ -33,41 +33,39 @@ struct group_reset {
 
 /** Read the group's offsets in the @count partitions from @first on. The caller must call
  * group_reset_end, even on failure. */
-MUST_CHECK enum pyr_err group_reset_begin(struct group_reset *reset,
-                                          uint32_t first,
-                                          uint32_t count,
-                                          struct pyr_error *reterr);
+enum pyr_err group_reset_begin(struct group_reset *reset,
+                               uint32_t first,
+                               uint32_t count,
+                               struct pyr_error *reterr);
 
 /** Set all new offsets to @position. */
-MUST_CHECK enum pyr_err group_reset_to(struct group_reset *reset,
-                                       const struct position *position,
-                                       struct pyr_error *reterr);
+enum pyr_err group_reset_to(struct group_reset *reset,
+                            const struct position *position,
+                            struct pyr_error *reterr);
 
 /** Move the offsets by @distance. Backward, they stop at the start of the log. Forward, the
  * distance counts from the group's next record, so that 1 skips exactly that record even after a
  * transaction marker or a gap. PYR_ERR_INVALID: a partition has no committed offset, or @distance
  * is positive and there are several partitions. */
-MUST_CHECK enum pyr_err group_reset_shift(struct group_reset *reset,
-                                          int64_t distance,
-                                          struct pyr_error *reterr);
+enum pyr_err group_reset_shift(struct group_reset *reset,
+                               int64_t distance,
+                               struct pyr_error *reterr);
 
 /** Take the new offsets from the offset @list, and leave out the partitions that it does not name.
  * PYR_ERR_INVALID: the list is malformed, or names another partition. */
-MUST_CHECK enum pyr_err group_reset_to_list(struct group_reset *reset,
-                                            const char *list,
-                                            struct pyr_error *reterr);
+enum pyr_err group_reset_to_list(struct group_reset *reset,
+                                 const char *list,
+                                 struct pyr_error *reterr);
 
 /** Return PYR_ERR_OUT_OF_RANGE if a new offset is past the end of its partition. */
-MUST_CHECK enum pyr_err group_reset_check(const struct group_reset *reset,
-                                          struct pyr_error *reterr);
+enum pyr_err group_reset_check(const struct group_reset *reset, struct pyr_error *reterr);
 
 /** List the old and new offsets as the array "changes" of @json or, if that is NULL, in @out. */
 void group_reset_list(FILE *out, struct json *json, const struct group_reset *reset);
 
 /** Store the new offsets. The errors are those of pyr_group_reset, and PYR_ERR_BUSY if the group
  * has committed other offsets since group_reset_begin. */
-MUST_CHECK enum pyr_err group_reset_apply(const struct group_reset *reset,
-                                          struct pyr_error *reterr);
+enum pyr_err group_reset_apply(const struct group_reset *reset, struct pyr_error *reterr);
 
 /** Free the results in @reset. */
 void group_reset_end(struct group_reset *reset);
@@ -86,8 +84,8 @@ void group_put_restore(FILE *out,
 /** Read the next record that a group would get from the partition of @row. *@ret_batch starts with
  * it, or is empty if there is none. The caller must close *@ret_consumer, which owns the batch,
  * even on failure. */
-MUST_CHECK enum pyr_err group_read_next_record(struct pyr_client *client,
-                                               const struct pyr_group_partition *row,
-                                               struct pyr_consumer **ret_consumer,
-                                               struct pyr_batch *ret_batch,
-                                               struct pyr_error *reterr);
+enum pyr_err group_read_next_record(struct pyr_client *client,
+                                    const struct pyr_group_partition *row,
+                                    struct pyr_consumer **ret_consumer,
+                                    struct pyr_batch *ret_batch,
+                                    struct pyr_error *reterr);

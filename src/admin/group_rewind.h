@@ -37,11 +37,10 @@ struct group_rewind {
 
 /** Move back every group that may have read past the end of one of the logs in @rewind. Stops at
  * the first error. */
-MUST_CHECK enum pyr_err group_rewind_run(const struct group_rewind *rewind,
-                                         struct pyr_error *reterr);
+enum pyr_err group_rewind_run(const struct group_rewind *rewind, struct pyr_error *reterr);
 
 /** Wait for the leader of @log, a tiered partition that was just recreated, and set the end of @log
  * to that of its uploaded records. */
-MUST_CHECK enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
-                                                       struct rewind_log *log,
-                                                       struct pyr_error *reterr);
+enum pyr_err group_rewind_find_uploaded_end(struct pyr_client *client,
+                                            struct rewind_log *log,
+                                            struct pyr_error *reterr);

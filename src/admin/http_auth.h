@@ -28,8 +28,8 @@ struct http_port http_port_of(struct client *client, const char *address);
 
 /** Fetch the page @path. A status other than 200 is an error: PYR_ERR_UNAUTHENTICATED or
  * PYR_ERR_DENIED if the node refuses the login, and otherwise PYR_ERR_IO. */
-MUST_CHECK enum pyr_err http_port_get(const struct http_port *port,
-                                      const char *path,
-                                      uint32_t timeout_ms,
-                                      struct http_page *ret_page,
-                                      struct pyr_error *reterr);
+enum pyr_err http_port_get(const struct http_port *port,
+                           const char *path,
+                           uint32_t timeout_ms,
+                           struct http_page *ret_page,
+                           struct pyr_error *reterr);

@@ -38,10 +38,10 @@ struct redrive_result {
 
 /** Send the records that the share group has dead-lettered back to their topic. This covers the
  * dead letters that exist now and that no earlier call has sent. Blocks. */
-MUST_CHECK enum pyr_err redrive_run(struct pyr_client *client,
-                                    const struct redrive_options *options,
-                                    struct redrive_result *ret_result,
-                                    struct pyr_error *reterr);
+enum pyr_err redrive_run(struct pyr_client *client,
+                         const struct redrive_options *options,
+                         struct redrive_result *ret_result,
+                         struct pyr_error *reterr);
 
 /** Write @result to @out as JSON. */
 void redrive_put_json(FILE *out, const struct redrive_result *result);

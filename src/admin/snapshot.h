@@ -124,26 +124,26 @@ bool node_sees_peer(const struct view_node *node, struct node_id other);
  *
  * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
  */
-MUST_CHECK enum pyr_err view_get_metadata(struct client *client,
-                                          enum client_target target,
-                                          uint32_t timeout_ms,
-                                          const char *name,
-                                          struct client_call *ret_call,
-                                          struct pyr_error *reterr);
+enum pyr_err view_get_metadata(struct client *client,
+                               enum client_target target,
+                               uint32_t timeout_ms,
+                               const char *name,
+                               struct client_call *ret_call,
+                               struct pyr_error *reterr);
 
 /** Ask the node @id for its HTTP address, without taking a snapshot. @ret_address must have space
  * for ADDRESS_BYTES_MAX + 1 bytes. Returns PYR_ERR_NOT_FOUND if the cluster has no such node. */
-MUST_CHECK enum pyr_err view_find_http_address(struct client *client,
-                                               struct node_id id,
-                                               char *ret_address,
-                                               struct pyr_error *reterr);
+enum pyr_err view_find_http_address(struct client *client,
+                                    struct node_id id,
+                                    char *ret_address,
+                                    struct pyr_error *reterr);
 
 /** Query the cluster for the current state of the topic @name, or of all topics if it is NULL.
  * Fails like view_get_metadata. The caller must free *@ret_view with view_close. */
-MUST_CHECK enum pyr_err view_open(struct client *client,
-                                  const char *name,
-                                  struct view **ret_view,
-                                  struct pyr_error *reterr);
+enum pyr_err view_open(struct client *client,
+                       const char *name,
+                       struct view **ret_view,
+                       struct pyr_error *reterr);
 
 /** Free @view (NULL does nothing). */
 void view_close(struct client *client, struct view *view);
@@ -173,11 +173,11 @@ const struct view_replica *view_voter(const struct snapshot_partition *partition
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as
  * "orders-0". Returns PYR_ERR_NOT_FOUND if there is no match. */
-MUST_CHECK enum pyr_err view_scope(const struct view *view,
-                                   const char *name,
-                                   uint32_t *ret_first,
-                                   uint32_t *ret_count,
-                                   struct pyr_error *reterr);
+enum pyr_err view_scope(const struct view *view,
+                        const char *name,
+                        uint32_t *ret_first,
+                        uint32_t *ret_count,
+                        struct pyr_error *reterr);
 
 /** Return the leader replica of @partition, or NULL if there is none or it did not respond. */
 const struct view_replica *view_find_leader(const struct snapshot_partition *partition);

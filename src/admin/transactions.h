@@ -30,10 +30,10 @@ struct transaction_list {
 
 /** Fill the zeroed @list with the transactional ids that match @query, and their state. The caller
  * must call transactions_release, even on failure. */
-MUST_CHECK enum pyr_err transactions_read(struct client *client,
-                                          const struct transaction_query *query,
-                                          struct transaction_list *list,
-                                          struct pyr_error *reterr);
+enum pyr_err transactions_read(struct client *client,
+                               const struct transaction_query *query,
+                               struct transaction_list *list,
+                               struct pyr_error *reterr);
 
 /** Free the rows of @list. */
 void transactions_release(struct transaction_list *list);
@@ -43,11 +43,11 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
 
 /** Write the latest transaction of the transactional id @id to @out. Returns PYR_ERR_NOT_FOUND if
  * there is no such id. */
-MUST_CHECK enum pyr_err transaction_describe(struct client *client,
-                                             const char *id,
-                                             FILE *out,
-                                             bool is_json,
-                                             struct pyr_error *reterr);
+enum pyr_err transaction_describe(struct client *client,
+                                  const char *id,
+                                  FILE *out,
+                                  bool is_json,
+                                  struct pyr_error *reterr);
 
 /** Return the first offset of the oldest open transaction in @partition, or -1 if there is none.
  * This is meant for warnings, so it also returns -1 if the cluster does not respond quickly. */
@@ -64,14 +64,12 @@ void transactions_note(struct client *client, const char *name, const char *effe
 /** Abort the ongoing transaction of the transactional id @id, and fence its producer. Returns
  * PYR_ERR_NOT_FOUND if there is no such id, and PYR_ERR_CONDITION if it has no transaction or its
  * latest one has committed. */
-MUST_CHECK enum pyr_err transaction_abort(struct client *client,
-                                          const char *id,
-                                          struct pyr_error *reterr);
+enum pyr_err transaction_abort(struct client *client, const char *id, struct pyr_error *reterr);
 
 /** Delete the transactional id @id, as if it had expired. If it has an ongoing transaction, abort
  * that if @may_abort, and otherwise return PYR_ERR_CONDITION. Returns PYR_ERR_NOT_FOUND if there is
  * no such id. */
-MUST_CHECK enum pyr_err transaction_delete(struct client *client,
-                                           struct bytes id,
-                                           bool may_abort,
-                                           struct pyr_error *reterr);
+enum pyr_err transaction_delete(struct client *client,
+                                struct bytes id,
+                                bool may_abort,
+                                struct pyr_error *reterr);

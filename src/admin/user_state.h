@@ -50,25 +50,25 @@ struct user_state {
 /** Fill the zeroed @state with the topics, groups, group settings and transactional ids that belong
  * to @account, which stands for a user or a client address. The caller must call
  * user_state_release, even on failure. */
-MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
-                                        uint64_t account,
-                                        struct user_state *state,
-                                        struct pyr_error *reterr);
+enum pyr_err user_state_read(struct pyr_client *client,
+                             uint64_t account,
+                             struct user_state *state,
+                             struct pyr_error *reterr);
 
 /** Append an item of @kind called @name to @state. @activity, a string constant, says what the item
  * is doing. */
-MUST_CHECK enum pyr_err user_state_add(struct user_state *state,
-                                       enum owned_kind kind,
-                                       struct bytes name,
-                                       const char *activity,
-                                       struct pyr_error *reterr);
+enum pyr_err user_state_add(struct user_state *state,
+                            enum owned_kind kind,
+                            struct bytes name,
+                            const char *activity,
+                            struct pyr_error *reterr);
 
 /** Delete the items that @state lists, and abort the transactions of its transactional ids. Topics
  * are never deleted. Groups that have members are kept, and so are the settings of any group that
  * remains. Stops at the first error. */
-MUST_CHECK enum pyr_err user_state_purge(struct pyr_client *client,
-                                         struct user_state *state,
-                                         struct pyr_error *reterr);
+enum pyr_err user_state_purge(struct pyr_client *client,
+                              struct user_state *state,
+                              struct pyr_error *reterr);
 
 /** List @state as the array "items" of @json or, if that is NULL, as text in @out. */
 void user_state_print(FILE *out, struct json *json, const struct user_state *state);

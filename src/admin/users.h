@@ -13,10 +13,10 @@
 
 /** Read the cluster's credentials, quotas and ACLs, without any secrets. @ret_table points into
  * @ret_call, which the caller must release, even after an error. */
-MUST_CHECK enum pyr_err users_read(struct client *client,
-                                   struct client_call *ret_call,
-                                   struct access_table *ret_table,
-                                   struct pyr_error *reterr);
+enum pyr_err users_read(struct client *client,
+                        struct client_call *ret_call,
+                        struct access_table *ret_table,
+                        struct pyr_error *reterr);
 
 /** Return whether @table has a credential of @type for @user. @name is the name of a token, or ""
  * for a password. */
@@ -26,25 +26,25 @@ bool users_have_credential(struct access_table table,
                            const char *name);
 
 /** Store @password for SCRAM-SHA-256 and SCRAM-SHA-512, whether or not @user has one already. */
-MUST_CHECK enum pyr_err users_set_password(struct client *client,
-                                           const char *user,
-                                           const char *password,
-                                           struct pyr_error *reterr);
+enum pyr_err users_set_password(struct client *client,
+                                const char *user,
+                                const char *password,
+                                struct pyr_error *reterr);
 
 /** Generate a token called @name for @user, and store its hash in the cluster. Returns
  * PYR_ERR_EXISTS if the user already has a token with that name. */
-MUST_CHECK enum pyr_err users_create_token(struct client *client,
-                                           const char *user,
-                                           const char *name,
-                                           char ret_token[SECRET_BYTES_MAX],
-                                           struct pyr_error *reterr);
+enum pyr_err users_create_token(struct client *client,
+                                const char *user,
+                                const char *name,
+                                char ret_token[SECRET_BYTES_MAX],
+                                struct pyr_error *reterr);
 
 /** Delete the token of @user called @token_name or, if that is NULL, all credentials, quotas and
  * ACLs of @user. Returns PYR_ERR_NOT_FOUND if there is nothing to delete. */
-MUST_CHECK enum pyr_err users_delete(struct client *client,
-                                     const char *user,
-                                     const char *token_name,
-                                     struct pyr_error *reterr);
+enum pyr_err users_delete(struct client *client,
+                          const char *user,
+                          const char *token_name,
+                          struct pyr_error *reterr);
 
 /** Write the JSON array "users". Each element has a user's credential names, quotas and number of
  * ACLs. Then write the array "client_quotas", with the quotas of client ids and addresses. */

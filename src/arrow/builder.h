@@ -42,10 +42,10 @@ struct arrow_builder {
 };
 
 /** Prepare @builder. Even after a failure, the caller must call arrow_builder_free. */
-MUST_CHECK enum pyr_err arrow_builder_init(struct arrow_builder *builder,
-                                           struct io *io,
-                                           const struct columns *columns,
-                                           struct pyr_error *reterr);
+enum pyr_err arrow_builder_init(struct arrow_builder *builder,
+                                struct io *io,
+                                const struct columns *columns,
+                                struct pyr_error *reterr);
 
 /** Free the memory of @builder, which may be zeroed. */
 void arrow_builder_free(struct arrow_builder *builder);
@@ -60,12 +60,10 @@ struct sink *arrow_builder_sink(struct arrow_builder *builder, const struct colu
 
 /** Make all columns of the current row null again, also after a failure of the sink. Fails if
  * memory has run out. */
-MUST_CHECK enum pyr_err arrow_builder_clear_row(struct arrow_builder *builder,
-                                                struct pyr_error *reterr);
+enum pyr_err arrow_builder_clear_row(struct arrow_builder *builder, struct pyr_error *reterr);
 
 /** Give each vector as many cells as its parent needs. Fails only without memory. */
-MUST_CHECK enum pyr_err arrow_builder_finish(struct arrow_builder *builder,
-                                             struct pyr_error *reterr);
+enum pyr_err arrow_builder_finish(struct arrow_builder *builder, struct pyr_error *reterr);
 
 /** Remove all rows, but keep the memory. */
 void arrow_builder_clear(struct arrow_builder *builder);

@@ -110,16 +110,16 @@ struct column *columns_get_child(struct columns *columns, struct column *parent,
 void columns_widen(struct columns *columns, struct column *column, struct column_type type);
 
 /** Widen @column so that it also holds all values of @type. Fails only without memory. */
-MUST_CHECK enum pyr_err columns_add_type(struct columns *columns,
-                                         struct column *column,
-                                         const struct layout_type *type,
-                                         struct pyr_error *reterr);
+enum pyr_err columns_add_type(struct columns *columns,
+                              struct column *column,
+                              const struct layout_type *type,
+                              struct pyr_error *reterr);
 
 /** End all changes. If @value is a struct, its fields are exported in its place, and other columns
  * with their names get more underscores. Fails if memory has run out at any time. */
-MUST_CHECK enum pyr_err columns_freeze(struct columns *columns,
-                                       const struct column *value,
-                                       struct pyr_error *reterr);
+enum pyr_err columns_freeze(struct columns *columns,
+                            const struct column *value,
+                            struct pyr_error *reterr);
 
 /** Return the type of column for an event of @kind, whose layout is @type or NULL. */
 struct column_type column_type_of(enum event_kind kind, const struct layout_type *type);

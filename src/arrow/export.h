@@ -12,11 +12,11 @@
 #include "arrow/builder.h"
 
 /** Describe the frozen @columns. Fails only without memory. */
-MUST_CHECK enum pyr_err export_schema(const struct columns *columns,
-                                      struct ArrowSchema *ret_schema,
-                                      struct pyr_error *reterr);
+enum pyr_err export_schema(const struct columns *columns,
+                           struct ArrowSchema *ret_schema,
+                           struct pyr_error *reterr);
 
 /** Move the rows of @builder into a batch. Fails only without memory. */
-MUST_CHECK enum pyr_err export_batch(struct arrow_builder *builder,
-                                     struct ArrowArray *ret_batch,
-                                     struct pyr_error *reterr);
+enum pyr_err export_batch(struct arrow_builder *builder,
+                          struct ArrowArray *ret_batch,
+                          struct pyr_error *reterr);

@@ -67,9 +67,9 @@ static inline struct column *arrow_column_of(const struct pyr_arrow *arrow, enum
 }
 
 /** Prepare the zeroed @scan. Even after a failure, the caller must call arrow_scan_close. */
-MUST_CHECK enum pyr_err arrow_scan_open(struct arrow_scan *scan,
-                                        const struct arrow_source *source,
-                                        struct pyr_error *reterr);
+enum pyr_err arrow_scan_open(struct arrow_scan *scan,
+                             const struct arrow_source *source,
+                             struct pyr_error *reterr);
 
 /** Free the memory of @scan, which may be zeroed or closed. */
 void arrow_scan_close(struct arrow_scan *scan);
@@ -90,20 +90,19 @@ bool arrow_field_is_encoded(const struct arrow_scan *scan,
 
 /** Parse the field @kind of @record, which is not null, or find its schema. Fails with
  * PYR_ERR_INVALID if the record is to blame. @reterr must not be NULL. */
-MUST_CHECK enum pyr_err arrow_field_open(struct arrow_scan *scan,
-                                         const struct pyr_record *record,
-                                         enum field_kind kind,
-                                         struct arrow_field *ret_field,
-                                         struct pyr_error *reterr);
+enum pyr_err arrow_field_open(struct arrow_scan *scan,
+                              const struct pyr_record *record,
+                              enum field_kind kind,
+                              struct arrow_field *ret_field,
+                              struct pyr_error *reterr);
 
 /** Send @field to @sink. Fails like arrow_field_open. */
-MUST_CHECK enum pyr_err arrow_field_read(const struct arrow_field *field,
-                                         struct sink *sink,
-                                         struct pyr_error *reterr);
+enum pyr_err arrow_field_read(const struct arrow_field *field,
+                              struct sink *sink,
+                              struct pyr_error *reterr);
 
 /** Fail with PYR_ERR_INVALID unless pyr_arrow_prepare is done. */
-MUST_CHECK enum pyr_err arrow_check_prepared(const struct pyr_arrow *arrow,
-                                             struct pyr_error *reterr);
+enum pyr_err arrow_check_prepared(const struct pyr_arrow *arrow, struct pyr_error *reterr);
 
 /** Add the columns that every result of the kind of @arrow has. Fails only without memory. */
-MUST_CHECK enum pyr_err arrow_add_roots(struct pyr_arrow *arrow, struct pyr_error *reterr);
+enum pyr_err arrow_add_roots(struct pyr_arrow *arrow, struct pyr_error *reterr);

@@ -35,16 +35,16 @@ struct arrow_cursor {
 };
 
 /** Look up the offsets of the ranges and times in the options of a topic's @source. */
-MUST_CHECK enum pyr_err arrow_source_resolve(struct arrow_source *source, struct pyr_error *reterr);
+enum pyr_err arrow_source_resolve(struct arrow_source *source, struct pyr_error *reterr);
 
 /** Free what arrow_source_resolve has taken, even if it failed. */
 void arrow_source_free(struct arrow_source *source);
 
 /** Return the next record, which is valid until the next call, or NULL at the end. If records were
  * deleted, fail once with PYR_ERR_OUT_OF_RANGE, and describe the gap in `batch`. */
-MUST_CHECK enum pyr_err arrow_cursor_next(struct arrow_cursor *cursor,
-                                          const struct pyr_record **ret_record,
-                                          struct pyr_error *reterr);
+enum pyr_err arrow_cursor_next(struct arrow_cursor *cursor,
+                               const struct pyr_record **ret_record,
+                               struct pyr_error *reterr);
 
 /** Put the position of @record, which @cursor returned last, before the message of @error. */
 void arrow_cursor_blame(const struct arrow_cursor *cursor,

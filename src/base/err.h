@@ -11,7 +11,6 @@
 #include "base/macros.h"
 #include "pyralog/base.h"
 
-#define MUST_CHECK __attribute__((warn_unused_result))
 #define ERR_PRINTF(format_index, first_index) \
     __attribute__((format(printf, format_index, first_index)))
 
@@ -71,7 +70,5 @@ enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *for
     ERR_PRINTF(3, 4);
 
 /** Return PYR_OK if @errnum is 0, and otherwise act like err_set_errno(). */
-MUST_CHECK enum pyr_err err_check_errno(struct pyr_error *reterr,
-                                        int errnum,
-                                        const char *format,
-                                        ...) ERR_PRINTF(3, 4);
+enum pyr_err err_check_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
+    ERR_PRINTF(3, 4);

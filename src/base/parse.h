@@ -28,31 +28,31 @@ struct parse_range {
 uint32_t percent_of_ratio(double ratio);
 
 /** Parse a decimal integer within @range. */
-MUST_CHECK enum pyr_err parse_number(const char *text,
-                                     struct parse_range range,
-                                     int64_t *ret_value,
-                                     struct pyr_error *reterr);
+enum pyr_err parse_number(const char *text,
+                          struct parse_range range,
+                          int64_t *ret_value,
+                          struct pyr_error *reterr);
 
 /** Parse a size within @range: an integer with an optional unit. KiB, MiB, GiB and TiB are powers
  * of 1024; KB, MB, GB and TB are powers of 1000. */
-MUST_CHECK enum pyr_err parse_bytes(const char *text,
-                                    struct parse_range range,
-                                    int64_t *ret_bytes,
-                                    struct pyr_error *reterr);
+enum pyr_err parse_bytes(const char *text,
+                         struct parse_range range,
+                         int64_t *ret_bytes,
+                         struct pyr_error *reterr);
 
 /** Parse a duration within @range into nanoseconds: an integer followed by ns, us, ms, s, m, h or
  * d, or just 0. */
-MUST_CHECK enum pyr_err parse_duration_ns(const char *text,
-                                          struct parse_range range,
-                                          int64_t *ret_ns,
-                                          struct pyr_error *reterr);
+enum pyr_err parse_duration_ns(const char *text,
+                               struct parse_range range,
+                               int64_t *ret_ns,
+                               struct pyr_error *reterr);
 
 /** Find the index of @text in @names. If it is missing, the error lists the valid names. */
-MUST_CHECK enum pyr_err parse_choice(const char *text,
-                                     const char *const *names,
-                                     size_t name_count,
-                                     size_t *ret_index,
-                                     struct pyr_error *reterr);
+enum pyr_err parse_choice(const char *text,
+                          const char *const *names,
+                          size_t name_count,
+                          size_t *ret_index,
+                          struct pyr_error *reterr);
 
 /** Return the edit distance between the first 128 bytes of @from and of @to, for spelling
  * suggestions. A swap of adjacent bytes counts as one edit. */

@@ -19,11 +19,11 @@ const struct args_command *commands_at(size_t index);
 
 /** Find the command named by the first words of @argv, and count those words. For an unknown
  * command, returns PYR_ERR_INVALID and suggests the closest match. */
-MUST_CHECK enum pyr_err commands_find(int argc,
-                                      const char *const *argv,
-                                      const struct args_command **ret_command,
-                                      int *ret_word_count,
-                                      struct pyr_error *reterr);
+enum pyr_err commands_find(int argc,
+                           const char *const *argv,
+                           const struct args_command **ret_command,
+                           int *ret_word_count,
+                           struct pyr_error *reterr);
 
 /** Return the option that the first @word of a command implies, such as --deep for doctor, or
  * NULL. */

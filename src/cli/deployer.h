@@ -39,16 +39,16 @@ struct deployer {
 
 /** Load the deployment that the valid @settings declare, as deployment_load does. If there are
  * several mistakes, return the last one and print the others. */
-MUST_CHECK enum pyr_err deployer_load(const struct args_command *command,
-                                      struct settings *settings,
-                                      bool has_kafka_variables,
-                                      struct deployment **ret_deployment,
-                                      struct pyr_error *reterr);
+enum pyr_err deployer_load(const struct args_command *command,
+                           struct settings *settings,
+                           bool has_kafka_variables,
+                           struct deployment **ret_deployment,
+                           struct pyr_error *reterr);
 
 /** Start applying the deployment of @deployer to the cluster of @server. */
-MUST_CHECK enum pyr_err deployer_start(struct deployer *deployer,
-                                       struct server *server,
-                                       struct pyr_error *reterr);
+enum pyr_err deployer_start(struct deployer *deployer,
+                            struct server *server,
+                            struct pyr_error *reterr);
 
 /** End the thread of @deployer, if it has one, and free the deployment. Call it before
  * server_stop. */

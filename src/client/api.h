@@ -49,19 +49,19 @@ struct api_client_setup {
 
 /** Like api_client_open, but @setup can also supply the I/O interface. A client inside a node uses
  * this to take its memory from the node's budget. */
-MUST_CHECK enum pyr_err api_client_create(const struct api_client_setup *setup,
-                                          const struct pyr_client_options *options,
-                                          struct pyr_client **ret_client,
-                                          struct pyr_error *reterr);
+enum pyr_err api_client_create(const struct api_client_setup *setup,
+                               const struct pyr_client_options *options,
+                               struct pyr_client **ret_client,
+                               struct pyr_error *reterr);
 
 /** Like pyr_client_open, but use @login and @tls, which may be NULL, instead of the credentials,
  * the TLS files and the profile in @options. */
-MUST_CHECK enum pyr_err api_client_open(const char *addresses,
-                                        const struct pyr_client_options *options,
-                                        const struct client_login *login,
-                                        struct tls_context *tls,
-                                        struct pyr_client **ret_client,
-                                        struct pyr_error *reterr);
+enum pyr_err api_client_open(const char *addresses,
+                             const struct pyr_client_options *options,
+                             const struct client_login *login,
+                             struct tls_context *tls,
+                             struct pyr_client **ret_client,
+                             struct pyr_error *reterr);
 
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */
 enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr);
@@ -71,26 +71,26 @@ enum pyr_err api_check_topic(const char *name, struct pyr_error *reterr);
 
 /** Open the topic @name like client_topic_open, but first check that @name is valid and that the
  * caller is not a fork()ed child of the process that opened @client. */
-MUST_CHECK enum pyr_err api_topic_open(struct pyr_client *client,
-                                       const char *name,
-                                       struct client_topic **ret_topic,
-                                       struct pyr_error *reterr);
+enum pyr_err api_topic_open(struct pyr_client *client,
+                            const char *name,
+                            struct client_topic **ret_topic,
+                            struct pyr_error *reterr);
 
 /** Like api_topic_open, and also find partition @number. The caller must close *@ret_topic if it
  * was set, even after an error. PYR_ERR_INVALID: the topic has no such partition. */
-MUST_CHECK enum pyr_err api_partition_open(struct pyr_client *client,
-                                           const char *name,
-                                           uint32_t number,
-                                           struct client_topic **ret_topic,
-                                           struct client_partition **ret_partition,
-                                           struct pyr_error *reterr);
+enum pyr_err api_partition_open(struct pyr_client *client,
+                                const char *name,
+                                uint32_t number,
+                                struct client_topic **ret_topic,
+                                struct client_partition **ret_partition,
+                                struct pyr_error *reterr);
 
 /** Fetch the metadata of @topic, or of all topics if it is NULL, from the controller. The caller
  * must release @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
-MUST_CHECK enum pyr_err api_fetch_metadata(struct client *client,
-                                           const char *topic,
-                                           struct client_call *ret_call,
-                                           struct pyr_error *reterr);
+enum pyr_err api_fetch_metadata(struct client *client,
+                                const char *topic,
+                                struct client_call *ret_call,
+                                struct pyr_error *reterr);
 
 /** Mark this thread as running producer delivery callbacks. @callback_thread must stay valid until
  * api_callback_exit. */

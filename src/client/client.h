@@ -82,9 +82,9 @@ struct client_options {
  *
  * PYR_ERR_INVALID: the address list is empty or malformed, or the login is incomplete.
  */
-MUST_CHECK enum pyr_err client_open(const struct client_options *options,
-                                    struct client **ret_client,
-                                    struct pyr_error *reterr);
+enum pyr_err client_open(const struct client_options *options,
+                         struct client **ret_client,
+                         struct pyr_error *reterr);
 
 /** Fail pending calls, close all connections and free @client (NULL does nothing). No other thread
  * may be using it, and all topics, batches and responses must have been released. Blocks
@@ -135,7 +135,7 @@ enum client_refusal client_refusal_of(struct client *client, struct node_id node
 /** Check whether the bootstrap addresses seem to point at the wrong port, and return PYR_ERR_IO if
  * so. That is the case if no handshake has ever completed, and every address that accepts
  * connections has closed one during the handshake. Does not wait. */
-MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);
+enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);
 
 /* -- Topics -- */
 
@@ -148,11 +148,11 @@ struct client_topic;
  *
  * PYR_ERR_NOT_FOUND: the topic does not exist. Other errors come from the metadata request.
  */
-MUST_CHECK enum pyr_err client_topic_open(struct client *client,
-                                          const char *name,
-                                          uint32_t timeout_ms,
-                                          struct client_topic **ret_topic,
-                                          struct pyr_error *reterr);
+enum pyr_err client_topic_open(struct client *client,
+                               const char *name,
+                               uint32_t timeout_ms,
+                               struct client_topic **ret_topic,
+                               struct pyr_error *reterr);
 
 /* A wait for the metadata of a topic. */
 struct client_topic_wait {
@@ -163,36 +163,36 @@ struct client_topic_wait {
 
 /** Like client_topic_open, but do not wait. The topic's partitions must not be used until
  * client_topic_poll has reported them. */
-MUST_CHECK enum pyr_err client_topic_open_nowait(struct client *client,
-                                                 const char *name,
-                                                 struct client_topic **ret_topic,
-                                                 struct pyr_error *reterr);
+enum pyr_err client_topic_open_nowait(struct client *client,
+                                      const char *name,
+                                      struct client_topic **ret_topic,
+                                      struct pyr_error *reterr);
 
 /** Set `is_over` in @wait if the partitions of @topic are known. Otherwise request them, and
  * schedule @timer for when to call again. Errors are those of client_topic_open. */
-MUST_CHECK enum pyr_err client_topic_poll(struct client *client,
-                                          struct client_topic *topic,
-                                          struct client_topic_wait *wait,
-                                          struct client_timer *timer,
-                                          struct pyr_error *reterr);
+enum pyr_err client_topic_poll(struct client *client,
+                               struct client_topic *topic,
+                               struct client_topic_wait *wait,
+                               struct client_timer *timer,
+                               struct pyr_error *reterr);
 
 /** Like client_topic_open, but fetch the metadata at once instead of waiting for a refresh, which
  * is rate-limited. The caller must release @ret_call, which has that metadata, even after an
  * error. */
-MUST_CHECK enum pyr_err client_topic_open_fresh(struct client *client,
-                                                const char *name,
-                                                struct client_call *ret_call,
-                                                struct client_topic **ret_topic,
-                                                struct pyr_error *reterr);
+enum pyr_err client_topic_open_fresh(struct client *client,
+                                     const char *name,
+                                     struct client_call *ret_call,
+                                     struct client_topic **ret_topic,
+                                     struct pyr_error *reterr);
 
 /** Open the @count topics @names like client_topic_open, with one metadata request. On error none
  * is left open. */
-MUST_CHECK enum pyr_err client_topics_open(struct client *client,
-                                           const char *const *names,
-                                           uint32_t count,
-                                           uint32_t timeout_ms,
-                                           struct client_topic **ret_topics,
-                                           struct pyr_error *reterr);
+enum pyr_err client_topics_open(struct client *client,
+                                const char *const *names,
+                                uint32_t count,
+                                uint32_t timeout_ms,
+                                struct client_topic **ret_topics,
+                                struct pyr_error *reterr);
 
 /**
  * Wait until the topic @name, which was just created or extended, accepts appends: each partition
@@ -201,9 +201,9 @@ MUST_CHECK enum pyr_err client_topics_open(struct client *client,
  * PYR_ERR_NOT_FOUND: the topic has been deleted since. PYR_ERR_TIMEOUT: it is not known to be
  * ready.
  */
-MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
-                                                   const char *name,
-                                                   struct pyr_error *reterr);
+enum pyr_err client_topic_await_leaders(struct client *client,
+                                        const char *name,
+                                        struct pyr_error *reterr);
 
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);
@@ -329,11 +329,11 @@ struct client_stream {
  * PYR_ERR_BUSY: too much is in flight, and @call was not started. PYR_ERR_INVALID,
  * PYR_ERR_TOO_LARGE: the message cannot be encoded.
  */
-MUST_CHECK enum pyr_err client_call_start(struct client *client,
-                                          struct client_call *call,
-                                          struct wire_message *message,
-                                          struct transport_buffer *frame,
-                                          struct pyr_error *reterr);
+enum pyr_err client_call_start(struct client *client,
+                               struct client_call *call,
+                               struct wire_message *message,
+                               struct transport_buffer *frame,
+                               struct pyr_error *reterr);
 
 /** Hold back the requests that any thread starts until client_uncork, so that those for one node
  * share a system call. The caller must not wait in between. Several threads may do this at once. */
@@ -359,18 +359,18 @@ void client_call_release(struct client *client, struct client_call *call);
  * A deadline_ns of 0 selects the client's timeout. `done` and `ctx` are overwritten. The caller
  * must release the call, even after an error.
  */
-MUST_CHECK enum pyr_err client_call_sync(struct client *client,
-                                         struct client_call *call,
-                                         struct wire_message *message,
-                                         struct transport_buffer *frame,
-                                         struct pyr_error *reterr);
+enum pyr_err client_call_sync(struct client *client,
+                              struct client_call *call,
+                              struct wire_message *message,
+                              struct transport_buffer *frame,
+                              struct pyr_error *reterr);
 
 /** Like client_call_sync, but if a list of all topics or offsets does not
  * fit in one response, fetch it in pages and join them. */
-MUST_CHECK enum pyr_err client_call_list(struct client *client,
-                                         struct client_call *call,
-                                         struct wire_message *message,
-                                         struct pyr_error *reterr);
+enum pyr_err client_call_list(struct client *client,
+                              struct client_call *call,
+                              struct wire_message *message,
+                              struct pyr_error *reterr);
 
 /* Optional routing and timeout settings for client_run(). */
 struct client_route {
@@ -388,19 +388,19 @@ struct client_route {
  * @route may be NULL. Pass NULL as @ret_call to discard the response; otherwise the caller must
  * release @ret_call, even after an error.
  */
-MUST_CHECK enum pyr_err client_run(struct client *client,
-                                   const struct client_route *route,
-                                   struct wire_message *message,
-                                   struct client_call *ret_call,
-                                   struct pyr_error *reterr);
+enum pyr_err client_run(struct client *client,
+                        const struct client_route *route,
+                        struct wire_message *message,
+                        struct client_call *ret_call,
+                        struct pyr_error *reterr);
 
 /** Use @call to fetch the metadata of the cluster's nodes and of the topic @name, or of all topics
  * if @name is NULL. The caller sets @call's target, and must release @call even after an error.
  * PYR_ERR_NOT_FOUND: there is no such topic. */
-MUST_CHECK enum pyr_err client_get_metadata(struct client *client,
-                                            const char *name,
-                                            struct client_call *call,
-                                            struct pyr_error *reterr);
+enum pyr_err client_get_metadata(struct client *client,
+                                 const char *name,
+                                 struct client_call *call,
+                                 struct pyr_error *reterr);
 
 /* A call and its request message. */
 struct client_request {

@@ -244,9 +244,7 @@ bool logger_deliver(struct client *client);
 /* -- Connections to nodes (the caller must hold the client's lock) -- */
 
 /** Add a bootstrap @address. Errors are those of client_open. */
-MUST_CHECK enum pyr_err links_add(struct client *client,
-                                  struct bytes address,
-                                  struct pyr_error *reterr);
+enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_error *reterr);
 
 /** Record the advertised @address of node @id. Does nothing if out of memory. */
 void links_set_address(struct client *client, int32_t id, struct bytes address);
@@ -286,8 +284,7 @@ void links_on_response(struct client *client, struct client_link *link, uint64_t
 
 /** Return PYR_ERR_IO if the client's addresses appear to point at the wrong port. Same as
  * client_check_addresses, but the caller holds the client's lock. */
-MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
-                                              struct pyr_error *reterr);
+enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr);
 
 /** Return the latest connection error that explains why @call could not be sent. Its code is PYR_OK
  * if there is none. */
@@ -312,9 +309,9 @@ void links_on_frame(struct client *client,
 /* -- Logging in, under the lock -- */
 
 /** Check @login, and copy it into @client. Errors are those of client_open. */
-MUST_CHECK enum pyr_err login_configure(struct client *client,
-                                        const struct client_login *login,
-                                        struct pyr_error *reterr);
+enum pyr_err login_configure(struct client *client,
+                             const struct client_login *login,
+                             struct pyr_error *reterr);
 
 /** Return a LOGIN request of @client that carries the SASL message @text. */
 struct wire_message login_message(const struct client *client, const char *text);
@@ -325,25 +322,25 @@ const char *login_first_text(const struct client *client, struct scram *scram);
 
 /** Check the node's @response in the SASL exchange @scram, and set *@ret_is_complete. If the login
  * is not complete, the caller must send scram->reply next. */
-MUST_CHECK enum pyr_err login_check_response(const struct client *client,
-                                             struct scram *scram,
-                                             const struct wire_login_response *response,
-                                             bool *ret_is_complete,
-                                             struct pyr_error *reterr);
+enum pyr_err login_check_response(const struct client *client,
+                                  struct scram *scram,
+                                  const struct wire_login_response *response,
+                                  bool *ret_is_complete,
+                                  struct pyr_error *reterr);
 
 /** Start logging in on the new @connection of @link. Does nothing if @client has no credentials and
  * uses no relay. */
-MUST_CHECK enum pyr_err login_begin(struct client *client,
-                                    struct client_link *link,
-                                    struct connection_id connection,
-                                    struct pyr_error *reterr);
+enum pyr_err login_begin(struct client *client,
+                         struct client_link *link,
+                         struct connection_id connection,
+                         struct pyr_error *reterr);
 
 /** Handle the node's @response to a login request on @link, and send the next request if one is
  * needed. The login is complete once link->login is NULL. */
-MUST_CHECK enum pyr_err login_continue(struct client *client,
-                                       struct client_link *link,
-                                       const struct wire_login_response *response,
-                                       struct pyr_error *reterr);
+enum pyr_err login_continue(struct client *client,
+                            struct client_link *link,
+                            const struct wire_login_response *response,
+                            struct pyr_error *reterr);
 
 /** Free the login state of @link, if it has any. */
 void login_end(struct client *client, struct client_link *link);
@@ -446,6 +443,6 @@ struct wire_message list_offsets_request(struct client *client,
                                          int64_t timestamp_ms);
 
 /** Extract the offset from the completed lookup @call. Errors are those of client_find_offset. */
-MUST_CHECK enum pyr_err list_offsets_result(const struct client_call *call,
-                                            int64_t *ret_offset,
-                                            struct pyr_error *reterr);
+enum pyr_err list_offsets_result(const struct client_call *call,
+                                 int64_t *ret_offset,
+                                 struct pyr_error *reterr);

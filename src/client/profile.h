@@ -38,6 +38,6 @@ struct client_profile {
  *
  * PYR_ERR_INVALID: one of these files is missing or malformed.
  */
-MUST_CHECK enum pyr_err client_profile_load(struct client_profile *profile,
-                                            struct profile_storage *storage,
-                                            struct pyr_error *reterr);
+enum pyr_err client_profile_load(struct client_profile *profile,
+                                 struct profile_storage *storage,
+                                 struct pyr_error *reterr);

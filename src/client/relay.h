@@ -26,11 +26,11 @@ struct relay;
 /** Open a relay that connects and logs in with the addresses and credentials of @client, which must
  * outlive it. The relay takes its memory from @io. The caller must give the socket *@ret_fd to the
  * sandboxed client as client_login.relay, and then close it. */
-MUST_CHECK enum pyr_err relay_open(struct io *io,
-                                   struct client *client,
-                                   struct relay **ret_relay,
-                                   int *ret_fd,
-                                   struct pyr_error *reterr);
+enum pyr_err relay_open(struct io *io,
+                        struct client *client,
+                        struct relay **ret_relay,
+                        int *ret_fd,
+                        struct pyr_error *reterr);
 
 /** Return the descriptor that becomes readable when relay_serve has work, or -1 if the sandboxed
  * client has closed its socket. */
@@ -45,7 +45,7 @@ void relay_close(struct relay *relay);
 
 /** Connect the sandboxed @client to the node at @address through its relay. Otherwise like
  * transport_connect. */
-MUST_CHECK enum pyr_err relay_connect(struct client *client,
-                                      const char *address,
-                                      struct connection_id *ret_connection,
-                                      struct pyr_error *reterr);
+enum pyr_err relay_connect(struct client *client,
+                           const char *address,
+                           struct connection_id *ret_connection,
+                           struct pyr_error *reterr);

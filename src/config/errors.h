@@ -38,8 +38,8 @@ size_t config_problems_stored(const struct config_problems *problems);
 
 /** Return PYR_OK if the list is empty. Otherwise return PYR_ERR_INVALID, with the first message and
  * the number of others in @reterr. */
-MUST_CHECK enum pyr_err config_problems_result(const struct config_problems *problems,
-                                               struct pyr_error *reterr);
+enum pyr_err config_problems_result(const struct config_problems *problems,
+                                    struct pyr_error *reterr);
 
 /** Append user input @bytes (valid UTF-8) for display on one line: control characters become '?',
  * and anything past CONFIG_SHOWN_BYTES_MAX becomes "...". */

@@ -52,10 +52,10 @@ bool config_next_choice(struct bytes *rest, struct bytes *ret_word);
 
 /** Parse @text, in command-line syntax, as the number of the scalar @key. Fails with
  * PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err config_parse_scalar(const struct config_key *key,
-                                            const char *text,
-                                            int64_t *ret_number,
-                                            struct pyr_error *reterr);
+enum pyr_err config_parse_scalar(const struct config_key *key,
+                                 const char *text,
+                                 int64_t *ret_number,
+                                 struct pyr_error *reterr);
 
 /** The inverse of config_parse_scalar. Return false if @key has no choice with that @number. */
 bool config_put_scalar(const struct config_key *key,

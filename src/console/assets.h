@@ -8,4 +8,4 @@
 
 /** Serve the file that the route's first argument names, or index.html if it has no argument.
  * Returns PYR_ERR_NOT_FOUND if the console has no such file. */
-MUST_CHECK enum pyr_err console_serve(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err console_serve(struct http_request *request, struct pyr_error *reterr);

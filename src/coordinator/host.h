@@ -86,10 +86,10 @@ struct coordinator_host {
 
 /** Make the zeroed @host a coordinator of @kind for @hosted. Fails with PYR_ERR_NO_MEMORY. The
  * caller must call coordinator_host_close even then. */
-MUST_CHECK enum pyr_err coordinator_host_open(struct coordinator_host *host,
-                                              const struct coordinator_kind *kind,
-                                              struct hosted_partition *hosted,
-                                              struct pyr_error *reterr);
+enum pyr_err coordinator_host_open(struct coordinator_host *host,
+                                   const struct coordinator_kind *kind,
+                                   struct hosted_partition *hosted,
+                                   struct pyr_error *reterr);
 
 /** Stop coordinating and fail all pending requests, because the replica is closing. */
 void coordinator_host_stop(struct coordinator_host *host);

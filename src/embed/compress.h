@@ -29,11 +29,11 @@ struct compressor {
 
 /** Enable compression and allocate its buffers. The caller must free them with compressor_deinit.
  * Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
-                                        struct io *io,
-                                        bool is_auto,
-                                        struct stats_compression *totals,
-                                        struct pyr_error *reterr);
+enum pyr_err compressor_init(struct compressor *compressor,
+                             struct io *io,
+                             bool is_auto,
+                             struct stats_compression *totals,
+                             struct pyr_error *reterr);
 
 /** Free the buffers of @compressor. Safe on a zeroed struct. */
 void compressor_deinit(struct compressor *compressor);

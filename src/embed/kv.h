@@ -143,27 +143,27 @@ static inline enum pyr_err kv_check_fork(const struct pyr_kv *kv, struct pyr_err
 }
 
 /** Like kv_check_fork, but also return PYR_ERR_INVALID if @kv has no @partition. */
-MUST_CHECK enum pyr_err kv_check_partition(const struct pyr_kv *kv,
-                                           uint32_t partition,
-                                           struct pyr_error *reterr);
+enum pyr_err kv_check_partition(const struct pyr_kv *kv,
+                                uint32_t partition,
+                                struct pyr_error *reterr);
 
 /** Return PYR_ERR_INVALID, and recommend the function @instead, if @kv has several partitions. */
-MUST_CHECK enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
-                                               const char *instead,
-                                               struct pyr_error *reterr);
+enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
+                                    const char *instead,
+                                    struct pyr_error *reterr);
 
 /** Create a view that has no engine yet. Without a @base, it takes over @io if the call succeeds.
  * The caller must close it with pyr_kv_close. */
-MUST_CHECK enum pyr_err kv_view_create(struct io *io,
-                                       const struct pyr_kv *base,
-                                       struct pyr_kv **ret_view,
-                                       struct pyr_error *reterr);
+enum pyr_err kv_view_create(struct io *io,
+                            const struct pyr_kv *base,
+                            struct pyr_kv **ret_view,
+                            struct pyr_error *reterr);
 
 /** Give @view an empty table for the records of @log. */
-MUST_CHECK enum pyr_err kv_view_init_engine(struct pyr_kv *view,
-                                            const struct pyr_kv_options *options,
-                                            struct log_id log,
-                                            struct pyr_error *reterr);
+enum pyr_err kv_view_init_engine(struct pyr_kv *view,
+                                 const struct pyr_kv_options *options,
+                                 struct log_id log,
+                                 struct pyr_error *reterr);
 
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)
@@ -184,29 +184,29 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
 /** Complete @result, from kv_entry_export, by reading its value from the log if it is on disk. The
  * value's memory is added to @list. If the reader that has @slot finds the key deleted meanwhile,
  * the value becomes NULL. The caller must not hold the table lock. */
-MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
-                                      const struct kv_reader_slot *slot,
-                                      struct kv_loaded **list,
-                                      struct pyr_kv_entry *result,
-                                      struct pyr_error *reterr);
+enum pyr_err kv_load_value(struct pyr_kv_reader *reader,
+                           const struct kv_reader_slot *slot,
+                           struct kv_loaded **list,
+                           struct pyr_kv_entry *result,
+                           struct pyr_error *reterr);
 
 /** Free the values in @list. */
 void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list);
 
 /** Like pyr_kv_reader_open, for a reader that must not read from a replica that is behind. */
-MUST_CHECK enum pyr_err kv_reader_open_current(struct pyr_kv *kv,
-                                               struct pyr_kv_reader **ret_reader,
-                                               struct pyr_error *reterr);
+enum pyr_err kv_reader_open_current(struct pyr_kv *kv,
+                                    struct pyr_kv_reader **ret_reader,
+                                    struct pyr_error *reterr);
 
 /** End the current scan of @reader, if any. */
 void kv_reader_end_scan(struct pyr_kv_reader *reader);
 
 /** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set of
  * @call has changed. */
-MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
-                                         const struct kv_write_call *call,
-                                         struct pyr_receipt *ret_receipt,
-                                         struct pyr_error *reterr);
+enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                              const struct kv_write_call *call,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr);
 
 /** If it is time, start appending tombstones for some expired keys, without waiting for the commit.
  * Return when to call this again, as kv_table_sweep_delay_ms does. */
@@ -224,9 +224,7 @@ bool kv_load_snapshot(struct pyr_kv *kv,
 
 /** Write a snapshot like pyr_kv_snapshot. @is_requested says that the application has asked for it.
  * The caller holds no lock. */
-MUST_CHECK enum pyr_err kv_write_snapshot(struct pyr_kv *kv,
-                                          bool is_requested,
-                                          struct pyr_error *reterr);
+enum pyr_err kv_write_snapshot(struct pyr_kv *kv, bool is_requested, struct pyr_error *reterr);
 
 /** Remove the table's snapshot, if it has one, and let compaction remove the tombstones that were
  * written so far. The caller holds no lock. */

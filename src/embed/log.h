@@ -74,10 +74,10 @@ static inline bool log_has_open_batch(const struct pyr_log *log)
 
 /** Format the name @topic-@partition into @ret_name, which holds LOG_NAME_BYTES_MAX bytes. Returns
  * PYR_ERR_INVALID if it is too long. */
-MUST_CHECK enum pyr_err log_format_name(const char *topic,
-                                        uint32_t partition,
-                                        char *ret_name,
-                                        struct pyr_error *reterr);
+enum pyr_err log_format_name(const char *topic,
+                             uint32_t partition,
+                             char *ret_name,
+                             struct pyr_error *reterr);
 
 /** Return the next offset to be assigned. The caller holds the store lock. If the open batch is on
  * loan, the offset may advance even so. */
@@ -89,7 +89,7 @@ int64_t log_offset_next(struct pyr_log *log);
  * On PYR_ERR_BUSY or PYR_ERR_DISK_FULL, the batch is kept and retried later. Can also fail with
  * PYR_ERR_FAILED.
  */
-MUST_CHECK enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr);
+enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr);
 
 /** Wait until all records below @offset_end are as durable as the sync policy requires. The caller
  * holds the store lock, and this function releases it. Returns the errors of store_wait_unlock,
@@ -124,16 +124,14 @@ void log_reader_require_tombstones(struct pyr_reader *reader);
 /** Handle a read of @log that has failed with PYR_ERR_CORRUPT at @offset. Return PYR_OK if the WAL
  * had a copy, so that the read can be repeated. Otherwise say in @reterr which records are damaged,
  * if that can be told. Blocks. The caller does not hold the store lock. */
-MUST_CHECK enum pyr_err log_restore_gap(struct pyr_log *log,
-                                        int64_t offset,
-                                        struct pyr_error *reterr);
+enum pyr_err log_restore_gap(struct pyr_log *log, int64_t offset, struct pyr_error *reterr);
 
 /** Open the backup at @path, and its copy of @log. The caller must close *@ret_copy, which closes
  * the backup too. Returns PYR_ERR_FOREIGN if the backup has no such copy. */
-MUST_CHECK enum pyr_err log_open_backup(const struct pyr_log *log,
-                                        const char *path,
-                                        struct pyr_log **ret_copy,
-                                        struct pyr_error *reterr);
+enum pyr_err log_open_backup(const struct pyr_log *log,
+                             const char *path,
+                             struct pyr_log **ret_copy,
+                             struct pyr_error *reterr);
 
 /* The event that prompts a check for which batches to seal (close to new records and send to the
  * WAL). */

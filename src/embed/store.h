@@ -156,10 +156,10 @@ void store_ensure_driver(struct pyr_store *store);
 /** Open the data directory at @path and all its shards, resharding first if @options require it.
  * Blocks. The caller must call store_shards_close, even after an error. Returns the errors of
  * pyr_store_open. */
-MUST_CHECK enum pyr_err store_shards_open(struct pyr_store *store,
-                                          const char *path,
-                                          const struct pyr_store_options *options,
-                                          struct pyr_error *reterr);
+enum pyr_err store_shards_open(struct pyr_store *store,
+                               const char *path,
+                               const struct pyr_store_options *options,
+                               struct pyr_error *reterr);
 
 /** Close the shards of @store. Blocks. */
 void store_shards_close(struct pyr_store *store);

@@ -108,10 +108,10 @@ struct group_caller {
 /** Return whether @account may take @bytes for the members of a group. Members end by themselves,
  * so the account that @owns_group may use the margin of the budget. Its consumers can then restart
  * while it is full. */
-MUST_CHECK bool group_admits_members(struct io *io,
-                                     uint64_t account,
-                                     bool owns_group,
-                                     size_t bytes);
+[[nodiscard]] bool group_admits_members(struct io *io,
+                                        uint64_t account,
+                                        bool owns_group,
+                                        size_t bytes);
 
 /* A request to join a group. */
 struct group_join_request {
@@ -146,10 +146,10 @@ struct group_wait {
 
 /** Create a coordinator with no groups. The caller must free it with coordinator_destroy(). Fails
  * with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err coordinator_create(struct io *io,
-                                           uint64_t seed,
-                                           struct coordinator **ret_coordinator,
-                                           struct pyr_error *reterr);
+enum pyr_err coordinator_create(struct io *io,
+                                uint64_t seed,
+                                struct coordinator **ret_coordinator,
+                                struct pyr_error *reterr);
 
 /** Free @coordinator, which may be NULL. */
 void coordinator_destroy(struct coordinator *coordinator);
@@ -267,12 +267,12 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
 
 /** Load the group @name from @record, unless it is already loaded. All sessions restart at @now_ns.
  * Fails with PYR_ERR_CORRUPT, PYR_ERR_VERSION or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err coordinator_load(struct coordinator *coordinator,
-                                         struct bytes name,
-                                         struct bytes record,
-                                         uint64_t owner,
-                                         uint64_t now_ns,
-                                         struct pyr_error *reterr);
+enum pyr_err coordinator_load(struct coordinator *coordinator,
+                              struct bytes name,
+                              struct bytes record,
+                              uint64_t owner,
+                              uint64_t now_ns,
+                              struct pyr_error *reterr);
 
 /* -- Queries. Returned data is valid until the next call to a function above. -- */
 

@@ -30,9 +30,9 @@ struct group_record_head {
 };
 
 /** Decode the header of @record. Fails with PYR_ERR_CORRUPT or PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err group_record_head(struct bytes record,
-                                          struct group_record_head *ret_head,
-                                          struct pyr_error *reterr);
+enum pyr_err group_record_head(struct bytes record,
+                               struct group_record_head *ret_head,
+                               struct pyr_error *reterr);
 
 /** Encode the whole record of a group that is not classic into @data, and return its size. The
  * version and the type follow from @head->kind. */

@@ -59,9 +59,9 @@ size_t member_record_put(const struct member_record *record, uint8_t *data);
 
 /** Decode @value into a record that points into it. Fails with PYR_ERR_CORRUPT or
  * PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err member_record_get(struct bytes value,
-                                          struct member_record *ret_record,
-                                          struct pyr_error *reterr);
+enum pyr_err member_record_get(struct bytes value,
+                               struct member_record *ret_record,
+                               struct pyr_error *reterr);
 
 /** Encode the @count @names into @data and return the size. @data may be NULL. */
 size_t member_names_put(const struct bytes *names, size_t count, uint8_t *data);

@@ -65,10 +65,10 @@ int32_t offsets_partition(struct bytes group, int32_t partition_count);
 
 /** Create an empty offsets table. The caller must free it with offsets_destroy(). Fails with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offsets_create(struct io *io,
-                                       uint64_t seed,
-                                       struct offsets **ret_offsets,
-                                       struct pyr_error *reterr);
+enum pyr_err offsets_create(struct io *io,
+                            uint64_t seed,
+                            struct offsets **ret_offsets,
+                            struct pyr_error *reterr);
 
 /** Free @offsets, which may be NULL. */
 void offsets_destroy(struct offsets *offsets);
@@ -80,9 +80,7 @@ void offsets_destroy(struct offsets *offsets);
  * PYR_ERR_CORRUPT if it is undecodable, or with PYR_ERR_NO_MEMORY. After a record has failed, every
  * call returns PYR_ERR_FAILED until offsets_reset.
  */
-MUST_CHECK enum pyr_err offsets_apply(struct offsets *offsets,
-                                      struct bytes batches,
-                                      struct pyr_error *reterr);
+enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct pyr_error *reterr);
 
 /** Forget everything in @offsets, and resume applying its log at @offset, the new log start.
  * Nothing is lost, because compaction keeps every live record at or after the log start. */
@@ -132,27 +130,27 @@ struct group_commit {
  * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: the budget
  * does not admit what the commit adds.
  */
-MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
-                                       const struct group_commit *commit,
-                                       struct bytes_mut memory,
-                                       struct offsets_batch *ret_batch,
-                                       struct pyr_error *reterr);
+enum pyr_err offsets_commit(const struct offsets *offsets,
+                            const struct group_commit *commit,
+                            struct bytes_mut memory,
+                            struct offsets_batch *ret_batch,
+                            struct pyr_error *reterr);
 
 /** Make the checks of offsets_commit(), and find how much @commit would grow the state. Its rows
  * store the state of share partitions in @share_bytes each, or else offsets if that is 0. */
-MUST_CHECK enum pyr_err offsets_check_commit(const struct offsets *offsets,
-                                             const struct group_commit *commit,
-                                             size_t share_bytes,
-                                             size_t *ret_added_bytes,
-                                             struct pyr_error *reterr);
+enum pyr_err offsets_check_commit(const struct offsets *offsets,
+                                  const struct group_commit *commit,
+                                  size_t share_bytes,
+                                  size_t *ret_added_bytes,
+                                  struct pyr_error *reterr);
 
 /** Build the batch that deletes the offsets of the partitions in @commit. It is empty if the group
  * has none of them. PYR_ERR_TOO_LARGE: @memory is too small. */
-MUST_CHECK enum pyr_err offsets_delete(const struct offsets *offsets,
-                                       const struct group_commit *commit,
-                                       struct bytes_mut memory,
-                                       struct offsets_batch *ret_batch,
-                                       struct pyr_error *reterr);
+enum pyr_err offsets_delete(const struct offsets *offsets,
+                            const struct group_commit *commit,
+                            struct bytes_mut memory,
+                            struct offsets_batch *ret_batch,
+                            struct pyr_error *reterr);
 
 /** Find the longest-idle group, and return whether it has been idle for @idle_ms at @now_ms. Its
  * name is valid until the next offsets_apply. The leader calls this periodically. */
@@ -166,24 +164,24 @@ bool offsets_may_expire(const struct offsets *offsets, struct bytes group);
 
 /** Build the batch that deletes the idle @group. If the group may not expire, the batch instead
  * rewrites its membership record, which restarts the idle time. */
-MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
-                                       struct bytes group,
-                                       int64_t now_ms,
-                                       struct bytes_mut memory,
-                                       struct offsets_batch *ret_batch,
-                                       struct pyr_error *reterr);
+enum pyr_err offsets_expire(const struct offsets *offsets,
+                            struct bytes group,
+                            int64_t now_ms,
+                            struct bytes_mut memory,
+                            struct offsets_batch *ret_batch,
+                            struct pyr_error *reterr);
 
 /** Return how much memory offsets_expire() or offsets_delete_group() needs for all of @group. */
 size_t offsets_deletion_bytes(const struct offsets *offsets, struct bytes group);
 
 /** Build the batch that deletes @group and its offsets, or as much as fits into @memory. It is
  * empty if there is no such group. */
-MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
-                                             struct bytes group,
-                                             int64_t now_ms,
-                                             struct bytes_mut memory,
-                                             struct offsets_batch *ret_batch,
-                                             struct pyr_error *reterr);
+enum pyr_err offsets_delete_group(const struct offsets *offsets,
+                                  struct bytes group,
+                                  int64_t now_ms,
+                                  struct bytes_mut memory,
+                                  struct offsets_batch *ret_batch,
+                                  struct pyr_error *reterr);
 
 /* -- Groups and their membership records (see classic.h) -- */
 
@@ -206,11 +204,11 @@ bool offsets_members(const struct offsets *offsets, struct bytes group, struct b
 
 /** Build the batch that stores @record as the membership record of @commit->group.
  * PYR_ERR_TOO_LARGE: @memory is too small. */
-MUST_CHECK enum pyr_err offsets_store_members(const struct group_commit *commit,
-                                              struct bytes record,
-                                              struct bytes_mut memory,
-                                              struct offsets_batch *ret_batch,
-                                              struct pyr_error *reterr);
+enum pyr_err offsets_store_members(const struct group_commit *commit,
+                                   struct bytes record,
+                                   struct bytes_mut memory,
+                                   struct offsets_batch *ret_batch,
+                                   struct pyr_error *reterr);
 
 /* -- KIP-848 consumer groups and share groups -- */
 
@@ -236,32 +234,32 @@ bool offsets_row_value(const struct offsets *offsets,
 
 /** Add @value, or a tombstone if it is null, for the topic and partition in @row. Like the
  * functions below, this fails with PYR_ERR_TOO_LARGE if @builder is full. */
-MUST_CHECK enum pyr_err offsets_add_row(struct builder *builder,
-                                        const struct group_commit *commit,
-                                        const struct wire_group_offset *row,
-                                        struct bytes value,
-                                        struct pyr_error *reterr);
+enum pyr_err offsets_add_row(struct builder *builder,
+                             const struct group_commit *commit,
+                             const struct wire_group_offset *row,
+                             struct bytes value,
+                             struct pyr_error *reterr);
 
 /** Add the record @value of the member @id, or a tombstone if it is null. */
-MUST_CHECK enum pyr_err offsets_add_member(struct builder *builder,
-                                           const struct group_commit *commit,
-                                           struct bytes id,
-                                           struct bytes value,
-                                           struct pyr_error *reterr);
+enum pyr_err offsets_add_member(struct builder *builder,
+                                const struct group_commit *commit,
+                                struct bytes id,
+                                struct bytes value,
+                                struct pyr_error *reterr);
 
 /** Add @value as the record of the group. */
-MUST_CHECK enum pyr_err offsets_add_group(struct builder *builder,
-                                          const struct group_commit *commit,
-                                          struct bytes value,
-                                          struct pyr_error *reterr);
+enum pyr_err offsets_add_group(struct builder *builder,
+                               const struct group_commit *commit,
+                               struct bytes value,
+                               struct pyr_error *reterr);
 
 /** Add the record of a group that is not classic. */
-MUST_CHECK enum pyr_err offsets_add_head(struct builder *builder,
-                                         const struct group_commit *commit,
-                                         const struct group_record_head *head,
-                                         struct pyr_error *reterr);
+enum pyr_err offsets_add_head(struct builder *builder,
+                              const struct group_commit *commit,
+                              const struct group_record_head *head,
+                              struct pyr_error *reterr);
 
 /** Add the record that creates an empty share group. */
-MUST_CHECK enum pyr_err offsets_add_share_head(struct builder *builder,
-                                               const struct group_commit *commit,
-                                               struct pyr_error *reterr);
+enum pyr_err offsets_add_share_head(struct builder *builder,
+                                    const struct group_commit *commit,
+                                    struct pyr_error *reterr);

@@ -31,9 +31,9 @@ size_t pending_offset_bytes(size_t key_bytes, size_t value_bytes);
 
 /** Add @record, which must be new. After PYR_ERR_NO_MEMORY, it is missing from `by_key`, and the
  * caller must clear both maps. */
-MUST_CHECK enum pyr_err pending_offsets_put(struct pending_offsets *pending,
-                                            const struct pending_offset *record,
-                                            struct pyr_error *reterr);
+enum pyr_err pending_offsets_put(struct pending_offsets *pending,
+                                 const struct pending_offset *record,
+                                 struct pyr_error *reterr);
 
 /** Remove @record, which must exist. */
 void pending_offsets_remove(struct pending_offsets *pending, const struct pending_offset *record);

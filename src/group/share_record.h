@@ -30,9 +30,9 @@ size_t share_record_extra_bytes(const struct share_record *record, size_t row_co
 /** Build the batch that stores @record for each row of @commit, with the row's offset as the start.
  * A missing group is created. The end of @memory holds the value meanwhile. Fails like
  * offsets_commit(). */
-MUST_CHECK enum pyr_err share_record_store(const struct offsets *offsets,
-                                           const struct group_commit *commit,
-                                           const struct share_record *record,
-                                           struct bytes_mut memory,
-                                           struct offsets_batch *ret_batch,
-                                           struct pyr_error *reterr);
+enum pyr_err share_record_store(const struct offsets *offsets,
+                                const struct group_commit *commit,
+                                const struct share_record *record,
+                                struct bytes_mut memory,
+                                struct offsets_batch *ret_batch,
+                                struct pyr_error *reterr);

@@ -12,14 +12,14 @@
 struct topic_regex;
 
 /** Compile the untrusted @pattern into @region. Fails with PYR_ERR_INVALID or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err topic_regex_compile(struct bytes pattern,
-                                            struct region *region,
-                                            struct topic_regex **ret_regex,
-                                            struct pyr_error *reterr);
+enum pyr_err topic_regex_compile(struct bytes pattern,
+                                 struct region *region,
+                                 struct topic_regex **ret_regex,
+                                 struct pyr_error *reterr);
 
 /** Find out whether @regex matches the whole of @name. Fails with PYR_ERR_INVALID if that takes
  * more than REGEX_STATES_MAX states. */
-MUST_CHECK enum pyr_err topic_regex_match(struct topic_regex *regex,
-                                          struct bytes name,
-                                          bool *ret_matches,
-                                          struct pyr_error *reterr);
+enum pyr_err topic_regex_match(struct topic_regex *regex,
+                               struct bytes name,
+                               bool *ret_matches,
+                               struct pyr_error *reterr);

@@ -21,9 +21,9 @@ struct affinity_place {
 
 /** Pin the calling thread to one of its allowed cores. @index counts down from the highest one,
  * because the lowest tends to handle interrupts, and wraps around. Call this once per thread. */
-MUST_CHECK enum pyr_err affinity_pin(uint32_t index,
-                                     struct affinity_place *ret_place,
-                                     struct pyr_error *reterr);
+enum pyr_err affinity_pin(uint32_t index,
+                          struct affinity_place *ret_place,
+                          struct pyr_error *reterr);
 
 /** Return the cores that the calling thread had before affinity_pin(), or NULL if not pinned. */
 const cpu_set_t *affinity_before_pin(void);

@@ -125,11 +125,14 @@ uint64_t budget_available(struct io *io, uint64_t account, enum memory_use use);
 
 /** Return whether @account may take @bytes more for @use, which is state or work. If a small holder
  * is refused work, caches and large holders make space for it during the next second. */
-MUST_CHECK bool budget_admits(struct io *io, uint64_t account, enum memory_use use, uint64_t bytes);
+[[nodiscard]] bool budget_admits(struct io *io,
+                                 uint64_t account,
+                                 enum memory_use use,
+                                 uint64_t bytes);
 
 /** Return whether @bytes fit into the lower half of the headroom. This is for the small requests of
  * a client that holds nothing, so that an operator can always log in, look and delete. */
-MUST_CHECK bool budget_admits_reserve(struct io *io, uint64_t bytes);
+[[nodiscard]] bool budget_admits_reserve(struct io *io, uint64_t bytes);
 
 /** Return the margin: a small part of the limit, by which state may exceed a share or the ceiling
  * so that existing clients keep working. */
@@ -137,10 +140,10 @@ uint64_t budget_margin_bytes(const struct io *io);
 
 /** Return whether @account may take @bytes more for @use within the margin, however much else it
  * holds. This is only for state that ends by itself, such as that of an open transaction. */
-MUST_CHECK bool budget_admits_margin(struct io *io,
-                                     uint64_t account,
-                                     enum memory_use use,
-                                     uint64_t bytes);
+[[nodiscard]] bool budget_admits_margin(struct io *io,
+                                        uint64_t account,
+                                        enum memory_use use,
+                                        uint64_t bytes);
 
 /** Return how many bytes @account holds beyond its share of the class of @use, or 0. The holder
  * must then give up what it can, such as waiting requests, stalled connections and idle state. */

@@ -9,27 +9,27 @@
 #include "io/io.h"
 
 /** Read the file @path like io_read_whole(). */
-MUST_CHECK int io_path_read(struct io *io,
-                            const char *path,
-                            struct bytes_mut span,
-                            int64_t position,
-                            size_t *ret_count);
+[[nodiscard]] int io_path_read(struct io *io,
+                               const char *path,
+                               struct bytes_mut span,
+                               int64_t position,
+                               size_t *ret_count);
 
 /** Read all of the file @path, or return EFBIG if it exceeds @bytes_max. The caller must free the
  * result with io_free(). */
-MUST_CHECK int io_path_load(struct io *io,
-                            const char *path,
-                            int64_t bytes_max,
-                            struct bytes_mut *ret_data);
+[[nodiscard]] int io_path_load(struct io *io,
+                               const char *path,
+                               int64_t bytes_max,
+                               struct bytes_mut *ret_data);
 
 /** Write @data to @path_new and rename that file to @path, without syncing the directory. Unless
  * @syncs is set, a power failure can leave the file with any contents. */
-MUST_CHECK enum pyr_err io_path_replace(struct io *io,
-                                        const char *path,
-                                        const char *path_new,
-                                        struct bytes data,
-                                        bool syncs,
-                                        struct pyr_error *reterr);
+enum pyr_err io_path_replace(struct io *io,
+                             const char *path,
+                             const char *path_new,
+                             struct bytes data,
+                             bool syncs,
+                             struct pyr_error *reterr);
 
 /** Return whether the file @path is missing or has less than @bytes. Any other error proves
  * neither, and gives false. */
@@ -43,28 +43,26 @@ bool io_path_is_replaced(struct io *io, const char *path, struct io_file *file);
 void io_path_make_absolute(const char *path, char *ret_path);
 
 /** Call io_list(), and describe a failure in @reterr. */
-MUST_CHECK enum pyr_err io_dir_list(struct io *io,
-                                    const char *dir,
-                                    struct io_entries *ret_entries,
-                                    struct pyr_error *reterr);
+enum pyr_err io_dir_list(struct io *io,
+                         const char *dir,
+                         struct io_entries *ret_entries,
+                         struct pyr_error *reterr);
 
 /** Return the number of entries in @dir, or 0 if it cannot be listed. */
 size_t io_dir_count(struct io *io, const char *dir);
 
 /** Return the size of all files in @dir and in three levels of directories below it, each rounded
  * up to a block. Files that disappear meanwhile or that are not accessible do not count. */
-MUST_CHECK int io_dir_bytes(struct io *io, const char *dir, int64_t *ret_bytes);
+[[nodiscard]] int io_dir_bytes(struct io *io, const char *dir, int64_t *ret_bytes);
 
 /** Call io_sync_dir(), and describe a failure in @reterr. */
-MUST_CHECK enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr);
+enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr);
 
 /** Call io_sync_dir_waiting(). Any failure is PYR_ERR_IO, because it must not be retried. */
-MUST_CHECK enum pyr_err io_dir_commit(struct io *io, const char *dir, struct pyr_error *reterr);
+enum pyr_err io_dir_commit(struct io *io, const char *dir, struct pyr_error *reterr);
 
 /** Sync the directory that contains @path. */
-MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
-                                           const char *path,
-                                           struct pyr_error *reterr);
+enum pyr_err io_dir_sync_parent(struct io *io, const char *path, struct pyr_error *reterr);
 
 /** Return whether no path, descriptor or mapping in any process refers to the removed @file, so
  * that it can be truncated safely. Return false if the file system cannot tell. */

@@ -53,7 +53,7 @@ void io_guard_start(enum io_guard_kind kind,
 void io_guard_stop(struct io_file *lock);
 
 /** Return 0 if @path may be used, ESTALE if it is in a lost directory, or ENOMEM. For io.c. */
-MUST_CHECK int io_guard_check_path(struct io *io, const char *path);
+[[nodiscard]] int io_guard_check_path(struct io *io, const char *path);
 
 /** Return whether the guarded directory of @kind is lost. Rely on the last check if it is less than
  * @age_ns_max old. A serving shard may call this, because the kernel has the names in memory. */

@@ -72,10 +72,10 @@ struct expiry_clock {
 
 /** Start the clock of the data directory @dir, unconfirmed. If both copies of its file are
  * damaged, the downtime does not count. Blocks. */
-MUST_CHECK enum pyr_err expiry_clock_load(struct io *io,
-                                          const char *dir,
-                                          bool is_read_only,
-                                          struct pyr_error *reterr);
+enum pyr_err expiry_clock_load(struct io *io,
+                               const char *dir,
+                               bool is_read_only,
+                               struct pyr_error *reterr);
 
 /** Return the time in milliseconds. It never decreases. Without a data directory, as in a client,
  * this is the wall clock. */
@@ -144,4 +144,4 @@ void expiry_clock_forget_steps(struct io *io);
 bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max);
 
 /** Durably replace the clock's file in the data directory @dir. Blocks. */
-MUST_CHECK enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr);
+enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr);

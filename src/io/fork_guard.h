@@ -17,7 +17,7 @@
 
 /** Create a fork guard: a byte, *@ret_mark, that is 1 in this process and 0 in a forked child. The
  * caller must free it with fork_guard_free(). */
-MUST_CHECK enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr);
+enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr);
 
 /** Free @mark, which comes from fork_guard_create() or is NULL. */
 void fork_guard_free(const uint8_t *mark);

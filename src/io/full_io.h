@@ -66,17 +66,17 @@ bool io_error_is_damage(int error);
 
 /** Read into all of @span at @position, blocking. *@ret_count is short only at the file's end.
  * Return 0 or an errno value. */
-MUST_CHECK int io_read_whole(struct io *io,
-                             struct io_file *file,
-                             struct bytes_mut span,
-                             int64_t position,
-                             size_t *ret_count);
+[[nodiscard]] int io_read_whole(struct io *io,
+                                struct io_file *file,
+                                struct bytes_mut span,
+                                int64_t position,
+                                size_t *ret_count);
 
 /** Read like io_read_whole(), but return EIO if the file ends before @span is full. */
-MUST_CHECK int io_read_exact(struct io *io,
-                             struct io_file *file,
-                             struct bytes_mut span,
-                             int64_t position);
+[[nodiscard]] int io_read_exact(struct io *io,
+                                struct io_file *file,
+                                struct bytes_mut span,
+                                int64_t position);
 
 /* The result of io_read_around_damage(). */
 struct io_salvage {
@@ -93,11 +93,11 @@ struct io_salvage {
  * Neither @span nor @position has to be aligned. Open @file for direct I/O if possible, because the
  * page cache fails all blocks of a folio together, which can be megabytes.
  */
-MUST_CHECK int io_read_around_damage(struct io_file *file,
-                                     struct bytes_mut span,
-                                     int64_t position,
-                                     uint32_t bad_count_max,
-                                     struct io_salvage *ret_salvage);
+[[nodiscard]] int io_read_around_damage(struct io_file *file,
+                                        struct bytes_mut span,
+                                        int64_t position,
+                                        uint32_t bad_count_max,
+                                        struct io_salvage *ret_salvage);
 
 /* A range of a file that a read did not find in the page cache. */
 struct io_miss {
@@ -108,17 +108,17 @@ struct io_miss {
 
 /** Read like io_read_whole() if @ret_miss is NULL. Otherwise never wait for the disk: if the data
  * is not in the page cache, describe the read in *@ret_miss and return EAGAIN. */
-MUST_CHECK int io_read_or_miss(struct io *io,
-                               struct io_file *file,
-                               struct bytes_mut span,
-                               int64_t position,
-                               struct io_miss *ret_miss,
-                               size_t *ret_count);
+[[nodiscard]] int io_read_or_miss(struct io *io,
+                                  struct io_file *file,
+                                  struct bytes_mut span,
+                                  int64_t position,
+                                  struct io_miss *ret_miss,
+                                  size_t *ret_count);
 
 /** Write all of @span at @position, durably if @is_durable. Return 0 or an errno value; after an
  * error the contents of the range are undefined. Blocks. */
-MUST_CHECK int io_write_whole(struct io *io,
-                              struct io_file *file,
-                              struct bytes span,
-                              int64_t position,
-                              bool is_durable);
+[[nodiscard]] int io_write_whole(struct io *io,
+                                 struct io_file *file,
+                                 struct bytes span,
+                                 int64_t position,
+                                 bool is_durable);

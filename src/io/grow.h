@@ -20,24 +20,24 @@
     io_ensure_for(io, buffer, bytes, alignment, __FILE__)
 
 /** Implement IO_RESIZE. @rows points to the array's pointer. */
-MUST_CHECK bool io_resize_for(struct io *io,
-                              void *rows,
-                              size_t row_bytes,
-                              size_t used,
-                              size_t count,
-                              const char *file);
+[[nodiscard]] bool io_resize_for(struct io *io,
+                                 void *rows,
+                                 size_t row_bytes,
+                                 size_t used,
+                                 size_t count,
+                                 const char *file);
 
 /** Implement IO_RESERVE. */
-MUST_CHECK bool io_reserve_for(struct io *io,
-                               void *rows,
-                               size_t row_bytes,
-                               size_t *capacity,
-                               size_t count,
-                               const char *file);
+[[nodiscard]] bool io_reserve_for(struct io *io,
+                                  void *rows,
+                                  size_t row_bytes,
+                                  size_t *capacity,
+                                  size_t count,
+                                  const char *file);
 
 /** Implement IO_ENSURE. */
-MUST_CHECK bool io_ensure_for(struct io *io,
-                              struct bytes_mut *buffer,
-                              size_t bytes,
-                              size_t alignment,
-                              const char *file);
+[[nodiscard]] bool io_ensure_for(struct io *io,
+                                 struct bytes_mut *buffer,
+                                 size_t bytes,
+                                 size_t alignment,
+                                 const char *file);

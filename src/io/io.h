@@ -77,9 +77,9 @@ struct io_options {
  *
  * Fails with PYR_ERR_UNSUPPORTED if @options requires io_uring and the host does not allow it.
  */
-MUST_CHECK enum pyr_err io_create(const struct io_options *options,
-                                  struct io **ret_io,
-                                  struct pyr_error *reterr);
+enum pyr_err io_create(const struct io_options *options,
+                       struct io **ret_io,
+                       struct pyr_error *reterr);
 
 /** Destroy @io, which may be NULL. All its loops and files must already be closed. */
 void io_destroy(struct io *io);
@@ -164,7 +164,10 @@ struct io_entries {
 };
 
 /** Open the file at @path with io_open_flag bits. The caller must close it with io_close(). */
-MUST_CHECK int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file);
+[[nodiscard]] int io_open(struct io *io,
+                          const char *path,
+                          uint32_t flags,
+                          struct io_file **ret_file);
 
 /** Close @file, which may be NULL. No operation on it may be in flight. A serving shard may call
  * this: a deleted file, whose blocks are freed now, is then closed on the removal thread. */
@@ -175,47 +178,53 @@ struct io_file *io_share(struct io_file *file);
 
 /** Read from @file at @position into @span. *@ret_count may be less than requested, even before the
  * end of the file. */
-MUST_CHECK int io_read_at(struct io *io,
-                          struct io_file *file,
-                          struct bytes_mut span,
-                          int64_t position,
-                          size_t *ret_count);
+[[nodiscard]] int io_read_at(struct io *io,
+                             struct io_file *file,
+                             struct bytes_mut span,
+                             int64_t position,
+                             size_t *ret_count);
 
 /** Read @span at @position from the page cache, without waiting for the disk. The read is short
  * only at the end of the file. Return EAGAIN if the data is not known to be fully cached. */
-MUST_CHECK int io_read_resident(struct io *io,
-                                struct io_file *file,
-                                struct bytes_mut span,
-                                int64_t position,
-                                size_t *ret_count);
+[[nodiscard]] int io_read_resident(struct io *io,
+                                   struct io_file *file,
+                                   struct bytes_mut span,
+                                   int64_t position,
+                                   size_t *ret_count);
 
 /** Write @span at @position, durably if @is_durable (IO-2). *@ret_count may be short. */
-MUST_CHECK int io_write_at(struct io *io,
-                           struct io_file *file,
-                           struct bytes span,
-                           int64_t position,
-                           bool is_durable,
-                           size_t *ret_count);
+[[nodiscard]] int io_write_at(struct io *io,
+                              struct io_file *file,
+                              struct bytes span,
+                              int64_t position,
+                              bool is_durable,
+                              size_t *ret_count);
 
 /** Put all of @file's written bytes, and its length, on stable storage. Never retried (IO-4). */
-MUST_CHECK int io_sync(struct io *io, struct io_file *file);
+[[nodiscard]] int io_sync(struct io *io, struct io_file *file);
 
 /** Write back the dirty pages in a range of @file and wait for the device. This does not make them
  * durable. Treat an error like a failed sync: a later sync may not report it again (IO-4). */
-MUST_CHECK int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
+[[nodiscard]] int io_write_back(struct io *io,
+                                struct io_file *file,
+                                int64_t position,
+                                int64_t bytes);
 
 /** Preallocate @file up to @bytes, extending it if needed, so that writes below that cannot fail
  * with ENOSPC. Return EOPNOTSUPP if the file system does not support it. */
-MUST_CHECK int io_allocate(struct io *io, struct io_file *file, int64_t bytes);
+[[nodiscard]] int io_allocate(struct io *io, struct io_file *file, int64_t bytes);
 
 /** Set @file's length. */
-MUST_CHECK int io_truncate(struct io *io, struct io_file *file, int64_t bytes);
+[[nodiscard]] int io_truncate(struct io *io, struct io_file *file, int64_t bytes);
 
 /** Return @file's length. */
-MUST_CHECK int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
+[[nodiscard]] int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
 
 /** Map the first @count bytes of @file for reading. The caller must unmap them with io_unmap(). */
-MUST_CHECK int io_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
+[[nodiscard]] int io_map(struct io *io,
+                         struct io_file *file,
+                         size_t count,
+                         const uint8_t **ret_data);
 
 /** Undo io_map. Call this before closing the file, so that it never has to free disk blocks. */
 void io_unmap(struct io *io, const uint8_t *data, size_t count);
@@ -225,20 +234,20 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count);
 bool io_map_is_resident(struct io *io, struct bytes span);
 
 /** Rename @from to @to, replacing it. The rename is durable only after io_sync_dir(). */
-MUST_CHECK int io_rename(struct io *io, const char *from, const char *to);
+[[nodiscard]] int io_rename(struct io *io, const char *from, const char *to);
 
 /** Remove the file or empty directory at @path. */
-MUST_CHECK int io_remove(struct io *io, const char *path);
+[[nodiscard]] int io_remove(struct io *io, const char *path);
 
 /** Create the directory @path with mode 0700, regardless of the umask. */
-MUST_CHECK int io_create_dir(struct io *io, const char *path);
+[[nodiscard]] int io_create_dir(struct io *io, const char *path);
 
 /** Sync the directory @path, making its entries durable. */
-MUST_CHECK int io_sync_dir(struct io *io, const char *path);
+[[nodiscard]] int io_sync_dir(struct io *io, const char *path);
 
 /** Like io_sync_dir(), but wait for as long as no file descriptor is free. This is for a change
  * that the caller can neither undo nor repeat (IO-11). */
-MUST_CHECK int io_sync_dir_waiting(struct io *io, const char *path);
+[[nodiscard]] int io_sync_dir_waiting(struct io *io, const char *path);
 
 /** Return whether the errno value @error means that no file descriptor was free. */
 bool io_lacks_files(int error);
@@ -248,13 +257,13 @@ bool io_lacks_files(int error);
 uint64_t io_file_shortages(struct io *io);
 
 /** List the directory @path. The caller must free the result with io_entries_free(). */
-MUST_CHECK int io_list(struct io *io, const char *path, struct io_entries *ret_entries);
+[[nodiscard]] int io_list(struct io *io, const char *path, struct io_entries *ret_entries);
 
 /** Free the result of io_list(). */
 void io_entries_free(struct io *io, struct io_entries *entries);
 
 /** Return the type, length and mode of @path. */
-MUST_CHECK int io_stat(struct io *io, const char *path, struct io_stat *ret_stat);
+[[nodiscard]] int io_stat(struct io *io, const char *path, struct io_stat *ret_stat);
 
 struct io_space {
     uint64_t free_bytes;
@@ -264,14 +273,14 @@ struct io_space {
 };
 
 /** Return the free space of the file system at @path. */
-MUST_CHECK int io_space(struct io *io, const char *path, struct io_space *ret_space);
+[[nodiscard]] int io_space(struct io *io, const char *path, struct io_space *ret_space);
 
 /** Lock the file at @path until the returned handle is closed with io_close(). Return EWOULDBLOCK
  * if another handle holds the lock, with the holder's process ID in *@ret_holder (0 if unknown). */
-MUST_CHECK int io_lock(struct io *io,
-                       const char *path,
-                       int64_t *ret_holder,
-                       struct io_file **ret_file);
+[[nodiscard]] int io_lock(struct io *io,
+                          const char *path,
+                          int64_t *ret_holder,
+                          struct io_file **ret_file);
 
 /* -- Loops -- */
 
@@ -348,9 +357,9 @@ struct io_loop_options {
 };
 
 /** Create an event loop. The caller must free it with io_loop_destroy(). */
-MUST_CHECK int io_loop_create(struct io *io,
-                              const struct io_loop_options *options,
-                              struct io_loop **ret_loop);
+[[nodiscard]] int io_loop_create(struct io *io,
+                                 const struct io_loop_options *options,
+                                 struct io_loop **ret_loop);
 
 /** Destroy @loop, which may be NULL. Nothing may be in flight on it. */
 void io_loop_destroy(struct io_loop *loop);
@@ -380,7 +389,7 @@ void io_loop_wake(struct io_loop *loop);
 /** Make io_loop_wait() also return while @fd is readable; -1 stops watching. A loop watches one
  * descriptor for each @index below IO_WATCHES_MAX, always the same one. Keep @fd open while it is
  * watched, and do not call this during a wait. Return ENOTSUP in the simulator. */
-MUST_CHECK int io_loop_watch(struct io_loop *loop, uint32_t index, int fd);
+[[nodiscard]] int io_loop_watch(struct io_loop *loop, uint32_t index, int fd);
 
 /** Return false if the last io_loop_wait() found that the descriptor of @index was not readable.
  * This saves the system call that would ask. */

@@ -18,7 +18,7 @@
 struct job_pool;
 
 /** Create a pool of @thread_count threads. Return 0 or an errno value. */
-MUST_CHECK int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool);
+[[nodiscard]] int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool);
 
 /** Join the threads of @pool and free it. Queued jobs run first. @pool may be NULL. */
 void pool_destroy(struct job_pool *pool);

@@ -113,7 +113,7 @@ void loop_notify(struct io_loop *loop);
 
 /** Mark the thread in io_loop_wait as sleeping. Return false instead if an event is pending, or if
  * @deadline_ns or a timer is due. Only that thread may call this. */
-MUST_CHECK bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
+[[nodiscard]] bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
 
 /** Return when the thread in io_loop_wait must wake up: at @deadline_ns or the first timer,
  * whichever is earlier. */

@@ -36,18 +36,18 @@ struct io_mailbox {
  *
  * Return 0 or ENOMEM. Release it with io_mailbox_deinit().
  */
-MUST_CHECK int io_mailbox_init(struct io_mailbox *mailbox,
-                               struct io_loop *loop,
-                               uint32_t msgs_max,
-                               void (*receive)(struct io_mailbox *mailbox, void *msg),
-                               void *ctx);
+[[nodiscard]] int io_mailbox_init(struct io_mailbox *mailbox,
+                                  struct io_loop *loop,
+                                  uint32_t msgs_max,
+                                  void (*receive)(struct io_mailbox *mailbox, void *msg),
+                                  void *ctx);
 
 /** Release @mailbox, which must be empty or zeroed. No new post or dispatch may be running. */
 void io_mailbox_deinit(struct io_mailbox *mailbox);
 
 /** Post the non-NULL @msg and wake the loop. Return false if the mailbox is full; the caller
  * then still owns the item. Thread-safe; never blocks. */
-MUST_CHECK bool io_mailbox_post(struct io_mailbox *mailbox, void *msg);
+[[nodiscard]] bool io_mailbox_post(struct io_mailbox *mailbox, void *msg);
 
 /** Pass queued items to receive(), at most the mailbox's capacity, and return how many. Called by
  * io/loop.c. */

@@ -16,7 +16,7 @@
 void *io_alloc_scratch(struct io *io, size_t count);
 
 /** Return whether the budget has space for an allocation of @count bytes at this moment. */
-MUST_CHECK bool io_alloc_fits(const struct io *io, size_t count);
+[[nodiscard]] bool io_alloc_fits(const struct io *io, size_t count);
 
 /** Give the whole pages in @span, which is part of an allocation, back to the kernel. The caller
  * may keep using @span, but its contents are undefined. */

@@ -52,15 +52,15 @@ struct io_mirror_contents {
 
 /** Replace both copies with @data (TWIN-1). After PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the write
  * can be retried. After any other error it is unknown which version is durable. */
-MUST_CHECK enum pyr_err io_mirror_write(const struct io_mirror *mirror,
-                                        struct bytes data,
-                                        struct pyr_error *reterr);
+enum pyr_err io_mirror_write(const struct io_mirror *mirror,
+                             struct bytes data,
+                             struct pyr_error *reterr);
 
 /** Read an intact copy (TWIN-2), and rewrite the other if it differs. Returns PYR_ERR_NOT_FOUND if
  * neither exists. If neither is intact, returns the error of the first one that exists. */
-MUST_CHECK enum pyr_err io_mirror_read(const struct io_mirror *mirror,
-                                       struct io_mirror_contents *ret_contents,
-                                       struct pyr_error *reterr);
+enum pyr_err io_mirror_read(const struct io_mirror *mirror,
+                            struct io_mirror_contents *ret_contents,
+                            struct pyr_error *reterr);
 
 /** Return whether the directory entry @entry belongs to the mirrored file @name. */
 bool io_mirror_owns(const char *name, const char *entry);

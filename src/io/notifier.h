@@ -23,9 +23,7 @@ struct notifier {
 
 /** Store the descriptor of @notifier in *@ret_fd. The first call creates it, readable. Errors:
  * PYR_ERR_NO_FILES, PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err notifier_open(struct notifier *notifier,
-                                      int *ret_fd,
-                                      struct pyr_error *reterr);
+enum pyr_err notifier_open(struct notifier *notifier, int *ret_fd, struct pyr_error *reterr);
 
 /** Make @notifier readable. */
 void notifier_raise(struct notifier *notifier);

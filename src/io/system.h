@@ -44,14 +44,14 @@ static inline struct kernel *kernel_of(struct io *io)
 
 /** Make every other running thread of this process execute a full memory barrier before this call
  * returns. Returns false if the kernel does not allow that. */
-MUST_CHECK bool kernel_barrier_all_threads(void);
+[[nodiscard]] bool kernel_barrier_all_threads(void);
 
 /** Start a thread named @name that runs @run(@ctx). The thread blocks all signals but SIGPROF, so
  * that it never receives one meant for the application. Return 0 or an errno value. */
-MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
-                                   const char *name,
-                                   void *(*run)(void *ctx),
-                                   void *ctx);
+[[nodiscard]] int kernel_thread_start(pthread_t *ret_thread,
+                                      const char *name,
+                                      void *(*run)(void *ctx),
+                                      void *ctx);
 
 /** Request a short scheduler time slice (@is_short) or the default one, for the calling thread and
  * threads that it starts. A waking thread with a shorter slice preempts one with a longer slice;
@@ -64,7 +64,7 @@ extern const struct io_ops posix_ops;
 extern const struct io_ops uring_ops;
 
 /** Return 0 if io_uring is usable on this host, or else an errno value. */
-MUST_CHECK int uring_probe(void);
+[[nodiscard]] int uring_probe(void);
 
 /** Sleep until @until_ns, or until a signal arrives. */
 void kernel_sleep_until(uint64_t until_ns);

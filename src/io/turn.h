@@ -54,7 +54,7 @@ struct io_task {
 void io_task_start(struct io_loop *loop, struct io_task *task);
 
 /** Return the result of @task, or PYR_ERR_BUSY while it is running. */
-MUST_CHECK enum pyr_err io_task_result(const struct io_task *task, struct pyr_error *reterr);
+enum pyr_err io_task_result(const struct io_task *task, struct pyr_error *reterr);
 
 /** Run the event loop until @task is not running. For shutdown. */
 void io_task_wait(struct io_task *task);

@@ -95,60 +95,59 @@ struct kv_scan {
  *
  * Errors: PYR_ERR_INVALID for a bad index definition; PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err kv_engine_init(struct kv_engine *engine,
-                                       const struct kv_table_options *options,
-                                       const struct pyr_kv_index *indexes,
-                                       size_t index_count,
-                                       struct pyr_error *reterr);
+enum pyr_err kv_engine_init(struct kv_engine *engine,
+                            const struct kv_table_options *options,
+                            const struct pyr_kv_index *indexes,
+                            size_t index_count,
+                            struct pyr_error *reterr);
 
 /** Free the contents of @engine and zero it. Safe on a zeroed struct. */
 void kv_engine_deinit(struct kv_engine *engine);
 
 /** Fill the empty indexes, after a snapshot has been loaded into the table. After
  * PYR_ERR_NO_MEMORY, the engine must be discarded. */
-MUST_CHECK enum pyr_err kv_engine_build_indexes(struct kv_engine *engine, struct pyr_error *reterr);
+enum pyr_err kv_engine_build_indexes(struct kv_engine *engine, struct pyr_error *reterr);
 
 /** End the load of an engine whose table has the option is_loading; see kv_table_end_load. */
-MUST_CHECK enum pyr_err kv_engine_end_load(struct kv_engine *engine, struct pyr_error *reterr);
+enum pyr_err kv_engine_end_load(struct kv_engine *engine, struct pyr_error *reterr);
 
 /* -- Writing -- */
 
 /** Begin a write of at most @change_count changes, whose records get the timestamp @now_ms. Unless
  * this fails with PYR_ERR_NO_MEMORY, the caller must end the write with kv_engine_confirm or
  * kv_engine_rollback. After an error in any of the steps between, only a rollback is allowed. */
-MUST_CHECK enum pyr_err kv_engine_begin(struct kv_engine *engine,
-                                        size_t change_count,
-                                        int64_t now_ms,
-                                        struct pyr_error *reterr);
+enum pyr_err kv_engine_begin(struct kv_engine *engine,
+                             size_t change_count,
+                             int64_t now_ms,
+                             struct pyr_error *reterr);
 
 /** Fail with PYR_ERR_CONDITION unless @key still has @version, where -1 means that the key does not
  * exist. Call this before staging any change. */
-MUST_CHECK enum pyr_err kv_engine_check_key(struct kv_engine *engine,
-                                            struct bytes key,
-                                            int64_t version,
-                                            struct pyr_error *reterr);
+enum pyr_err kv_engine_check_key(struct kv_engine *engine,
+                                 struct bytes key,
+                                 int64_t version,
+                                 struct pyr_error *reterr);
 
 /** Like kv_engine_check_key, for a range of an ordered table. Visits at most one live key more than
  * @seen->key_count, so a host can bound the work by limiting that count and @seen->skips_left. */
-MUST_CHECK enum pyr_err kv_engine_check_range(struct kv_engine *engine,
-                                              const struct kv_seen_range *seen,
-                                              struct pyr_error *reterr);
+enum pyr_err kv_engine_check_range(struct kv_engine *engine,
+                                   const struct kv_seen_range *seen,
+                                   struct pyr_error *reterr);
 
 /** Check that @change is well formed. Errors: PYR_ERR_INVALID, PYR_ERR_TOO_LARGE. */
-MUST_CHECK enum pyr_err kv_change_validate(const struct pyr_kv_write *change,
-                                           struct pyr_error *reterr);
+enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_error *reterr);
 
 /** Validate @change, check its condition, and stage it. Errors: PYR_ERR_INVALID; PYR_ERR_TOO_LARGE;
  * PYR_ERR_CONDITION; PYR_ERR_NO_MEMORY if the table is full. */
-MUST_CHECK enum pyr_err kv_engine_stage(struct kv_engine *engine,
-                                        const struct pyr_kv_write *change,
-                                        struct pyr_error *reterr);
+enum pyr_err kv_engine_stage(struct kv_engine *engine,
+                             const struct pyr_kv_write *change,
+                             struct pyr_error *reterr);
 
 /** Like kv_engine_stage, but deleting a missing key has a record too, so the offsets of the write
  * do not show whether the key existed. */
-MUST_CHECK enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
-                                              const struct pyr_kv_write *change,
-                                              struct pyr_error *reterr);
+enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
+                                   const struct pyr_kv_write *change,
+                                   struct pyr_error *reterr);
 
 /**
  * Stage an increment by @amount of the counter at the key of @change, whose value is ignored. The
@@ -157,11 +156,11 @@ MUST_CHECK enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
  * Errors: those of kv_engine_stage; PYR_ERR_INVALID if the current value is not a counter;
  * PYR_ERR_OUT_OF_RANGE if the sum would overflow.
  */
-MUST_CHECK enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
-                                            const struct pyr_kv_write *change,
-                                            int64_t amount,
-                                            int64_t *ret_sum,
-                                            struct pyr_error *reterr);
+enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
+                                 const struct pyr_kv_write *change,
+                                 int64_t amount,
+                                 int64_t *ret_sum,
+                                 struct pyr_error *reterr);
 
 /** End the write: the log has accepted its records, and the first one has @version. */
 void kv_engine_confirm(struct kv_engine *engine, int64_t version);
@@ -193,10 +192,10 @@ void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left);
  * option can_discard, and no write may be in progress. Each entry decrements *@work_left. If that
  * reaches 0, or after PYR_ERR_NO_MEMORY, readers are unaffected, but the call must be repeated
  * before the next change. */
-MUST_CHECK enum pyr_err kv_engine_discard(struct kv_engine *engine,
-                                          int64_t version,
-                                          int64_t *work_left,
-                                          struct pyr_error *reterr);
+enum pyr_err kv_engine_discard(struct kv_engine *engine,
+                               int64_t version,
+                               int64_t *work_left,
+                               struct pyr_error *reterr);
 
 /* -- Applying records of the log -- */
 
@@ -208,16 +207,16 @@ bool kv_change_of_record(const struct kv_engine *engine,
 
 /** Apply @change at @version without publishing it. Versions must not decrease, and no write may be
  * in progress. Can fail with PYR_ERR_NO_MEMORY, which leaves the table unchanged. */
-MUST_CHECK enum pyr_err kv_engine_apply_change(struct kv_engine *engine,
-                                               const struct kv_change *change,
-                                               int64_t version,
-                                               struct pyr_error *reterr);
+enum pyr_err kv_engine_apply_change(struct kv_engine *engine,
+                                    const struct kv_change *change,
+                                    int64_t version,
+                                    struct pyr_error *reterr);
 
 /** Like kv_engine_apply_change, for a @record that is not part of an open Kafka transaction. */
-MUST_CHECK enum pyr_err kv_engine_apply(struct kv_engine *engine,
-                                        const struct record_view *record,
-                                        int64_t version,
-                                        struct pyr_error *reterr);
+enum pyr_err kv_engine_apply(struct kv_engine *engine,
+                             const struct record_view *record,
+                             int64_t version,
+                             struct pyr_error *reterr);
 
 /**
  * Apply and publish the records of @batches from *@offset_end up to @limit, which may be inside a
@@ -226,11 +225,11 @@ MUST_CHECK enum pyr_err kv_engine_apply(struct kv_engine *engine,
  *
  * After an error, of kv_engine_apply or kv_replay_end, the engine must be discarded.
  */
-MUST_CHECK enum pyr_err kv_engine_replay(struct kv_engine *engine,
-                                         struct bytes batches,
-                                         int64_t limit,
-                                         int64_t *offset_end,
-                                         struct pyr_error *reterr);
+enum pyr_err kv_engine_replay(struct kv_engine *engine,
+                              struct bytes batches,
+                              int64_t limit,
+                              int64_t *offset_end,
+                              struct pyr_error *reterr);
 
 /* -- Reading -- */
 
@@ -246,11 +245,11 @@ const struct kv_entry *kv_engine_get(const struct kv_engine *engine, struct byte
  * Errors: PYR_ERR_UNSUPPORTED if the table is not ordered; PYR_ERR_NOT_FOUND if there is no such
  * index; PYR_ERR_INVALID for a bad bound; PYR_ERR_BUSY; PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err kv_scan_begin(struct kv_scan *scan,
-                                      struct kv_engine *engine,
-                                      struct kv_reader_slot *slot,
-                                      const struct pyr_kv_range *range,
-                                      struct pyr_error *reterr);
+enum pyr_err kv_scan_begin(struct kv_scan *scan,
+                           struct kv_engine *engine,
+                           struct kv_reader_slot *slot,
+                           const struct pyr_kv_range *range,
+                           struct pyr_error *reterr);
 
 /** Narrow the bounds *@first and *@end (unbounded if empty) to the keys that start with @prefix.
  * @out has space for a copy of @prefix. The bounds may point into either afterward. */
@@ -283,13 +282,13 @@ void kv_bulk_load_begin(struct kv_engine *engine);
 
 /** Like kv_engine_replay, but faster. The checksums of @batches must have been verified. After an
  * error, @engine must be discarded. */
-MUST_CHECK enum pyr_err kv_bulk_load(struct kv_engine *engine,
-                                     struct bytes batches,
-                                     int64_t *offset_end,
-                                     struct pyr_error *reterr);
+enum pyr_err kv_bulk_load(struct kv_engine *engine,
+                          struct bytes batches,
+                          int64_t *offset_end,
+                          struct pyr_error *reterr);
 
 /** Build the indexes, and publish the records below @offset_end. An ordered table briefly needs 16
  * bytes per key beyond its limit. After PYR_ERR_NO_MEMORY, @engine must be discarded. */
-MUST_CHECK enum pyr_err kv_bulk_load_finish(struct kv_engine *engine,
-                                            int64_t offset_end,
-                                            struct pyr_error *reterr);
+enum pyr_err kv_bulk_load_finish(struct kv_engine *engine,
+                                 int64_t offset_end,
+                                 struct pyr_error *reterr);

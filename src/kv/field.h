@@ -52,12 +52,12 @@ size_t kv_field_index_key(const struct kv_field *field, struct bytes value, uint
  * With @is_prefix, the result is a prefix of every encoded value that starts with @bound. For a
  * numeric field, returns PYR_ERR_INVALID if @bound is not a number or @is_prefix is set.
  */
-MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
-                                              struct bytes bound,
-                                              bool is_prefix,
-                                              uint8_t *out,
-                                              size_t *ret_bytes,
-                                              struct pyr_error *reterr);
+enum pyr_err kv_field_encode_bound(const struct kv_field *field,
+                                   struct bytes bound,
+                                   bool is_prefix,
+                                   uint8_t *out,
+                                   size_t *ret_bytes,
+                                   struct pyr_error *reterr);
 
 /** Return the JSON text of the field at the dot-separated @path in @value; data is NULL if there
  * is none. A name in another ASCII case, and then a top-level member whose name has dots, are

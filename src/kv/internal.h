@@ -146,7 +146,7 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
 #define KV_RETIRED_PER_CHANGE (3 + KV_ORDER_RETIRED_MAX)
 
 /** Set up the lookup statistics of a cache. Return false if out of memory. */
-MUST_CHECK bool kv_table_init_lookups(struct kv_table *table, const char *name);
+[[nodiscard]] bool kv_table_init_lookups(struct kv_table *table, const char *name);
 
 /** Count a cache lookup of the key with @hash: a hit on @entry, or a miss if @entry is NULL.
  * @newest is the key's entry in the index, or NULL. */
@@ -175,7 +175,7 @@ void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, 
 bool kv_table_is_movable(const struct kv_table *table, const struct kv_entry *entry);
 
 /** Set up the value cache of @table. Return false if out of memory. */
-MUST_CHECK bool kv_values_init(struct kv_table *table);
+[[nodiscard]] bool kv_values_init(struct kv_table *table);
 
 /** Like kv_table_make_entry, but leave the value on disk unless the value cache admits it. */
 struct kv_entry *kv_values_make_entry(struct kv_table *table,
@@ -213,10 +213,10 @@ void kv_table_retire(struct kv_table *table, struct kv_entry *entry);
  * The table must have no readers and no writes in progress. Returns PYR_ERR_CORRUPT if the key
  * already exists, or PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err kv_table_restore(struct kv_table *table,
-                                         uint64_t hash,
-                                         const struct kv_change *change,
-                                         int64_t version);
+enum pyr_err kv_table_restore(struct kv_table *table,
+                              uint64_t hash,
+                              const struct kv_change *change,
+                              int64_t version);
 
 /** Remove @key, which has @hash, from @table, which has no readers and no old versions. Returns
  * false if out of memory. */

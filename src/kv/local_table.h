@@ -37,10 +37,10 @@ void kv_local_table_clear(struct kv_local_table *rows);
  * Versions must not decrease. Returns the errors of kv_table_stage, in which case nothing has
  * changed.
  */
-MUST_CHECK enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
-                                             const struct kv_change *change,
-                                             int64_t version,
-                                             struct pyr_error *reterr);
+enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
+                                  const struct kv_change *change,
+                                  int64_t version,
+                                  struct pyr_error *reterr);
 
 /** Return the entry for @key, or NULL. */
 const struct kv_entry *kv_local_table_get(const struct kv_local_table *rows, struct bytes key);

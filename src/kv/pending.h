@@ -43,25 +43,25 @@ struct kv_marker {
 
 /** Hold back @record, which has @version, until the next marker of @producer_id. Its batch begins
  * at @batch_start. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_pending_add(struct kv_engine *engine,
-                                       int64_t producer_id,
-                                       struct table_position batch_start,
-                                       const struct record_view *record,
-                                       int64_t version,
-                                       struct pyr_error *reterr);
+enum pyr_err kv_pending_add(struct kv_engine *engine,
+                            int64_t producer_id,
+                            struct table_position batch_start,
+                            const struct record_view *record,
+                            int64_t version,
+                            struct pyr_error *reterr);
 
 /** Apply or drop the next write of the transaction that @marker ends, or set @marker->is_done. The
  * version of @marker must not be published before that. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_pending_resolve_next(struct kv_engine *engine,
-                                                struct kv_marker *marker,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_pending_resolve_next(struct kv_engine *engine,
+                                     struct kv_marker *marker,
+                                     struct pyr_error *reterr);
 
 /** Note that a record outside any transaction has written @key at @version. Can fail with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_pending_supersede(struct kv_engine *engine,
-                                             struct bytes key,
-                                             int64_t version,
-                                             struct pyr_error *reterr);
+enum pyr_err kv_pending_supersede(struct kv_engine *engine,
+                                  struct bytes key,
+                                  int64_t version,
+                                  struct pyr_error *reterr);
 
 /** Return whether an open transaction has written @key. The host must not stage such a key. */
 bool kv_pending_has_key(const struct kv_engine *engine, struct bytes key);

@@ -70,6 +70,6 @@ static inline bool kv_replay_frees_record(const struct kv_replay *replay)
  * Errors: PYR_ERR_CORRUPT, PYR_ERR_INVALID or PYR_ERR_UNSUPPORTED from batch_verify and
  * compress_decode; PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err kv_replay_end(struct kv_replay *replay,
-                                      int64_t *ret_offset_end,
-                                      struct pyr_error *reterr);
+enum pyr_err kv_replay_end(struct kv_replay *replay,
+                           int64_t *ret_offset_end,
+                           struct pyr_error *reterr);

@@ -38,16 +38,16 @@ struct kv_secondary_staged {
 
 /** Create an empty index of @table on @secondary->field. The caller must
  * call kv_secondary_deinit, even after an error. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
-                                          struct kv_table *table,
-                                          uint64_t seed,
-                                          struct pyr_error *reterr);
+enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
+                               struct kv_table *table,
+                               uint64_t seed,
+                               struct pyr_error *reterr);
 
 /** Fill the empty index from the keys of its primary @table, which must all be visible. Can fail
  * with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
-                                           struct kv_table *table,
-                                           struct pyr_error *reterr);
+enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
+                                struct kv_table *table,
+                                struct pyr_error *reterr);
 
 /** Free @secondary. Call this before destroying the primary table. Safe on a zeroed struct. */
 void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io);
@@ -55,11 +55,11 @@ void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io);
 /** Add the index entries for @change, invisible to readers until they are confirmed. @older is the
  * key's newest entry before the change, or NULL. Returns the errors of kv_table_stage. After an
  * error, the caller must pass @ret_staged to kv_secondary_rollback. */
-MUST_CHECK enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
-                                           const struct kv_entry *older,
-                                           const struct kv_change *change,
-                                           struct kv_secondary_staged *ret_staged,
-                                           struct pyr_error *reterr);
+enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
+                                const struct kv_entry *older,
+                                const struct kv_change *change,
+                                struct kv_secondary_staged *ret_staged,
+                                struct pyr_error *reterr);
 
 /** Call once the log has accepted a write. Sets the version of the index entries that
  * kv_secondary_stage added for it (@staged) to @version, the write's log offset. */

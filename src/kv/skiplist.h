@@ -69,11 +69,11 @@ void kv_map_clear(struct kv_map *map);
  * exceeds KV_KEY_BYTES_MAX or the value exceeds BATCH_BYTES_MAX; PYR_ERR_NO_MEMORY if the map is
  * full or allocation fails.
  */
-MUST_CHECK enum pyr_err kv_map_put(struct kv_map *map,
-                                   struct bytes key,
-                                   struct bytes value,
-                                   int64_t version,
-                                   struct pyr_error *reterr);
+enum pyr_err kv_map_put(struct kv_map *map,
+                        struct bytes key,
+                        struct bytes value,
+                        int64_t version,
+                        struct pyr_error *reterr);
 
 /** Delete @key and return whether it existed. @key may point into the map. */
 bool kv_map_delete(struct kv_map *map, struct bytes key);

@@ -107,33 +107,32 @@ struct kv_snapshot_reader {
  * The caller must call kv_snapshot_writer_close, even after an error. Can fail with
  * PYR_ERR_NO_MEMORY. Does no I/O.
  */
-MUST_CHECK enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
-                                                const struct kv_table *table,
-                                                struct kv_reader_slot *slot,
-                                                const char *path,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
+                                     const struct kv_table *table,
+                                     struct kv_reader_slot *slot,
+                                     const char *path,
+                                     struct pyr_error *reterr);
 
 /** Copy the next block's entries from the table, and set @ret_is_done if they are the last. Does no
  * I/O. No later call but this one uses the table. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
-                                                bool *ret_is_done,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
+                                     bool *ret_is_done,
+                                     struct pyr_error *reterr);
 
 /** Write the block that was filled last. Blocks on I/O. */
-MUST_CHECK enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer,
-                                                 struct pyr_error *reterr);
+enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct pyr_error *reterr);
 
 /** Fill and write the next block, and set @ret_is_done if it was the last. Blocks on I/O. */
-MUST_CHECK enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
-                                                bool *ret_is_done,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
+                                     bool *ret_is_done,
+                                     struct pyr_error *reterr);
 
 /** Write the header with @position, sync the file, and rename it over the previous snapshot. The
  * offset in @position must equal writer->offset, the log offset at which the snapshot began. Every
  * write visible in the key-value table must already be durable in the log. */
-MUST_CHECK enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
-                                                  const struct kv_snapshot_position *position,
-                                                  struct pyr_error *reterr);
+enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
+                                       const struct kv_snapshot_position *position,
+                                       struct pyr_error *reterr);
 
 /** Free @writer, and delete the temporary file if the snapshot was not finished. */
 void kv_snapshot_writer_close(struct kv_snapshot_writer *writer);
@@ -144,18 +143,18 @@ void kv_snapshot_writer_close(struct kv_snapshot_writer *writer);
  *
  * Errors: PYR_ERR_NOT_FOUND; PYR_ERR_CORRUPT; PYR_ERR_VERSION if the format is too new.
  */
-MUST_CHECK enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
-                                                struct io *io,
-                                                const char *path,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
+                                     struct io *io,
+                                     const char *path,
+                                     struct pyr_error *reterr);
 
 /** Load the snapshot into the empty @table and make its keys visible to readers. This is fastest if
  * @table uses the hash seed that is stored in the snapshot. After an error (PYR_ERR_CORRUPT,
  * PYR_ERR_NO_MEMORY, or PYR_ERR_VERSION if it omits values that @table needs), the table must be
  * discarded. */
-MUST_CHECK enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
-                                                struct kv_table *table,
-                                                struct pyr_error *reterr);
+enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
+                                     struct kv_table *table,
+                                     struct pyr_error *reterr);
 
 /** Close @reader. */
 void kv_snapshot_reader_close(struct kv_snapshot_reader *reader);
@@ -180,13 +179,12 @@ void kv_snapshot_header_encode(uint8_t *data, const struct kv_snapshot_header *h
 
 /** Decode the KV_SNAPSHOT_HEADER_BYTES bytes at @data. Can fail with PYR_ERR_CORRUPT or
  * PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err kv_snapshot_header_decode(const uint8_t *data,
-                                                  struct kv_snapshot_header *ret_header);
+enum pyr_err kv_snapshot_header_decode(const uint8_t *data, struct kv_snapshot_header *ret_header);
 
 /** Decode @count entries from @data and insert them into @table. Returns PYR_ERR_CORRUPT if the
  * data is malformed, repeats a key, or has an entry written at log offset @offset or later. Can
  * also fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
-                                                 struct bytes data,
-                                                 uint32_t count,
-                                                 int64_t offset);
+enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
+                                      struct bytes data,
+                                      uint32_t count,
+                                      int64_t offset);

@@ -95,9 +95,9 @@ struct kv_table_stat {
 
 /** Create an empty table. The caller must free it with kv_table_destroy. Can fail with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_table_create(const struct kv_table_options *options,
-                                        struct kv_table **ret_table,
-                                        struct pyr_error *reterr);
+enum pyr_err kv_table_create(const struct kv_table_options *options,
+                             struct kv_table **ret_table,
+                             struct pyr_error *reterr);
 
 /** Free @table, which invalidates all entries held by readers. Does nothing if @table is NULL. */
 void kv_table_destroy(struct kv_table *table);
@@ -114,7 +114,7 @@ void kv_table_prefault(struct kv_table *table, uint64_t bytes);
 /** Begin to enforce the memory limit of @table, which has the option is_loading and has been
  * pruned. Returns PYR_ERR_NO_MEMORY if no table with that limit could have accepted its
  * contents. */
-MUST_CHECK enum pyr_err kv_table_end_load(struct kv_table *table, struct pyr_error *reterr);
+enum pyr_err kv_table_end_load(struct kv_table *table, struct pyr_error *reterr);
 
 /** Change the memory limit of @table, which must not be a cache. If the table already uses more, it
  * is full until it has shrunk. Cached values are evicted to keep it below @bytes_target. */
@@ -152,10 +152,10 @@ int64_t kv_table_ttl_ms(const struct kv_table *table, const struct kv_entry *ent
  * Errors, which leave the table unchanged: PYR_ERR_TOO_LARGE if the key exceeds KV_KEY_BYTES_MAX or
  * the value exceeds BATCH_BYTES_MAX; PYR_ERR_NO_MEMORY if the table is full or allocation fails.
  */
-MUST_CHECK enum pyr_err kv_table_stage(struct kv_table *table,
-                                       const struct kv_change *change,
-                                       struct kv_entry **ret_entry,
-                                       struct pyr_error *reterr);
+enum pyr_err kv_table_stage(struct kv_table *table,
+                            const struct kv_change *change,
+                            struct kv_entry **ret_entry,
+                            struct pyr_error *reterr);
 
 /** Set the version of @entry, a pending write from kv_table_stage, to @version, the offset that the
  * log assigned to it. Entries must be confirmed in the order of the kv_table_stage calls. */
@@ -176,7 +176,7 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end);
 /** Undo the confirmed writes from @version on, which must not be visible, newest first. Each one
  * decrements *@work_left, and the call stops at 0. Returns false if it runs out of memory. The
  * table, or its primary, must have the option can_discard. */
-MUST_CHECK bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left);
+[[nodiscard]] bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left);
 
 /** Check the next @group_count groups of keys for expiry (kv/expiry.h). Stores up to KV_SWEEP_MAX
  * expired entries in @ret_entries and returns their number. Repeated calls cycle through all keys.

@@ -48,12 +48,12 @@ struct kv_value_read {
  *
  * Errors: PYR_ERR_NOT_FOUND if the first value is not in the batch; those of kv_replay_end.
  */
-MUST_CHECK enum pyr_err kv_values_extract(struct io *io,
-                                          struct bytes batches,
-                                          int64_t internal_count,
-                                          const struct kv_value_read *reads,
-                                          size_t *count,
-                                          struct pyr_error *reterr);
+enum pyr_err kv_values_extract(struct io *io,
+                               struct bytes batches,
+                               int64_t internal_count,
+                               const struct kv_value_read *reads,
+                               size_t *count,
+                               struct pyr_error *reterr);
 
 /** Include @field in the summaries of @table, and return its number there. A table that is larger
  * than memory must still be empty. The path of @field must outlive the table. */

@@ -95,16 +95,14 @@ void acks_deinit(struct acks *acks);
 
 /** Add @ack to the acknowledgements of its writer and partition. Return PYR_ERR_CORRUPT if its
  * sequence number does not directly follow the last acknowledged one, or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err acks_add(struct acks *acks,
-                                 const struct ack *ack,
-                                 struct pyr_error *reterr);
+enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error *reterr);
 
 /** Add the lines in @data, which may start or end in the middle of a line. Return PYR_ERR_CORRUPT,
  * with the line number, if a line is invalid. */
-MUST_CHECK enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *reterr);
+enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *reterr);
 
 /** Add the lines of the file at @path. */
-MUST_CHECK enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *reterr);
+enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *reterr);
 
 /**
  * Check @record, which was read at @offset of a log that starts at @offset_start.
@@ -114,12 +112,12 @@ MUST_CHECK enum pyr_err acks_read(struct acks *acks, const char *path, struct py
  * *@ret_detail is the number of missing records for ACKS_GAP, and the acknowledged offset for
  * ACKS_MISPLACED.
  */
-MUST_CHECK enum pyr_err acks_check(struct acks *acks,
-                                   const struct load_record *record,
-                                   int64_t offset,
-                                   int64_t offset_start,
-                                   enum acks_verdict *ret_verdict,
-                                   int64_t *ret_detail);
+enum pyr_err acks_check(struct acks *acks,
+                        const struct load_record *record,
+                        int64_t offset,
+                        int64_t offset_start,
+                        enum acks_verdict *ret_verdict,
+                        int64_t *ret_detail);
 
 /** Return how many acknowledged records of @stream at or after @offset_start were not read. */
 uint64_t acks_missing(const struct ack_stream *stream, int64_t offset_start);

@@ -26,16 +26,16 @@ struct saved_result {
 
 /** Read the result file at @path, which must outlive the result. The caller must call
  * saved_result_free(). Return PYR_ERR_INVALID if the file is not a result of pyralog-load. */
-MUST_CHECK enum pyr_err saved_result_read(const char *path,
-                                          struct saved_result *ret_result,
-                                          struct pyr_error *reterr);
+enum pyr_err saved_result_read(const char *path,
+                               struct saved_result *ret_result,
+                               struct pyr_error *reterr);
 
 /** Parse the JSON @text as a result called @name, and take ownership of @text. Otherwise like
  * saved_result_read(). */
-MUST_CHECK enum pyr_err saved_result_parse(const char *name,
-                                           char *text,
-                                           struct saved_result *ret_result,
-                                           struct pyr_error *reterr);
+enum pyr_err saved_result_parse(const char *name,
+                                char *text,
+                                struct saved_result *ret_result,
+                                struct pyr_error *reterr);
 
 /** Free the memory of @saved_result, which may be zeroed. */
 void saved_result_free(struct saved_result *saved_result);
@@ -45,9 +45,9 @@ void saved_result_free(struct saved_result *saved_result);
 double saved_result_score(const struct saved_result *result, bool is_latency);
 
 /** Return PYR_ERR_INVALID unless @before and @now both measured appends, reads or a table. */
-MUST_CHECK enum pyr_err saved_result_check_comparable(const struct saved_result *before,
-                                                      const struct saved_result *now,
-                                                      struct pyr_error *reterr);
+enum pyr_err saved_result_check_comparable(const struct saved_result *before,
+                                           const struct saved_result *now,
+                                           struct pyr_error *reterr);
 
 /** Print the figures of @before and @now side by side, and the options that differ. */
 void saved_result_compare(const struct saved_result *before,

@@ -24,15 +24,15 @@ struct kv_result {
 
 /** Open or create the table of @options, which must outlive the workload. The caller must call
  * kv_workload_close(). */
-MUST_CHECK enum pyr_err kv_workload_open(struct load_options *options,
-                                         struct target_description *ret_words,
-                                         struct kv_workload **ret_workload,
-                                         struct pyr_error *reterr);
+enum pyr_err kv_workload_open(struct load_options *options,
+                              struct target_description *ret_words,
+                              struct kv_workload **ret_workload,
+                              struct pyr_error *reterr);
 
 /** Fill the table, unless it already has --keys keys. Fail if a signal arrives on @signal_fd. */
-MUST_CHECK enum pyr_err kv_workload_fill(struct kv_workload *workload,
-                                         int signal_fd,
-                                         struct pyr_error *reterr);
+enum pyr_err kv_workload_fill(struct kv_workload *workload,
+                              int signal_fd,
+                              struct pyr_error *reterr);
 
 /** Run operations on @thread until the run ends. */
 void kv_workload_run(struct kv_workload *workload, struct load_worker *thread);

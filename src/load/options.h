@@ -110,15 +110,15 @@ struct load_options {
 extern const struct args_command load_command;
 
 /** If the target is a cluster, resolve options->profile (connect_resolve) and options->cluster. */
-MUST_CHECK enum pyr_err load_options_resolve(struct load_options *options,
-                                             struct profile_storage *storage,
-                                             struct pyr_error *reterr);
+enum pyr_err load_options_resolve(struct load_options *options,
+                                  struct profile_storage *storage,
+                                  struct pyr_error *reterr);
 
 /** Validate @options and fill in the derived fields. The operands in @found must outlive
  * @options. */
-MUST_CHECK enum pyr_err load_options_validate(struct load_options *options,
-                                              const struct args_found *found,
-                                              struct pyr_error *reterr);
+enum pyr_err load_options_validate(struct load_options *options,
+                                   const struct args_found *found,
+                                   struct pyr_error *reterr);
 
 /** Return the name of the mode of @options. */
 const char *load_mode_name(const struct load_options *options);
@@ -139,7 +139,7 @@ uint32_t load_writer_count(const struct load_options *options);
 uint32_t load_reader_count(const struct load_options *options);
 
 /** Connect to options->cluster with @connections per node, like connect_open. */
-MUST_CHECK enum pyr_err load_connect(const struct load_options *options,
-                                     uint32_t connections,
-                                     struct pyr_client **ret_client,
-                                     struct pyr_error *reterr);
+enum pyr_err load_connect(const struct load_options *options,
+                          uint32_t connections,
+                          struct pyr_client **ret_client,
+                          struct pyr_error *reterr);

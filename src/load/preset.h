@@ -14,7 +14,7 @@
 /** Read the preset file at @path into the store options @store and the key-value table options
  * @table. Options that the file does not set are unchanged. If the file is invalid, return
  * PYR_ERR_INVALID; the message names the bad key or the position of the syntax error. */
-MUST_CHECK enum pyr_err load_preset_read(const char *path,
-                                         struct pyr_store_options *store,
-                                         struct pyr_kv_options *table,
-                                         struct pyr_error *reterr);
+enum pyr_err load_preset_read(const char *path,
+                              struct pyr_store_options *store,
+                              struct pyr_kv_options *table,
+                              struct pyr_error *reterr);

@@ -44,4 +44,4 @@ int watch_signal_read(int signal_fd);
 enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct pyr_error *reterr);
 
 /** Read watch->fd until end of file. */
-MUST_CHECK enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr);
+enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr);

@@ -15,17 +15,16 @@ enum { RESULTS_STATUS_REGRESSED = 4 };
 
 /** Check that the --report files can be written and the --baseline file can be read, before a run
  * that may take hours. */
-MUST_CHECK enum pyr_err results_prepare(const struct load_options *options,
-                                        struct pyr_error *reterr);
+enum pyr_err results_prepare(const struct load_options *options, struct pyr_error *reterr);
 
 /** Write @report to the files of --report. */
-MUST_CHECK enum pyr_err results_write(const struct load_report *report, struct pyr_error *reterr);
+enum pyr_err results_write(const struct load_report *report, struct pyr_error *reterr);
 
 /** Compare @report with --baseline and print the result, unless stdout is used for JSON. Set
  * *@ret_status to 0 or RESULTS_STATUS_REGRESSED. */
-MUST_CHECK enum pyr_err results_check_baseline(const struct load_report *report,
-                                               int *ret_status,
-                                               struct pyr_error *reterr);
+enum pyr_err results_check_baseline(const struct load_report *report,
+                                    int *ret_status,
+                                    struct pyr_error *reterr);
 
 /** Compare the two results in options->compared. If there is only one, just write its report. */
-MUST_CHECK enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr);
+enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr);

@@ -28,10 +28,10 @@ struct load_sizes {
 };
 
 /** Parse @text. Return PYR_ERR_INVALID if it is malformed or has a size outside @range. */
-MUST_CHECK enum pyr_err load_sizes_parse(const char *text,
-                                         struct parse_range range,
-                                         struct load_sizes *ret_sizes,
-                                         struct pyr_error *reterr);
+enum pyr_err load_sizes_parse(const char *text,
+                              struct parse_range range,
+                              struct load_sizes *ret_sizes,
+                              struct pyr_error *reterr);
 
 /** Return a random record size. */
 int64_t load_sizes_sample(const struct load_sizes *sizes, struct prng *prng);

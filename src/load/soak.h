@@ -41,11 +41,11 @@ struct soak {
 
 /** Start watching the running workers of @stats, which append to @target. On success, the caller
  * must call soak_finish() once the workers have exited. */
-MUST_CHECK enum pyr_err soak_start(struct soak *soak,
-                                   const struct load_options *options,
-                                   struct load_stats *stats,
-                                   struct load_target *target,
-                                   struct pyr_error *reterr);
+enum pyr_err soak_start(struct soak *soak,
+                        const struct load_options *options,
+                        struct load_stats *stats,
+                        struct load_target *target,
+                        struct pyr_error *reterr);
 
 /** Wait for the thread of @soak, and compute the trends. @appends holds the writers' latencies. */
 void soak_finish(struct soak *soak, const struct load_totals *appends);

@@ -97,9 +97,9 @@ struct load_result {
 };
 
 /** Create the shared statistics for @options. The caller must call load_stats_destroy(). */
-MUST_CHECK enum pyr_err load_stats_create(const struct load_options *options,
-                                          struct load_stats **ret_stats,
-                                          struct pyr_error *reterr);
+enum pyr_err load_stats_create(const struct load_options *options,
+                               struct load_stats **ret_stats,
+                               struct pyr_error *reterr);
 
 /** Free @stats (NULL does nothing). */
 void load_stats_destroy(struct load_stats *stats);

@@ -123,22 +123,22 @@ struct load_target {
 
 /** Create the topic of @options if needed, and check the options against it. Set
  * options->partitions if it is 0. */
-MUST_CHECK enum pyr_err load_topic_prepare(struct pyr_client *api,
-                                           struct load_options *options,
-                                           struct target_description *ret_words,
-                                           struct pyr_error *reterr);
+enum pyr_err load_topic_prepare(struct pyr_client *api,
+                                struct load_options *options,
+                                struct target_description *ret_words,
+                                struct pyr_error *reterr);
 
 /** Describe @store, and a log or table in it that has the sync options of @log. */
 struct target_description target_describe_store(struct pyr_store *store,
                                                 const struct pyr_log_options *log);
 
 /** Like target_open(), for a cluster. Creates the topic if needed, and sets options->partitions. */
-MUST_CHECK enum pyr_err target_cluster_open(struct load_options *options,
-                                            struct load_target **ret_target,
-                                            struct pyr_error *reterr);
+enum pyr_err target_cluster_open(struct load_options *options,
+                                 struct load_target **ret_target,
+                                 struct pyr_error *reterr);
 
 /** Open the embedded store or the cluster, as @options select. @options must outlive
  * *@ret_target, which the caller frees with ops->close. */
-MUST_CHECK enum pyr_err target_open(struct load_options *options,
-                                    struct load_target **ret_target,
-                                    struct pyr_error *reterr);
+enum pyr_err target_open(struct load_options *options,
+                         struct load_target **ret_target,
+                         struct pyr_error *reterr);

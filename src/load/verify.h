@@ -43,27 +43,27 @@ struct verify_scan {
 };
 
 /** Read and check @partition up to its high watermark. Errors are those of verify_logs(). */
-MUST_CHECK enum pyr_err verify_log(const struct verify_scan *scan,
-                                   uint32_t partition,
-                                   struct pyr_error *reterr);
+enum pyr_err verify_log(const struct verify_scan *scan,
+                        uint32_t partition,
+                        struct pyr_error *reterr);
 
 /** Read and check all partitions of @target, and fill in @ret_report. Return PYR_ERR_CORRUPT if a
  * partition cannot be read. A signal on @signal_fd, which may be -1, stops the verification. */
-MUST_CHECK enum pyr_err verify_logs(const struct load_options *options,
-                                    struct load_target *target,
-                                    struct acks *acks,
-                                    int signal_fd,
-                                    struct verify_report *ret_report,
-                                    struct pyr_error *reterr);
+enum pyr_err verify_logs(const struct load_options *options,
+                         struct load_target *target,
+                         struct acks *acks,
+                         int signal_fd,
+                         struct verify_report *ret_report,
+                         struct pyr_error *reterr);
 
 /** Open the cluster or embedded store that @options names, and check its records against the
  * acknowledgements in @acks. For an embedded store, @ret_recovery receives the recovery report. */
-MUST_CHECK enum pyr_err verify_target(const struct load_options *options,
-                                      struct acks *acks,
-                                      int signal_fd,
-                                      struct pyr_recovery *ret_recovery,
-                                      struct verify_report *ret_report,
-                                      struct pyr_error *reterr);
+enum pyr_err verify_target(const struct load_options *options,
+                           struct acks *acks,
+                           int signal_fd,
+                           struct pyr_recovery *ret_recovery,
+                           struct verify_report *ret_report,
+                           struct pyr_error *reterr);
 
 /** Return whether the verification completed and found no problem. */
 bool verify_has_passed(const struct verify_report *report);

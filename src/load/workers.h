@@ -67,10 +67,10 @@ struct load_worker {
 /** Open the cluster or embedded store under test, and create the load generator's workers. For a
  * cluster, this sets the partition count in @options. @options must outlive the workers. The caller
  * must call workers_close(). */
-MUST_CHECK enum pyr_err workers_open(struct load_options *options,
-                                     struct load_stats *stats,
-                                     struct load_workers *ret_workers,
-                                     struct pyr_error *reterr);
+enum pyr_err workers_open(struct load_options *options,
+                          struct load_stats *stats,
+                          struct load_workers *ret_workers,
+                          struct pyr_error *reterr);
 
 /** Start the worker threads. Errors are recorded in the shared statistics. */
 void workers_start(struct load_workers *workers);
@@ -80,9 +80,9 @@ void workers_join(struct load_workers *workers);
 
 /** Add to @acks how many records were acknowledged for each writer and partition. The offsets of
  * the records are not recorded. */
-MUST_CHECK enum pyr_err workers_acks(const struct load_workers *workers,
-                                     struct acks *acks,
-                                     struct pyr_error *reterr);
+enum pyr_err workers_acks(const struct load_workers *workers,
+                          struct acks *acks,
+                          struct pyr_error *reterr);
 
 /** Close the store or cluster client under test, and free the workers. @workers may be zeroed. */
 void workers_close(struct load_workers *workers);

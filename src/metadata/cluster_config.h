@@ -73,10 +73,10 @@ struct cluster_config_translation {
 
 /** Translate @value of Kafka's broker setting @name. Fails with PYR_ERR_NOT_FOUND, and no message,
  * if no key of the node corresponds to it. */
-MUST_CHECK enum pyr_err cluster_config_translate(const char *name,
-                                                 const char *value,
-                                                 struct cluster_config_translation *ret_result,
-                                                 struct pyr_error *reterr);
+enum pyr_err cluster_config_translate(const char *name,
+                                      const char *value,
+                                      struct cluster_config_translation *ret_result,
+                                      struct pyr_error *reterr);
 
 /** Return the values that the node configuration @node has for the cluster settings. */
 struct cluster_config cluster_config_of_node(const struct config *node);
@@ -107,8 +107,8 @@ struct cluster_topic cluster_default_topic(const struct controller_ctx *ctx);
 
 /** Make all of the untrusted @changes, or none. A retry of the request @id changes nothing. Fails
  * with PYR_ERR_INVALID, or with PYR_ERR_UNSUPPORTED for a codec that is not built in. */
-MUST_CHECK enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
-                                             const struct request_id *id,
-                                             struct topic_config_changes changes,
-                                             struct controller_result *ret_result,
-                                             struct pyr_error *reterr);
+enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
+                                  const struct request_id *id,
+                                  struct topic_config_changes changes,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr);

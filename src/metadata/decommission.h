@@ -39,11 +39,11 @@ struct node_id cluster_choose_replacement(const struct controller_ctx *ctx,
  *
  * PYR_ERR_NOT_FOUND: no such node. PYR_ERR_CONDITION: too few nodes would remain (DRN-1).
  */
-MUST_CHECK enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
-                                                  struct node_id node,
-                                                  bool cancel,
-                                                  struct controller_result *ret_result,
-                                                  struct pyr_error *reterr);
+enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
+                                       struct node_id node,
+                                       bool cancel,
+                                       struct controller_result *ret_result,
+                                       struct pyr_error *reterr);
 
 /** Plan the next reassignments that move replicas off decommissioning nodes and off the nodes
  * flagged in @is_lost (EPOCH_NODES elements, indexed by node id). @ret_result receives them as a
@@ -54,9 +54,9 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
 
 /** Fail with PYR_ERR_INVALID if a partition of @topic with @count replicas would not honor the
  * min.insync.replicas or the write quorum that was chosen for the topic. */
-MUST_CHECK enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,
-                                                          int32_t count,
-                                                          struct pyr_error *reterr);
+enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,
+                                               int32_t count,
+                                               struct pyr_error *reterr);
 
 /**
  * Add to @result the reassignments that bring the partitions of @topic to its replication factor.
@@ -67,15 +67,15 @@ MUST_CHECK enum pyr_err cluster_topic_check_replica_count(const struct cluster_t
  * PYR_ERR_INVALID: not enough nodes. PYR_ERR_BUSY: a partition already has too many replicas being
  * removed.
  */
-MUST_CHECK enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx *ctx,
-                                                               const struct cluster_topic *topic,
-                                                               struct controller_result *result,
-                                                               struct pyr_error *reterr);
+enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx *ctx,
+                                                    const struct cluster_topic *topic,
+                                                    struct controller_result *result,
+                                                    struct pyr_error *reterr);
 
 /** Add to @result the reassignments that replace the replicas of @topic on nodes that were removed
  * while the topic was deleted. PYR_ERR_CONDITION: a partition has lost its quorum. Other errors are
  * those of cluster_topic_apply_replication_factor(). */
-MUST_CHECK enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ctx,
-                                                            const struct cluster_topic *topic,
-                                                            struct controller_result *result,
-                                                            struct pyr_error *reterr);
+enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ctx,
+                                                 const struct cluster_topic *topic,
+                                                 struct controller_result *result,
+                                                 struct pyr_error *reterr);

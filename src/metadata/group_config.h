@@ -107,11 +107,11 @@ size_t group_config_memory_bytes(const struct cluster_group_config *stored);
 /** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the
  * request @id changes nothing. Fails with PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if the budget
  * does not admit them. */
-MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
-                                           const struct request_id *id,
-                                           const struct group_alteration *alteration,
-                                           struct controller_result *ret_result,
-                                           struct pyr_error *reterr);
+enum pyr_err group_config_alter(const struct controller_ctx *ctx,
+                                const struct request_id *id,
+                                const struct group_alteration *alteration,
+                                struct controller_result *ret_result,
+                                struct pyr_error *reterr);
 
 /** Validate the group name @group. Fails with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err group_name_check(struct bytes group, struct pyr_error *reterr);
+enum pyr_err group_name_check(struct bytes group, struct pyr_error *reterr);

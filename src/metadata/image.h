@@ -42,11 +42,11 @@ struct metadata_image;
 
 /** Create an empty image for the node @self. @seed seeds its maps. The caller must free it with
  * metadata_image_destroy(). Fails with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err metadata_image_create(struct io *io,
-                                              struct node_id self,
-                                              uint64_t seed,
-                                              struct metadata_image **ret_meta,
-                                              struct pyr_error *reterr);
+enum pyr_err metadata_image_create(struct io *io,
+                                   struct node_id self,
+                                   uint64_t seed,
+                                   struct metadata_image **ret_meta,
+                                   struct pyr_error *reterr);
 
 /** Free @meta, which may be NULL. */
 void metadata_image_destroy(struct metadata_image *meta);
@@ -58,9 +58,9 @@ void metadata_image_destroy(struct metadata_image *meta);
  * memory runs out, or if an earlier call failed. metadata_image_end then returns the offset at
  * which applying stopped.
  */
-MUST_CHECK enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
-                                                     struct bytes batches,
-                                                     struct pyr_error *reterr);
+enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
+                                          struct bytes batches,
+                                          struct pyr_error *reterr);
 
 /**
  * Apply the record at @offset. @time_ms is the time at which it was written, as recorded in the
@@ -69,12 +69,12 @@ MUST_CHECK enum pyr_err metadata_image_apply_batches(struct metadata_image *meta
  * PYR_ERR_VERSION, PYR_ERR_CORRUPT: see metadata_record_decode. PYR_ERR_NO_MEMORY: out of memory.
  * PYR_ERR_FAILED: an earlier call failed.
  */
-MUST_CHECK enum pyr_err metadata_image_apply(struct metadata_image *meta,
-                                             struct bytes key,
-                                             struct bytes value,
-                                             int64_t offset,
-                                             int64_t time_ms,
-                                             struct pyr_error *reterr);
+enum pyr_err metadata_image_apply(struct metadata_image *meta,
+                                  struct bytes key,
+                                  struct bytes value,
+                                  int64_t offset,
+                                  int64_t time_ms,
+                                  struct pyr_error *reterr);
 
 /** Clear the metadata image so that it can be rebuilt from @offset, the metadata log's new start
  * offset. Callers that track updates with metadata_image_change() must then do a full scan. */
@@ -315,5 +315,4 @@ bool metadata_image_next_copyset(const struct metadata_image *meta,
  *
  * PYR_ERR_CORRUPT: the message describes the inconsistency.
  */
-MUST_CHECK enum pyr_err metadata_image_check(const struct metadata_image *meta,
-                                             struct pyr_error *reterr);
+enum pyr_err metadata_image_check(const struct metadata_image *meta, struct pyr_error *reterr);

@@ -59,9 +59,9 @@ struct index_key index_name_key(const char *name);
 struct index_key index_request_key(const struct cluster_request *request);
 
 /** Add the index entries for @record to @index. Fails like kv_map_put. */
-MUST_CHECK enum pyr_err index_put(struct kv_map *index,
-                                  const struct metadata_record *record,
-                                  struct pyr_error *reterr);
+enum pyr_err index_put(struct kv_map *index,
+                       const struct metadata_record *record,
+                       struct pyr_error *reterr);
 
 /** Remove the index entries for @record from @index. */
 void index_delete(struct kv_map *index, const struct metadata_record *record);

@@ -26,8 +26,8 @@
  * PYR_ERR_NOT_FOUND: no active topic has that log. PYR_ERR_CONDITION: the partition was reassigned
  * concurrently. PYR_ERR_INVALID: one of its nodes has left the cluster, and none can replace it.
  */
-MUST_CHECK enum pyr_err cluster_partition_recreate(const struct controller_ctx *ctx,
-                                                   const struct log_id *log,
-                                                   uint32_t moves,
-                                                   struct controller_result *ret_result,
-                                                   struct pyr_error *reterr);
+enum pyr_err cluster_partition_recreate(const struct controller_ctx *ctx,
+                                        const struct log_id *log,
+                                        uint32_t moves,
+                                        struct controller_result *ret_result,
+                                        struct pyr_error *reterr);

@@ -24,24 +24,24 @@
  * PYR_ERR_FOREIGN: the log belongs to a different cluster. PYR_ERR_INVALID: the id is missing, or
  * the name is empty or too long.
  */
-MUST_CHECK enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
-                                          const struct cluster_identity *self,
-                                          struct controller_result *ret_result,
-                                          struct pyr_error *reterr);
+enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
+                               const struct cluster_identity *self,
+                               struct controller_result *ret_result,
+                               struct pyr_error *reterr);
 
 /** Register @node. If the node's metadata record is already up to date, @ret_result has no batch to
  * append. Fails with PYR_ERR_INVALID if a field is out of range. */
-MUST_CHECK enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
-                                              const struct cluster_node *node,
-                                              struct controller_result *ret_result,
-                                              struct pyr_error *reterr);
+enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
+                                   const struct cluster_node *node,
+                                   struct controller_result *ret_result,
+                                   struct pyr_error *reterr);
 
 /** Give @node the next block of producer ids. @nonce identifies the node's request: if it is a
  * retry that already got a block, @ret_result has no batch to append. @wall_ms is the current
  * wall-clock time. */
-MUST_CHECK enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
-                                                      struct node_id node,
-                                                      uint64_t nonce,
-                                                      int64_t wall_ms,
-                                                      struct controller_result *ret_result,
-                                                      struct pyr_error *reterr);
+enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
+                                           struct node_id node,
+                                           uint64_t nonce,
+                                           int64_t wall_ms,
+                                           struct controller_result *ret_result,
+                                           struct pyr_error *reterr);

@@ -23,17 +23,17 @@
  * PYR_ERR_INVALID: the cluster has too few nodes, or @assignment is invalid. PYR_ERR_NO_MEMORY: out
  * of memory.
  */
-MUST_CHECK enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
-                                               const struct cluster_topic *topic,
-                                               int32_t first,
-                                               const struct cluster_assignment *assignment,
-                                               struct controller_result *result,
-                                               struct pyr_error *reterr);
+enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
+                                    const struct cluster_topic *topic,
+                                    int32_t first,
+                                    const struct cluster_assignment *assignment,
+                                    struct controller_result *result,
+                                    struct pyr_error *reterr);
 
 /** Reassign all partitions of @topic as @assignment says, and add their records to @result. Fails
  * like cluster_partition_assign. */
-MUST_CHECK enum pyr_err cluster_partitions_reassign(const struct controller_ctx *ctx,
-                                                    const struct cluster_topic *topic,
-                                                    const struct cluster_assignment *assignment,
-                                                    struct controller_result *result,
-                                                    struct pyr_error *reterr);
+enum pyr_err cluster_partitions_reassign(const struct controller_ctx *ctx,
+                                         const struct cluster_topic *topic,
+                                         const struct cluster_assignment *assignment,
+                                         struct controller_result *result,
+                                         struct pyr_error *reterr);

@@ -39,11 +39,11 @@ struct placement;
  * yet. @scatter_width is the minimum number of other nodes with which each node should share
  * partitions; 0 selects the default. Free it with placement_destroy(). Fails with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err placement_create(struct io *io,
-                                         int32_t replica_count,
-                                         int32_t scatter_width,
-                                         struct placement **ret_placement,
-                                         struct pyr_error *reterr);
+enum pyr_err placement_create(struct io *io,
+                              int32_t replica_count,
+                              int32_t scatter_width,
+                              struct placement **ret_placement,
+                              struct pyr_error *reterr);
 
 /** Free @placement, which may be NULL. */
 void placement_destroy(struct placement *placement);
@@ -66,10 +66,10 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
  *
  * PYR_ERR_INVALID: there are fewer nodes than replicas.
  */
-MUST_CHECK enum pyr_err placement_choose(struct placement *placement,
-                                         struct prng *prng,
-                                         struct node_id *ret_nodes,
-                                         struct pyr_error *reterr);
+enum pyr_err placement_choose(struct placement *placement,
+                              struct prng *prng,
+                              struct node_id *ret_nodes,
+                              struct pyr_error *reterr);
 
 /** Advance @prng to a state from which the next @count calls of placement_choose leave the nodes
  * evenly loaded, if a few tries find one. A single greedy pass can end a replica or two off, which

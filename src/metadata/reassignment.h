@@ -50,21 +50,20 @@ struct cluster_reassignment {
  * PYR_ERR_INVALID: a node is unknown or listed twice. PYR_ERR_BUSY: too many replicas are already
  * being removed.
  */
-MUST_CHECK enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
-                                                 const struct node_id *nodes,
-                                                 int32_t count,
-                                                 struct cluster_partition *partition,
-                                                 struct pyr_error *reterr);
+enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
+                                      const struct node_id *nodes,
+                                      int32_t count,
+                                      struct cluster_partition *partition,
+                                      struct pyr_error *reterr);
 
 /** Check that enough replicas of @partition are responding to elect a leader and to commit, and
  * that every node that the reassignment @move adds is responding. Fails with PYR_ERR_BUSY
  * otherwise. */
-MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
-    const struct controller_ctx *ctx,
-    const struct cluster_topic *topic,
-    const struct cluster_partition *partition,
-    const struct cluster_reassignment *move,
-    struct pyr_error *reterr);
+enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *ctx,
+                                                  const struct cluster_topic *topic,
+                                                  const struct cluster_partition *partition,
+                                                  const struct cluster_reassignment *move,
+                                                  struct pyr_error *reterr);
 
 /**
  * Start the reassignment @move: store in @ret_result the batch to append to the metadata log, or no
@@ -75,11 +74,11 @@ MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
  * invalid. PYR_ERR_CONDITION: the partition was reassigned concurrently. PYR_ERR_BUSY: too many
  * nodes are unresponsive (see struct controller_ctx).
  */
-MUST_CHECK enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
-                                                   const struct cluster_reassignment *move,
-                                                   uint32_t moves,
-                                                   struct controller_result *ret_result,
-                                                   struct pyr_error *reterr);
+enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
+                                        const struct cluster_reassignment *move,
+                                        uint32_t moves,
+                                        struct controller_result *ret_result,
+                                        struct pyr_error *reterr);
 
 /* A partition leader's report that it has committed the new replica set of a reassignment. */
 struct cluster_reassignment_done {
@@ -88,12 +87,11 @@ struct cluster_reassignment_done {
 };
 
 /** Mark the @count reassignments at @reports as complete. Stale reports are ignored. */
-MUST_CHECK enum pyr_err cluster_complete_reassignments(
-    const struct controller_ctx *ctx,
-    const struct cluster_reassignment_done *reports,
-    uint32_t count,
-    struct controller_result *ret_result,
-    struct pyr_error *reterr);
+enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
+                                            const struct cluster_reassignment_done *reports,
+                                            uint32_t count,
+                                            struct controller_result *ret_result,
+                                            struct pyr_error *reterr);
 
 /** Return the replica of @partition on node @self: a current replica, or one that the latest
  * reassignment removed. Return NULL if there is neither. The result points into @partition. Sets

@@ -322,7 +322,7 @@ void metadata_record_encode(const struct metadata_record *record,
  * An unknown kind is decoded as METADATA_RECORD_UNKNOWN. PYR_ERR_VERSION: the value was written by
  * a newer version. PYR_ERR_CORRUPT: the key or value is malformed.
  */
-MUST_CHECK enum pyr_err metadata_record_decode(struct bytes key,
-                                               struct bytes value,
-                                               struct metadata_record *ret_record,
-                                               struct pyr_error *reterr);
+enum pyr_err metadata_record_decode(struct bytes key,
+                                    struct bytes value,
+                                    struct metadata_record *ret_record,
+                                    struct pyr_error *reterr);

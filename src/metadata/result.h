@@ -63,9 +63,9 @@ void controller_result_init(struct controller_result *result,
 
 /** Add @record to @result. PYR_ERR_TOO_LARGE: it does not fit, and the whole result must be
  * discarded. */
-MUST_CHECK enum pyr_err controller_result_add(struct controller_result *result,
-                                              const struct metadata_record *record,
-                                              struct pyr_error *reterr);
+enum pyr_err controller_result_add(struct controller_result *result,
+                                   const struct metadata_record *record,
+                                   struct pyr_error *reterr);
 
 /** Seal the batch of @result. It stays empty if no record was added. */
 void controller_result_finish(struct controller_result *result);

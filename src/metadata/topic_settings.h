@@ -102,6 +102,6 @@ struct topic_edit {
 
 /** Apply @edit to @topic and validate the result. Fails with PYR_ERR_INVALID, or with
  * PYR_ERR_UNSUPPORTED for a codec that is not built in; @topic is then partly changed. */
-MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
-                                              const struct topic_edit *edit,
-                                              struct pyr_error *reterr);
+enum pyr_err topic_settings_change(struct cluster_topic *topic,
+                                   const struct topic_edit *edit,
+                                   struct pyr_error *reterr);

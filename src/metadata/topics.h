@@ -131,7 +131,7 @@ bool cluster_topic_is_internal(struct bytes name);
 
 /** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not be "." or "..", or
  * the name of an internal topic. Fails with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr);
+enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr);
 
 /**
  * Create a topic and place its partitions.
@@ -140,10 +140,10 @@ MUST_CHECK enum pyr_err cluster_topic_name_check(const char *name, struct pyr_er
  * PYR_ERR_EXISTS: the name is taken. PYR_ERR_TOO_LARGE: the cluster has reached its topic or
  * partition limit. PYR_ERR_UNSUPPORTED: this version does not implement a setting.
  */
-MUST_CHECK enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
-                                             const struct cluster_create_request *creation,
-                                             struct controller_result *ret_result,
-                                             struct pyr_error *reterr);
+enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
+                                  const struct cluster_create_request *creation,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr);
 
 /**
  * Change a topic's settings, quorums or partition count.
@@ -153,10 +153,10 @@ MUST_CHECK enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
  * the topic's version has changed. PYR_ERR_UNSUPPORTED: the request reduces the partition count or
  * changes unclean_election.
  */
-MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
-                                            const struct cluster_alter_request *alteration,
-                                            struct controller_result *ret_result,
-                                            struct pyr_error *reterr);
+enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
+                                 const struct cluster_alter_request *alteration,
+                                 struct controller_result *ret_result,
+                                 struct pyr_error *reterr);
 
 /** Apply @resets to @topic, and return true. Return false and change nothing if the result would be
  * invalid, or have another write quorum. */
@@ -172,10 +172,10 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       struct controller_result *ret_result);
 
 /** Delete the topic selected by @selector. PYR_ERR_NOT_FOUND: no such active topic. */
-MUST_CHECK enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
-                                             const struct cluster_topic_selector *selector,
-                                             struct controller_result *ret_result,
-                                             struct pyr_error *reterr);
+enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
+                                  const struct cluster_topic_selector *selector,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr);
 
 /**
  * Restore a deleted topic. A name selects the most recently deleted one.
@@ -183,10 +183,10 @@ MUST_CHECK enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
  * PYR_ERR_NOT_FOUND: there is none, or its grace period has ended. PYR_ERR_EXISTS: another topic
  * now has the name.
  */
-MUST_CHECK enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
-                                              const struct cluster_topic_selector *selector,
-                                              struct controller_result *ret_result,
-                                              struct pyr_error *reterr);
+enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
+                                   const struct cluster_topic_selector *selector,
+                                   struct controller_result *ret_result,
+                                   struct pyr_error *reterr);
 
 /**
  * Purge one topic that was deleted at least @grace_ms ago: remove its partitions from the metadata,
@@ -195,27 +195,27 @@ MUST_CHECK enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
  *
  * The controller calls this periodically. The result has no batch if nothing is due.
  */
-MUST_CHECK enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
-                                                     int64_t grace_ms,
-                                                     struct controller_result *ret_result,
-                                                     struct pyr_error *reterr);
+enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
+                                          int64_t grace_ms,
+                                          struct controller_result *ret_result,
+                                          struct pyr_error *reterr);
 
 /** Add tombstones to @result for the oldest request results (kept to deduplicate retries), if there
  * are too many. They expire by count rather than age, because the clock may jump while a client is
  * waiting for its response. */
-MUST_CHECK enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
-                                                struct controller_result *result,
-                                                struct pyr_error *reterr);
+enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
+                                     struct controller_result *result,
+                                     struct pyr_error *reterr);
 
 /** Build a result whose batch holds only @record, or that has no batch if @record is NULL. */
-MUST_CHECK enum pyr_err cluster_write_record(const struct controller_ctx *ctx,
-                                             const struct metadata_record *record,
-                                             struct controller_result *ret_result,
-                                             struct pyr_error *reterr);
+enum pyr_err cluster_write_record(const struct controller_ctx *ctx,
+                                  const struct metadata_record *record,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr);
 
 /** Start @ret_result for a change that concerns no topic. It records the request @id, or has
  * `is_retry` set if that request has already been applied. */
-MUST_CHECK enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
-                                                 const struct request_id *id,
-                                                 struct controller_result *ret_result,
-                                                 struct pyr_error *reterr);
+enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
+                                      const struct request_id *id,
+                                      struct controller_result *ret_result,
+                                      struct pyr_error *reterr);

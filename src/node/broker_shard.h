@@ -49,11 +49,11 @@ struct broker_options {
 
 /** Open the shard on @loop, with all replicas that the node is known to host. Blocks during
  * recovery and fails like shard_open. The caller must close it with broker_close. */
-MUST_CHECK enum pyr_err broker_open(struct io_loop *loop,
-                                    const struct broker_options *options,
-                                    struct broker_shard **ret_broker,
-                                    struct shard_report *ret_report,
-                                    struct pyr_error *reterr);
+enum pyr_err broker_open(struct io_loop *loop,
+                         const struct broker_options *options,
+                         struct broker_shard **ret_broker,
+                         struct shard_report *ret_report,
+                         struct pyr_error *reterr);
 
 /** Keep this node in the list of brokers for two seconds after its shutdown begins, as Kafka's
  * controlled shutdown does. Meanwhile the node directs its clients to the new leaders and

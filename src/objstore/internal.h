@@ -65,24 +65,23 @@ static inline bool object_key_is_valid(const char *key)
 }
 
 /** Run @request on a directory. */
-MUST_CHECK enum pyr_err directory_run(const struct store_client *client,
-                                      struct object_request *request);
+enum pyr_err directory_run(const struct store_client *client, struct object_request *request);
 
 /** Set the S3 fields of @client from its URL, @options and the environment. */
-MUST_CHECK enum pyr_err s3_configure(struct store_client *client,
-                                     const struct object_store_options *options,
-                                     struct pyr_error *reterr);
+enum pyr_err s3_configure(struct store_client *client,
+                          const struct object_store_options *options,
+                          struct pyr_error *reterr);
 
 /** Run @request on a bucket. */
-MUST_CHECK enum pyr_err s3_run(struct store_client *client, struct object_request *request);
+enum pyr_err s3_run(struct store_client *client, struct object_request *request);
 
 /** Close the idle connections. */
 void s3_close(struct store_client *client);
 
 /** Copy the current credentials to @ret_keys, after loading them if that is due. */
-MUST_CHECK enum pyr_err aws_get_keys(struct store_client *client,
-                                     struct aws_keys *ret_keys,
-                                     struct pyr_error *reterr);
+enum pyr_err aws_get_keys(struct store_client *client,
+                          struct aws_keys *ret_keys,
+                          struct pyr_error *reterr);
 
 /** Load the credentials again soon, because the store has rejected them. */
 void aws_expire_keys(struct store_client *client);
@@ -107,6 +106,6 @@ struct aws_error_code aws_error_code_of(const struct http_call *call);
 
 /** Send @call until it ends or @client is canceled. An HTTP error is PYR_ERR_IO, and its message is
  * like "HTTP 403 AccessDenied". */
-MUST_CHECK enum pyr_err aws_call(struct store_client *client,
-                                 struct http_call *call,
-                                 struct pyr_error *reterr);
+enum pyr_err aws_call(struct store_client *client,
+                      struct http_call *call,
+                      struct pyr_error *reterr);

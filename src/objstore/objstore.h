@@ -17,20 +17,20 @@ struct object_store_options {
 
 /** Check and copy @options, without contacting the store. A directory is not created: while it is
  * missing, requests fail with PYR_ERR_IO. Free the result with object_store_close(). */
-MUST_CHECK enum pyr_err object_store_open(struct io *io,
-                                          const struct object_store_options *options,
-                                          struct object_store **ret_store,
-                                          struct pyr_error *reterr);
+enum pyr_err object_store_open(struct io *io,
+                               const struct object_store_options *options,
+                               struct object_store **ret_store,
+                               struct pyr_error *reterr);
 
 /** Free @store, which may be NULL. No request may be in flight. */
 void object_store_close(struct object_store *store);
 
 /** For commands: run @request and wait for it, without calling its done(). Thread-safe. IO and
  * TIMEOUT are retried a few times, so an exclusive PUT may get EXISTS from its own first try. */
-MUST_CHECK enum pyr_err object_store_call(struct object_store *store,
-                                          struct object_request *request,
-                                          struct pyr_error *reterr);
+enum pyr_err object_store_call(struct object_store *store,
+                               struct object_request *request,
+                               struct pyr_error *reterr);
 
 /** Try each kind of request on a temporary object under probe/, and return the first problem.
  * Thread-safe. Blocks for up to 8 seconds, plus the time to load credentials. */
-MUST_CHECK enum pyr_err object_store_probe(struct object_store *store, struct pyr_error *reterr);
+enum pyr_err object_store_probe(struct object_store *store, struct pyr_error *reterr);

@@ -26,11 +26,11 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
  * The caller must free it with shard_close(). Returns PYR_ERR_CORRUPT, having changed nothing, if
  * acknowledged data is unreadable.
  */
-MUST_CHECK enum pyr_err shard_open(struct io_loop *loop,
-                                   const struct shard_options *options,
-                                   struct shard **ret_shard,
-                                   struct shard_report *ret_report,
-                                   struct pyr_error *reterr);
+enum pyr_err shard_open(struct io_loop *loop,
+                        const struct shard_options *options,
+                        struct shard **ret_shard,
+                        struct shard_report *ret_report,
+                        struct pyr_error *reterr);
 
 /** Stop and free @shard (NULL does nothing). If the shard is healthy, its buffered data is written
  * and synced first. Blocks. */
@@ -42,11 +42,11 @@ void shard_close(struct shard *shard);
  * The shard owns the result. Returns PYR_ERR_LOCKED if the log is already open and PYR_ERR_INVALID
  * for an invalid name.
  */
-MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
-                                             const char *name,
-                                             const struct partition_options *options,
-                                             struct partition **ret_partition,
-                                             struct pyr_error *reterr);
+enum pyr_err shard_partition_open(struct shard *shard,
+                                  const char *name,
+                                  const struct partition_options *options,
+                                  struct partition **ret_partition,
+                                  struct pyr_error *reterr);
 
 /**
  * Start creating the new log @name on the thread pool, so that creating thousands of logs does not
@@ -55,11 +55,11 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
  * The caller must call shard_create_log_finish() before closing the shard. Returns PYR_ERR_BUSY if
  * too many directories are being created. Other errors are those of shard_partition_open().
  */
-MUST_CHECK enum pyr_err shard_create_log_start(struct shard *shard,
-                                               const char *name,
-                                               const struct partition_options *options,
-                                               struct log_load **ret_creation,
-                                               struct pyr_error *reterr);
+enum pyr_err shard_create_log_start(struct shard *shard,
+                                    const char *name,
+                                    const struct partition_options *options,
+                                    struct log_load **ret_creation,
+                                    struct pyr_error *reterr);
 
 /** Return whether @creation has finished. The result changes only during a dispatch of the shard's
  * event loop. */
@@ -67,8 +67,7 @@ bool shard_create_log_is_done(const struct log_load *creation);
 
 /** Add the log of the finished @creation to the shard, and free @creation. Errors are those of
  * shard_partition_open(). */
-MUST_CHECK enum pyr_err shard_create_log_finish(struct log_load *creation,
-                                                struct pyr_error *reterr);
+enum pyr_err shard_create_log_finish(struct log_load *creation, struct pyr_error *reterr);
 
 /** Return the log @name, open or not, or NULL if it does not exist. The shard owns the result. */
 const struct partition *shard_partition_find(struct shard *shard, const char *name);
@@ -85,9 +84,9 @@ void shard_partition_release(struct partition *partition);
  * On PYR_ERR_BUSY, run the event loop and retry; the log rejects appends and reads meanwhile. After
  * any other error, such as PYR_ERR_NOT_FOUND, nothing has changed.
  */
-MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
-                                               const char *name,
-                                               struct pyr_error *reterr);
+enum pyr_err shard_partition_delete(struct shard *shard,
+                                    const char *name,
+                                    struct pyr_error *reterr);
 
 /**
  * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks,
@@ -96,10 +95,10 @@ MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
  * Returns PYR_ERR_EXISTS if the name has been reused, PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION if
  * several logs match, or PYR_ERR_BUSY (run the event loop and retry).
  */
-MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
-                                                const char *name,
-                                                const struct log_id *id,
-                                                struct pyr_error *reterr);
+enum pyr_err shard_partition_restore(struct shard *shard,
+                                     const char *name,
+                                     const struct log_id *id,
+                                     struct pyr_error *reterr);
 
 /** Abandon the log deletions and restores that are in progress, after waiting for their running
  * file operations. The next startup handles their directories as it would after a crash. */
@@ -132,12 +131,12 @@ void partition_update_options(struct partition *partition, const struct partitio
 /** Open the WAL of shard given->index, creating it if it is missing and @may_create is set.
  * @wal_generation selects the set of WALs; each change of the shard count starts a new set. The
  * caller must free the WAL with wal_destroy(). Blocks. Errors are those of wal_open(). */
-MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
-                                       const struct shard_options *given,
-                                       uint32_t wal_generation,
-                                       bool may_create,
-                                       struct wal **ret_wal,
-                                       struct pyr_error *reterr);
+enum pyr_err shard_wal_open(struct io_loop *loop,
+                            const struct shard_options *given,
+                            uint32_t wal_generation,
+                            bool may_create,
+                            struct wal **ret_wal,
+                            struct pyr_error *reterr);
 
 /**
  * Flush and sync all logs of @shard, then take a checkpoint. Blocks while running the event loop.
@@ -145,7 +144,7 @@ MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
  * The caller must not append meanwhile. On error (PYR_ERR_DISK_FULL, PYR_ERR_FAILED,
  * PYR_ERR_NO_MEMORY) the data is still safe in the WAL.
  */
-MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
+enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 
 /** Wait until the unused WAL files of @shard have shrunk to fit the free disk space. Blocks. */
 void shard_await_wal_shrink(struct shard *shard);

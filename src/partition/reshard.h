@@ -42,11 +42,11 @@
  * reports. Returns PYR_ERR_INVALID if @shards exceeds DIR_SHARDS_MAX, PYR_ERR_TOO_LARGE if a shard
  * would have too many logs, or an error of shard_open().
  */
-MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
-                                    const struct shard_options *options,
-                                    uint32_t shards,
-                                    struct shard_report *report,
-                                    struct pyr_error *reterr);
+enum pyr_err reshard_run(struct io_loop *loop,
+                         const struct shard_options *options,
+                         uint32_t shards,
+                         struct shard_report *report,
+                         struct pyr_error *reterr);
 
 /** Remove WALs left over from an earlier reshard, on a best-effort basis. Call only after all
  * current WALs have been opened. Blocks. */

@@ -27,11 +27,11 @@ struct profile_info {
 
 /** Write @table to @out. Other threads may add to the table meanwhile. Negative values count as
  * zero. Fails with PYR_ERR_IO if @out does not take all of the output. */
-MUST_CHECK enum pyr_err profile_write(const struct profile_table *table,
-                                      const struct profile_info *info,
-                                      enum pyr_profile_format format,
-                                      FILE *out,
-                                      struct pyr_error *reterr);
+enum pyr_err profile_write(const struct profile_table *table,
+                           const struct profile_info *info,
+                           enum pyr_profile_format format,
+                           FILE *out,
+                           struct pyr_error *reterr);
 
 /* -- Between the files of this module -- */
 

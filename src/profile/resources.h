@@ -28,11 +28,10 @@ struct profile_request {
 
 /** Sample the stacks that allocate memory or wait for locks, until @io is destroyed. Does nothing
  * if they are already sampled. */
-MUST_CHECK enum pyr_err profile_sample_stacks(struct io *io, struct pyr_error *reterr);
+enum pyr_err profile_sample_stacks(struct io *io, struct pyr_error *reterr);
 
 /** Wait for the duration of @request, and write the profile. */
-MUST_CHECK enum pyr_err profile_resources(const struct profile_request *request,
-                                          struct pyr_error *reterr);
+enum pyr_err profile_resources(const struct profile_request *request, struct pyr_error *reterr);
 
 /* -- Between the files of this module -- */
 

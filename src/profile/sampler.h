@@ -34,10 +34,10 @@ struct sampler {
 
 /** Start sampling into @table, whose first two values count samples and nanoseconds. @sampler must
  * be zeroed. The caller must close it with sampler_close(). */
-MUST_CHECK enum pyr_err sampler_open(struct sampler *sampler,
-                                     int64_t period_ns,
-                                     struct profile_table *table,
-                                     struct pyr_error *reterr);
+enum pyr_err sampler_open(struct sampler *sampler,
+                          int64_t period_ns,
+                          struct profile_table *table,
+                          struct pyr_error *reterr);
 
 /** Start timers for new threads and delete those of finished ones. Return 0 or an errno value. */
 int sampler_scan_threads(struct sampler *sampler);

@@ -57,5 +57,4 @@ static inline bool replica_id_equal(const struct replica_id *left, const struct 
  * range, a member without a storage id (the random id of its data directory), or a duplicate node
  * id or storage id.
  */
-MUST_CHECK enum pyr_err quorum_config_check(const struct quorum_config *config,
-                                            struct pyr_error *reterr);
+enum pyr_err quorum_config_check(const struct quorum_config *config, struct pyr_error *reterr);

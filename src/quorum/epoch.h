@@ -79,7 +79,7 @@ static inline struct node_id epoch_node(int32_t epoch)
  *
  * PYR_ERR_FAILED: all rounds are used up.
  */
-MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *ret_epoch);
+enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *ret_epoch);
 
 /** Return whether @epoch, received in a message, is valid and not implausibly far ahead of @own,
  * the receiver's highest epoch. It may be lower than @own. */

@@ -72,8 +72,7 @@ struct quorum_rules {
  *
  * PYR_ERR_INVALID: N, W or R is out of range.
  */
-MUST_CHECK enum pyr_err quorum_rules_check(const struct quorum_rules *rules,
-                                           struct pyr_error *reterr);
+enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_error *reterr);
 
 /** Return the rules of a partition with @count replicas in a topic with @rules. If the counts
  * differ, both quorums are majorities. */

@@ -180,9 +180,9 @@ const char *batch_codec_name(enum batch_codec codec);
  *   PYR_ERR_INVALID       The batch uses the obsolete magic 0 or 1.
  *   PYR_ERR_TOO_LARGE     The batch exceeds BATCH_BYTES_MAX.
  */
-MUST_CHECK enum pyr_err batch_header_read(struct bytes data,
-                                          struct batch_header *ret_header,
-                                          struct pyr_error *reterr);
+enum pyr_err batch_header_read(struct bytes data,
+                               struct batch_header *ret_header,
+                               struct pyr_error *reterr);
 
 /**
  * Verify the checksum and the header fields of the batch at the start of @data. @header must come
@@ -193,14 +193,14 @@ MUST_CHECK enum pyr_err batch_header_read(struct bytes data,
  *   PYR_ERR_INVALID      Counts or offsets are inconsistent, or a reserved bit is set.
  *   PYR_ERR_UNSUPPORTED  The codec is undefined (5 to 7).
  */
-MUST_CHECK enum pyr_err batch_verify(struct bytes data,
-                                     const struct batch_header *header,
-                                     struct pyr_error *reterr);
+enum pyr_err batch_verify(struct bytes data,
+                          const struct batch_header *header,
+                          struct pyr_error *reterr);
 
 /** Call batch_header_read and then batch_verify. */
-MUST_CHECK enum pyr_err batch_read_verified(struct bytes data,
-                                            struct batch_header *ret_header,
-                                            struct pyr_error *reterr);
+enum pyr_err batch_read_verified(struct bytes data,
+                                 struct batch_header *ret_header,
+                                 struct pyr_error *reterr);
 
 /** Return the header of the batch at the start of @data, which must have been validated before. */
 struct batch_header batch_header_of(struct bytes data);
@@ -226,8 +226,7 @@ bool batch_iter_try_next(struct batch_iter *iter);
  * @header must have passed batch_verify. Returns PYR_ERR_INVALID, with a message for the first rule
  * violated.
  */
-MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
-                                             struct pyr_error *reterr);
+enum pyr_err batch_check_produced(const struct batch_header *header, struct pyr_error *reterr);
 
 /** Return a view of the records section, which may be compressed, of the batch at the start of
  * @data. */

@@ -84,15 +84,15 @@ void builder_init(struct builder *builder, struct bytes_mut memory);
 
 /** Encode @record at the next offset. The first record's timestamp becomes the base timestamp.
  * Returns PYR_ERR_TOO_LARGE if the record does not fit in the remaining space. */
-MUST_CHECK enum pyr_err builder_add(struct builder *builder,
-                                    const struct record *record,
-                                    struct pyr_error *reterr);
+enum pyr_err builder_add(struct builder *builder,
+                         const struct record *record,
+                         struct pyr_error *reterr);
 
 /** Like builder_add, but at @offset_delta, which must be above that of the previous record. */
-MUST_CHECK enum pyr_err builder_add_at(struct builder *builder,
-                                       const struct record *record,
-                                       int32_t offset_delta,
-                                       struct pyr_error *reterr);
+enum pyr_err builder_add_at(struct builder *builder,
+                            const struct record *record,
+                            int32_t offset_delta,
+                            struct pyr_error *reterr);
 
 /**
  * Start rewriting the batch with the given @header, keeping its base timestamp, flags and offset
@@ -111,11 +111,11 @@ void builder_init_from(struct builder *builder,
  * @offset_delta and @timestamp are the record's decoded values; offset deltas must increase.
  * Returns PYR_ERR_TOO_LARGE if the record does not fit in the remaining space.
  */
-MUST_CHECK enum pyr_err builder_add_encoded(struct builder *builder,
-                                            struct bytes encoded,
-                                            int32_t offset_delta,
-                                            int64_t timestamp,
-                                            struct pyr_error *reterr);
+enum pyr_err builder_add_encoded(struct builder *builder,
+                                 struct bytes encoded,
+                                 int32_t offset_delta,
+                                 int64_t timestamp,
+                                 struct pyr_error *reterr);
 
 /**
  * Turn the empty @builder into a control batch, and add its single record with the key (version 0,
@@ -123,11 +123,11 @@ MUST_CHECK enum pyr_err builder_add_encoded(struct builder *builder,
  *
  * Types 0 to 6 are Kafka's (0 is abort, 1 is commit). See record/control.h for ours.
  */
-MUST_CHECK enum pyr_err builder_add_control(struct builder *builder,
-                                            int16_t type,
-                                            struct bytes value,
-                                            int64_t timestamp,
-                                            struct pyr_error *reterr);
+enum pyr_err builder_add_control(struct builder *builder,
+                                 int16_t type,
+                                 struct bytes value,
+                                 int64_t timestamp,
+                                 struct pyr_error *reterr);
 
 /** Return the current size of the batch, including the header. */
 static inline size_t builder_bytes(const struct builder *builder)

@@ -55,10 +55,10 @@ size_t compress_decode_workspace_bytes(enum batch_codec codec);
  * the others). It is between 1 and BATCH_DECOMPRESSED_BYTES_MAX. Returns PYR_ERR_TOO_LARGE if the
  * declared size exceeds that limit.
  */
-MUST_CHECK enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
-                                                   struct bytes compressed,
-                                                   size_t *ret_bytes,
-                                                   struct pyr_error *reterr);
+enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
+                                        struct bytes compressed,
+                                        size_t *ret_bytes,
+                                        struct pyr_error *reterr);
 
 /**
  * Decompress @compressed with @codec, which must not be BATCH_CODEC_NONE, into @out, and store the
@@ -67,12 +67,12 @@ MUST_CHECK enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
  * @workspace must hold compress_decode_workspace_bytes(). @out must not be empty or overlap the
  * input.
  */
-MUST_CHECK enum pyr_err compress_decode(enum batch_codec codec,
-                                        struct bytes compressed,
-                                        struct bytes_mut workspace,
-                                        struct bytes_mut out,
-                                        size_t *ret_bytes,
-                                        struct pyr_error *reterr);
+enum pyr_err compress_decode(enum batch_codec codec,
+                             struct bytes compressed,
+                             struct bytes_mut workspace,
+                             struct bytes_mut out,
+                             size_t *ret_bytes,
+                             struct pyr_error *reterr);
 
 /** Return the workspace size that compress_copy_batch needs for @codec, or 0 if @codec is
  * BATCH_CODEC_NONE or is not built in. */

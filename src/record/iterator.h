@@ -91,16 +91,15 @@ bool record_iter_next(struct record_iter *record_iter, struct record_view *ret_v
 
 /** Return PYR_OK if the whole batch was decoded, or PYR_ERR_CORRUPT with a message that identifies
  * the first bad record. Call this after record_iter_next has returned false. */
-MUST_CHECK enum pyr_err record_iter_end(const struct record_iter *record_iter,
-                                        struct pyr_error *reterr);
+enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_error *reterr);
 
 /** Decode all the uncompressed @records of a producer's batch. Check that their offsets have no
  * gaps and, if @require_keys, that each has a key. On success, set the max timestamp in @header to
  * the highest timestamp of a record. */
-MUST_CHECK enum pyr_err records_check_produced(struct batch_header *header,
-                                               struct bytes records,
-                                               bool require_keys,
-                                               struct pyr_error *reterr);
+enum pyr_err records_check_produced(struct batch_header *header,
+                                    struct bytes records,
+                                    bool require_keys,
+                                    struct pyr_error *reterr);
 
 /** Return whether the key or value @field is null, which is not the same as empty. */
 static inline bool record_is_null(struct bytes field)

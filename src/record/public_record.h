@@ -24,18 +24,18 @@ struct public_record_limit {
  * Returns PYR_ERR_INVALID if there are no records or one is malformed, and PYR_ERR_TOO_LARGE if a
  * record has too many headers or the batch would exceed @limit.
  */
-MUST_CHECK enum pyr_err public_record_check(const struct pyr_record *records,
-                                            size_t count,
-                                            const struct public_record_limit *limit,
-                                            size_t *ret_bytes,
-                                            struct pyr_error *reterr);
+enum pyr_err public_record_check(const struct pyr_record *records,
+                                 size_t count,
+                                 const struct public_record_limit *limit,
+                                 size_t *ret_bytes,
+                                 struct pyr_error *reterr);
 
 /** Add the validated @record to @builder, like builder_add. A timestamp of 0 is replaced by
  * @now_ms. */
-MUST_CHECK enum pyr_err public_record_add(struct builder *builder,
-                                          const struct pyr_record *record,
-                                          int64_t now_ms,
-                                          struct pyr_error *reterr);
+enum pyr_err public_record_add(struct builder *builder,
+                               const struct pyr_record *record,
+                               int64_t now_ms,
+                               struct pyr_error *reterr);
 
 /** Convert @view to a struct pyr_record, without copying its data. At most @headers_max
  * headers are stored in @headers, which must be large enough and must outlive the result. */

@@ -66,9 +66,9 @@ bool schema_rule_allows(const struct schema_rule *rule,
 
 /** Like records_check_produced, and also set @ret_is_allowed to whether @rule allows all
  * records. */
-MUST_CHECK enum pyr_err records_check_schemas(struct batch_header *header,
-                                              struct bytes records,
-                                              bool require_keys,
-                                              const struct schema_rule *rule,
-                                              bool *ret_is_allowed,
-                                              struct pyr_error *reterr);
+enum pyr_err records_check_schemas(struct batch_header *header,
+                                   struct bytes records,
+                                   bool require_keys,
+                                   const struct schema_rule *rule,
+                                   bool *ret_is_allowed,
+                                   struct pyr_error *reterr);

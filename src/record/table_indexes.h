@@ -27,6 +27,6 @@ struct table_indexes {
 
 /** Parse the untrusted @text, which may be empty, into @indexes. Returns PYR_ERR_INVALID if a
  * definition is malformed; @indexes then has the definitions that precede it. */
-MUST_CHECK enum pyr_err table_indexes_parse(struct bytes text,
-                                            struct table_indexes *indexes,
-                                            struct pyr_error *reterr);
+enum pyr_err table_indexes_parse(struct bytes text,
+                                 struct table_indexes *indexes,
+                                 struct pyr_error *reterr);

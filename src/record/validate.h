@@ -88,9 +88,9 @@ struct batch_validation {
  *   PYR_ERR_TOO_LARGE    The batch or its declared decompressed size exceeds the limit.
  *   PYR_ERR_UNSUPPORTED  This build cannot decompress the batch.
  */
-MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
-                                              struct batch_validation *ret_validation,
-                                              struct pyr_error *reterr);
+enum pyr_err batch_validate_header(struct bytes batch,
+                                   struct batch_validation *ret_validation,
+                                   struct pyr_error *reterr);
 
 /**
  * Like batch_validate_header, for a batch that is restored from a backup to the log end @offset.
@@ -99,10 +99,10 @@ MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
  * the LogAppendTime flag. It must have no producer ID, because gaps have no sequence numbers, and
  * must end at or below RESTORED_OFFSET_MAX.
  */
-MUST_CHECK enum pyr_err batch_validate_restored(struct bytes batch,
-                                                int64_t offset,
-                                                struct batch_validation *ret_validation,
-                                                struct pyr_error *reterr);
+enum pyr_err batch_validate_restored(struct bytes batch,
+                                     int64_t offset,
+                                     struct batch_validation *ret_validation,
+                                     struct pyr_error *reterr);
 
 /** Write an empty batch into the BATCH_HEADER_BYTES of @batch. It covers the offsets from @offset
  * to @offset_end, or as many of them as one batch should. Returns the end offset of the batch. */
@@ -118,6 +118,6 @@ int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_e
  * PYR_ERR_INVALID with a message that identifies the first bad record, PYR_ERR_TOO_LARGE, or
  * PYR_ERR_OUT_OF_RANGE for a timestamp outside the limits.
  */
-MUST_CHECK enum pyr_err batch_validate_records(struct batch_validation *validation,
-                                               uint8_t *scratch,
-                                               struct pyr_error *reterr);
+enum pyr_err batch_validate_records(struct batch_validation *validation,
+                                    uint8_t *scratch,
+                                    struct pyr_error *reterr);

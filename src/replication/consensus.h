@@ -523,11 +523,11 @@ struct consensus_force_request {
  * records and @request refuses that. PYR_ERR_INVALID: a node declared lost still responds. Nothing
  * changes on error.
  */
-MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
-                                                    const struct consensus_force_request *request,
-                                                    uint64_t now_ns,
-                                                    int64_t *ret_missing,
-                                                    struct pyr_error *reterr);
+enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
+                                         const struct consensus_force_request *request,
+                                         uint64_t now_ns,
+                                         int64_t *ret_missing,
+                                         struct pyr_error *reterr);
 
 /** Exclude the voters in the bitmask @replaced, whose nodes are running on other disks, if this
  * replica knows no leader, the survivors lack a write quorum, and no record can be lost. */

@@ -152,11 +152,10 @@ bool access_allows(struct access_table table,
 bool acl_covers(const struct wire_access *acl, struct bytes name);
 
 /** Return PYR_ERR_INVALID, with the reason, if the untrusted @entry must not be stored. */
-MUST_CHECK enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr);
+enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr);
 
 /** Like access_check, but also refuse the entries that only Kafka's tools may make. */
-MUST_CHECK enum pyr_err access_check_native(const struct wire_access *entry,
-                                            struct pyr_error *reterr);
+enum pyr_err access_check_native(const struct wire_access *entry, struct pyr_error *reterr);
 
 /** Describe the valid @entry, without its secrets: "allow alice to read topic 'orders'". */
 void access_format(const struct wire_access *entry, struct strbuf *text);

@@ -20,12 +20,12 @@ struct certificate_request {
 };
 
 /** Append a new private key to @pem. */
-MUST_CHECK enum pyr_err certificate_create_key(struct strbuf *pem, struct pyr_error *reterr);
+enum pyr_err certificate_create_key(struct strbuf *pem, struct pyr_error *reterr);
 
 /** Return whether the certificate @pem expires within @days. */
 bool certificate_expires_within(const char *pem, int days);
 
 /** Append the certificate for @request to @pem. PYR_ERR_INVALID: a key or the CA is unusable. */
-MUST_CHECK enum pyr_err certificate_issue(const struct certificate_request *request,
-                                          struct strbuf *pem,
-                                          struct pyr_error *reterr);
+enum pyr_err certificate_issue(const struct certificate_request *request,
+                               struct strbuf *pem,
+                               struct pyr_error *reterr);

@@ -45,10 +45,10 @@ const BIO_METHOD *tls_context_bio_method(const struct tls_context *context);
 
 /** Return PYR_OK if @cert, which may be NULL, names @node in the cluster of the node's @context.
  * Otherwise return PYR_ERR_FOREIGN. */
-MUST_CHECK enum pyr_err tls_context_check_node(const struct tls_context *context,
-                                               const X509 *cert,
-                                               int32_t node,
-                                               struct pyr_error *reterr);
+enum pyr_err tls_context_check_node(const struct tls_context *context,
+                                    const X509 *cert,
+                                    int32_t node,
+                                    struct pyr_error *reterr);
 
 /** Return whether @cert names any node in the cluster of the node's @context. */
 bool tls_context_is_node(const struct tls_context *context, const X509 *cert);

@@ -31,9 +31,9 @@ struct jwt_verdict {
 
 /** Parse the JSON Web Key Set @text, skipping the keys that cannot verify a token. The caller must
  * call jwt_keys_free. */
-MUST_CHECK enum pyr_err jwt_keys_parse(struct bytes text,
-                                       struct jwt_keys **ret_keys,
-                                       struct pyr_error *reterr);
+enum pyr_err jwt_keys_parse(struct bytes text,
+                            struct jwt_keys **ret_keys,
+                            struct pyr_error *reterr);
 
 /** Return the number of @keys, which may be NULL. */
 size_t jwt_keys_count(const struct jwt_keys *keys);

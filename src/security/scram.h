@@ -33,22 +33,24 @@ struct scram {
 };
 
 /** Read the client's first @message. The caller then sets the credential of scram->user. */
-MUST_CHECK bool scram_server_begin(struct scram *scram, struct bytes message);
+[[nodiscard]] bool scram_server_begin(struct scram *scram, struct bytes message);
 
 /** Produce the server's first message. */
-MUST_CHECK bool scram_server_challenge(struct scram *scram);
+[[nodiscard]] bool scram_server_challenge(struct scram *scram);
 
 /** Verify the client's final @message. If this succeeds, the client knows the password. */
-MUST_CHECK bool scram_server_finish(struct scram *scram, struct bytes message);
+[[nodiscard]] bool scram_server_finish(struct scram *scram, struct bytes message);
 
 /** Append the @count bytes at @data to @text in base64. */
 void scram_put_base64(struct strbuf *text, const uint8_t *data, size_t count);
 
 /** Produce the first message of @user. */
-MUST_CHECK bool scram_client_begin(struct scram *scram, const char *user);
+[[nodiscard]] bool scram_client_begin(struct scram *scram, const char *user);
 
 /** Answer the server's first @message. This hashes @password, which takes a few milliseconds. */
-MUST_CHECK bool scram_client_prove(struct scram *scram, const char *password, struct bytes message);
+[[nodiscard]] bool scram_client_prove(struct scram *scram,
+                                      const char *password,
+                                      struct bytes message);
 
 /** Verify the server's final @message. If this succeeds, the server has the user's credential. */
-MUST_CHECK bool scram_client_finish(struct scram *scram, struct bytes message);
+[[nodiscard]] bool scram_client_finish(struct scram *scram, struct bytes message);

@@ -23,10 +23,10 @@ struct sigv4_request {
 };
 
 /** Append the value of the Authorization header to @text. */
-MUST_CHECK bool sigv4_sign(const struct sigv4_request *request, struct strbuf *text);
+[[nodiscard]] bool sigv4_sign(const struct sigv4_request *request, struct strbuf *text);
 
 /** Append the value of the Content-MD5 header for @body to @text. */
-MUST_CHECK bool sigv4_put_md5(struct strbuf *text, struct bytes body);
+[[nodiscard]] bool sigv4_put_md5(struct strbuf *text, struct bytes body);
 
 /** Append @value, and percent-encode all but unreserved characters and those in @kept. */
 void sigv4_put_encoded(struct strbuf *text, const char *value, const char *kept);

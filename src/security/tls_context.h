@@ -50,12 +50,12 @@ struct tls_status {
  * PYR_ERR_INVALID: a file is missing or unusable, or other users can read the private key.
  * PYR_ERR_BUSY: a node's certificate is not valid yet, usually because the clock is not set.
  */
-MUST_CHECK enum pyr_err tls_context_open(const struct tls_options *options,
-                                         struct tls_context **ret_context,
-                                         struct pyr_error *reterr);
+enum pyr_err tls_context_open(const struct tls_options *options,
+                              struct tls_context **ret_context,
+                              struct pyr_error *reterr);
 
 /** Load the files of the node's @context again. After an error, @context is unchanged. */
-MUST_CHECK enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr);
+enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr);
 
 /** Make the SSL_CTX @ssl_context of another library accept only @host, and give it the certificates
  * and restrictions of @context, which must outlive it. Returns false on failure. */

@@ -62,19 +62,19 @@ struct tls_session *tls_open(struct tls_context *context,
 void tls_close(struct tls_session *session);
 
 /** Continue the handshake, and then read into @parts. *@ret_bytes is 0 after an error. */
-MUST_CHECK int tls_read(struct tls_session *session,
-                        const struct iovec *parts,
-                        int count,
-                        size_t *ret_bytes);
+[[nodiscard]] int tls_read(struct tls_session *session,
+                           const struct iovec *parts,
+                           int count,
+                           size_t *ret_bytes);
 
 /** Return whether tls_read has nothing to do until more ciphertext arrives. */
 bool tls_is_drained(const struct tls_session *session);
 
 /** Write from @parts. *@ret_bytes is 0 if the socket is full or the handshake is incomplete. */
-MUST_CHECK int tls_write(struct tls_session *session,
-                         const struct iovec *parts,
-                         int count,
-                         size_t *ret_bytes);
+[[nodiscard]] int tls_write(struct tls_session *session,
+                            const struct iovec *parts,
+                            int count,
+                            size_t *ret_bytes);
 
 /** Choose whether @session buffers as little as it can, at the cost of more system calls. */
 void tls_set_sparing(struct tls_session *session, bool is_sparing);
@@ -114,6 +114,6 @@ bool tls_is_node(const struct tls_session *session);
 
 /** Return PYR_OK if the other end of the established @session has the certificate of @node, or else
  * PYR_ERR_FOREIGN. Thread-safe. */
-MUST_CHECK enum pyr_err tls_check_node(const struct tls_session *session,
-                                       int32_t node,
-                                       struct pyr_error *reterr);
+enum pyr_err tls_check_node(const struct tls_session *session,
+                            int32_t node,
+                            struct pyr_error *reterr);

@@ -44,7 +44,7 @@ void segment_bypass_expect(struct segment_log *log);
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run);
 
 /** Reserve memory for segment_bypass_add(). segment_bypass_open() does this too. */
-MUST_CHECK enum pyr_err segment_bypass_reserve(struct segment_log *log);
+enum pyr_err segment_bypass_reserve(struct segment_log *log);
 
 /** Return how many bytes of the previous run share a block with a run at @position, if the caller
  * may write that block too; otherwise 0. The caller must then not append the previous run until its

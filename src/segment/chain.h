@@ -35,7 +35,7 @@ const char *segment_batch_peek(const uint8_t *header,
 
 /** Check the contents of the batch at the start of @data. Returns PYR_ERR_CORRUPT if a reader must
  * not get it. */
-MUST_CHECK enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr);
+enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr);
 
 /**
  * Check that the batch at @header validly follows the previous batch. @entry holds the offset,
@@ -44,12 +44,12 @@ MUST_CHECK enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error
  * @bytes_left counts from the header to the end of the data. On PYR_ERR_CORRUPT, @entry is
  * unchanged and *@ret_why gives the reason.
  */
-MUST_CHECK enum pyr_err segment_chain_step(const struct segment_info *info,
-                                           const uint8_t *header,
-                                           int64_t bytes_left,
-                                           struct digest_entry *entry,
-                                           struct segment_batch *ret_batch,
-                                           const char **ret_why);
+enum pyr_err segment_chain_step(const struct segment_info *info,
+                                const uint8_t *header,
+                                int64_t bytes_left,
+                                struct digest_entry *entry,
+                                struct segment_batch *ret_batch,
+                                const char **ret_why);
 
 /**
  * Validate the first batch in @data like segment_chain_step, and update the segment metadata @info
@@ -59,12 +59,12 @@ MUST_CHECK enum pyr_err segment_chain_step(const struct segment_info *info,
  * receives it; otherwise ret_entry->kind is 0. The caller writes a new entry to the index as entry
  * number info->entry_count and then calls segment_info_count_entry.
  */
-MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
-                                               struct bytes data,
-                                               int64_t clock_ms,
-                                               struct digest_entry *ret_entry,
-                                               struct segment_batch *ret_batch,
-                                               const char **ret_why);
+enum pyr_err segment_info_add_batch(struct segment_info *info,
+                                    struct bytes data,
+                                    int64_t clock_ms,
+                                    struct digest_entry *ret_entry,
+                                    struct segment_batch *ret_batch,
+                                    const char **ret_why);
 
 /** Update the entry counts in @info for a new @entry in the segment's sparse index (.digest file).
  * Returns whether a matching .timeindex entry must be written too. */

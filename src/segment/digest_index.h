@@ -46,20 +46,20 @@ struct digest_range {
 /** Search the segment's checksum index (.digest) for the entries just before and after @value. @key
  * says whether @value is an offset, a file position or a timestamp. Returns PYR_ERR_CORRUPT if too
  * many entries are corrupt. */
-MUST_CHECK enum pyr_err digest_index_floor(const struct digest_index *points,
-                                           enum segment_key key,
-                                           int64_t value,
-                                           struct digest_range *ret_range,
-                                           struct pyr_error *reterr);
+enum pyr_err digest_index_floor(const struct digest_index *points,
+                                enum segment_key key,
+                                int64_t value,
+                                struct digest_range *ret_range,
+                                struct pyr_error *reterr);
 
 /** Search the segment's checksum index (.digest) for the first entry at or after byte @position. If
  * there is none, the result is the segment's end. On input, *@slot is the entry number at which to
  * start searching (0 if unknown). On output, it is the number of the entry found. */
-MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
-                                             uint32_t position,
-                                             uint32_t *slot,
-                                             struct digest_entry *ret_point,
-                                             struct pyr_error *reterr);
+enum pyr_err digest_index_ceiling(const struct digest_index *points,
+                                  uint32_t position,
+                                  uint32_t *slot,
+                                  struct digest_entry *ret_point,
+                                  struct pyr_error *reterr);
 
 /* Result of digest_index_restore. */
 struct segment_restored {
@@ -87,24 +87,24 @@ struct digest_visitor {
  * ends just before the batch that the last accepted entry points to. The caller continues from that
  * batch with segment_info_add_batch, which recreates the entry.
  */
-MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
-                                             int64_t offset_limit,
-                                             struct digest_visitor *visit,
-                                             struct segment_restored *ret_restored,
-                                             struct pyr_error *reterr);
+enum pyr_err digest_index_restore(const struct digest_index *points,
+                                  int64_t offset_limit,
+                                  struct digest_visitor *visit,
+                                  struct segment_restored *ret_restored,
+                                  struct pyr_error *reterr);
 
 /** Pass the entries that a compacted segment keeps from before its compaction to @visit. Returns
  * 0, ENOMSG if it had to skip a corrupt entry, or the errno value of a failed read. */
-MUST_CHECK int digest_index_visit_history(const struct digest_index *points,
-                                          struct digest_visitor *visit);
+[[nodiscard]] int digest_index_visit_history(const struct digest_index *points,
+                                             struct digest_visitor *visit);
 
 /** Read entry @slot of the file @digest. Returns 0, ENOMSG if the entry is missing or corrupt, or
  * the errno value of a failed read. */
-MUST_CHECK int digest_entry_read(struct io *io,
-                                 struct io_file *digest,
-                                 const struct segment_identity *identity,
-                                 uint32_t slot,
-                                 struct digest_entry *ret_entry);
+[[nodiscard]] int digest_entry_read(struct io *io,
+                                    struct io_file *digest,
+                                    const struct segment_identity *identity,
+                                    uint32_t slot,
+                                    struct digest_entry *ret_entry);
 
 /** Return whether @entry is provably from another version of the segment @info: it lies past the
  * end, or at the end with another hash. */

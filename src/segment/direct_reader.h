@@ -32,25 +32,25 @@ struct direct_reader {
 
 /** Open the .log file of the segment that @view refers to, and make reads of @view go through
  * @reader. Blocks. Close with direct_reader_close. Errors are those of segment_view_open. */
-MUST_CHECK enum pyr_err direct_reader_open(struct direct_reader *reader,
-                                           struct segment_view *view,
-                                           struct pyr_error *reterr);
+enum pyr_err direct_reader_open(struct direct_reader *reader,
+                                struct segment_view *view,
+                                struct pyr_error *reterr);
 
 /** Close the file if it is open, keeping the buffered data. Blocks. */
 void direct_reader_close(struct direct_reader *reader, struct io *io);
 
 /** Read like segment_view_read, but without adding to the page cache. Uncached data goes through
  * the block-aligned buffer @buffer. Blocks. */
-MUST_CHECK enum pyr_err segment_view_read_uncached(struct segment_view *view,
-                                                   const struct segment_read *want,
-                                                   struct bytes_mut buffer,
-                                                   struct segment_run *ret_run,
-                                                   struct pyr_error *reterr);
+enum pyr_err segment_view_read_uncached(struct segment_view *view,
+                                        const struct segment_read *want,
+                                        struct bytes_mut buffer,
+                                        struct segment_run *ret_run,
+                                        struct pyr_error *reterr);
 
 /** Fill @span from byte @position of a segment's .log file. @view identifies the segment and
  * selects direct I/O, buffered I/O, or reading only from the page cache. Returns 0 or an errno
  * value. */
-MUST_CHECK int segment_view_read_raw(const struct segment_view *view,
-                                     struct bytes_mut span,
-                                     int64_t position,
-                                     size_t *ret_count);
+[[nodiscard]] int segment_view_read_raw(const struct segment_view *view,
+                                        struct bytes_mut span,
+                                        int64_t position,
+                                        size_t *ret_count);

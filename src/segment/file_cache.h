@@ -77,10 +77,10 @@ void file_cache_deinit(struct file_cache *files);
 
 /** Open a segment's files; release them with segment_handle_release. Blocks; any thread.
  * PYR_ERR_NOT_FOUND means that the segment was deleted meanwhile and must be looked up again. */
-MUST_CHECK enum pyr_err segment_handle_open(struct io *io,
-                                            const struct segment_handle_options *options,
-                                            struct segment_handle **ret_handle,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_handle_open(struct io *io,
+                                 const struct segment_handle_options *options,
+                                 struct segment_handle **ret_handle,
+                                 struct pyr_error *reterr);
 
 /** Return a direct I/O buffer for an append of @append_bytes, which may take several writes. The
  * buffer is empty if memory runs out. Release it with file_cache_release_buffer. */

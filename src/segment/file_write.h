@@ -35,10 +35,10 @@ struct file_write {
 
 /** Write a copy of @data like segment_file_replace(), or return the result if that write has
  * finished. *@slot holds the write between calls, and is NULL at first. */
-MUST_CHECK enum pyr_err file_write_poll(struct file_write **slot,
-                                        const struct file_write_options *options,
-                                        struct bytes data,
-                                        struct pyr_error *reterr);
+enum pyr_err file_write_poll(struct file_write **slot,
+                             const struct file_write_options *options,
+                             struct bytes data,
+                             struct pyr_error *reterr);
 
 /** Return whether @write, which may be NULL, is in progress. */
 static inline bool file_write_is_running(const struct file_write *write)

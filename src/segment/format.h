@@ -222,7 +222,7 @@ void segment_log_path(char *path, const char *dir, int64_t offset_base);
 void segment_path_join(char *path, const char *dir, const char *name);
 
 /** Join @dir and a @name from a directory listing. Returns false if the path does not fit. */
-MUST_CHECK bool segment_path_try_join(char *path, const char *dir, const char *name);
+[[nodiscard]] bool segment_path_try_join(char *path, const char *dir, const char *name);
 
 /** Return the base offset if @name is a segment's file of @kind with @suffix, and otherwise -1. */
 int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment_suffix suffix);
@@ -232,10 +232,10 @@ int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment
 bool segment_name_is_log_wide(const char *name, const char *suffix);
 
 /** Parse a segment file name. Returns false if @name is not one. */
-MUST_CHECK bool segment_name_parse(const char *name,
-                                   int64_t *ret_offset_base,
-                                   enum segment_kind *ret_kind,
-                                   enum segment_suffix *ret_suffix);
+[[nodiscard]] bool segment_name_parse(const char *name,
+                                      int64_t *ret_offset_base,
+                                      enum segment_kind *ret_kind,
+                                      enum segment_suffix *ret_suffix);
 
 /** Add the batch described by @step to @digest, the running hash of a log's batches, and return the
  * new hash. */
@@ -246,9 +246,9 @@ void segment_digest_header_put(uint8_t *data, const struct segment_digest_header
 
 /** Decode a .digest header. Returns PYR_ERR_CORRUPT for a bad checksum, PYR_ERR_VERSION for a newer
  * format, or PYR_ERR_FOREIGN if it does not match @identity. */
-MUST_CHECK enum pyr_err segment_digest_header_get(const uint8_t *data,
-                                                  const struct segment_identity *identity,
-                                                  struct segment_digest_header *ret_header);
+enum pyr_err segment_digest_header_get(const uint8_t *data,
+                                       const struct segment_identity *identity,
+                                       struct segment_digest_header *ret_header);
 
 /** Encode @point as entry number @slot of the sparse index (.digest file) of segment @identity.
  * Writes DIGEST_ENTRY_BYTES bytes at @data. */
@@ -259,10 +259,10 @@ void digest_entry_put(uint8_t *data,
 
 /** Decode @data as entry number @slot of the sparse index (.digest file) of segment @identity.
  * Returns false if the entry is invalid (SEG-1). */
-MUST_CHECK bool digest_entry_get(const uint8_t *data,
-                                 const struct segment_identity *identity,
-                                 uint32_t slot,
-                                 struct digest_entry *ret_point);
+[[nodiscard]] bool digest_entry_get(const uint8_t *data,
+                                    const struct segment_identity *identity,
+                                    uint32_t slot,
+                                    struct digest_entry *ret_point);
 
 /** Return the byte position of entry number @slot in a segment's sparse index (.digest file). */
 int64_t digest_entry_position(uint32_t slot);
@@ -283,8 +283,7 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 
 /** Parse a partition.metadata file. Returns PYR_ERR_VERSION for a newer format, PYR_ERR_FOREIGN if
  * Kafka wrote the file (it then lacks Pyralog's log_id line), or PYR_ERR_CORRUPT. */
-MUST_CHECK enum pyr_err segment_metadata_get(struct bytes text,
-                                             struct segment_metadata *ret_metadata);
+enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *ret_metadata);
 
 /** Format leader-epoch-checkpoint into @text. Returns its length. @text_bytes must allow
  * SEGMENT_EPOCH_ROW_BYTES_MAX for each row and for the header. */

@@ -116,10 +116,10 @@ struct digest_entry segment_log_end_entry(const struct segment_log *log);
 size_t segment_log_index_of(const struct segment_log *log, int64_t offset);
 
 /** Reserve capacity for @count more segments. */
-MUST_CHECK enum pyr_err segment_log_reserve(struct segment_log *log, size_t count);
+enum pyr_err segment_log_reserve(struct segment_log *log, size_t count);
 
 /** Reserve capacity for @count more epochs. */
-MUST_CHECK enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count);
+enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count);
 
 /** Append @segment to the list, which takes ownership. Capacity must be reserved. */
 void segment_log_push(struct segment_log *log, struct segment *segment);
@@ -174,7 +174,7 @@ struct segment_end segment_end_of(const struct segment_info *info);
 void segment_log_free(struct segment_log *log);
 
 /** Return an error if the log has failed (SEG-6), else PYR_OK. */
-MUST_CHECK enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr);
+enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr);
 
 /** Mark the log as failed (SEG-6), unless @err is PYR_OK, PYR_ERR_DISK_FULL, PYR_ERR_NO_MEMORY or
  * PYR_ERR_INVALID. On a node, PYR_ERR_NOT_FOUND has the files recreated instead. */
@@ -184,7 +184,7 @@ void segment_log_record_error(struct segment_log *log, enum pyr_err err);
 bool segment_bypass_is_pinned(const struct segment_log *log);
 
 /** Tell the append @job about the blocks that bypassed the WAL. Fails only if out of memory. */
-MUST_CHECK enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append *job);
+enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append *job);
 
 /** Forget the blocks that bypassed the WAL and end at or before the segment's new end @position. */
 void segment_bypass_advance(struct segment_log *log, uint32_t position);

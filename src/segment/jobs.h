@@ -32,9 +32,9 @@ enum segment_job {
 bool segment_job_may_start(const struct segment_log *log, enum segment_job job);
 
 /** Like segment_job_may_start(), but return PYR_ERR_BUSY if @job must wait. */
-MUST_CHECK enum pyr_err segment_job_check(const struct segment_log *log,
-                                          enum segment_job job,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_job_check(const struct segment_log *log,
+                               enum segment_job job,
+                               struct pyr_error *reterr);
 
 /** Record that @job has been planned. It must be allowed to start. */
 void segment_job_begin(struct segment_log *log, enum segment_job job);

@@ -150,25 +150,25 @@ struct segment_end {
 
 /** Durably create a log directory and its metadata file. The parent directory must exist. Blocks.
  * Returns PYR_ERR_EXISTS if the log directory already exists. */
-MUST_CHECK enum pyr_err segment_log_create(struct io *io,
-                                           const char *dir,
-                                           const struct segment_metadata *metadata,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_log_create(struct io *io,
+                                const char *dir,
+                                const struct segment_metadata *metadata,
+                                struct pyr_error *reterr);
 
 /** Rewrite partition.metadata in @dir as @expected if it is damaged or missing, and set
  * *@ret_is_repaired to whether that happened. The intact file of another log is left alone. Fails
  * only if memory or file descriptors are short. Blocks. */
-MUST_CHECK enum pyr_err segment_log_repair_metadata(struct io *io,
-                                                    const char *dir,
-                                                    const struct segment_metadata *expected,
-                                                    bool *ret_is_repaired,
-                                                    struct pyr_error *reterr);
+enum pyr_err segment_log_repair_metadata(struct io *io,
+                                         const char *dir,
+                                         const struct segment_metadata *expected,
+                                         bool *ret_is_repaired,
+                                         struct pyr_error *reterr);
 
 /** Read partition.metadata in @dir. Blocks. Returns PYR_ERR_NOT_FOUND if it is missing. */
-MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
-                                             const char *dir,
-                                             struct segment_metadata *ret_metadata,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_log_identify(struct io *io,
+                                  const char *dir,
+                                  struct segment_metadata *ret_metadata,
+                                  struct pyr_error *reterr);
 
 /**
  * Open and recover a log: finish or undo interrupted operations, verify the data up to
@@ -180,11 +180,11 @@ MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
  * PYR_ERR_CORRUPT if data below the recovery point is missing or corrupt. No segment is modified in
  * these cases.
  */
-MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *options,
-                                         const struct recovery_point *recovery_point,
-                                         struct segment_report *ret_report,
-                                         struct segment_log **ret_log,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_log_open(const struct segment_log_options *options,
+                              const struct recovery_point *recovery_point,
+                              struct segment_report *ret_report,
+                              struct segment_log **ret_log,
+                              struct pyr_error *reterr);
 
 /** Trim the active segment's preallocated space, complete its Kafka indexes, and close @log (may be
  * NULL), without syncing. All background jobs must have finished, and readers must have released
@@ -303,7 +303,7 @@ int64_t segment_log_raw_floor(const struct segment_log *log, struct record_offse
 
 /** Return PYR_OK if segment_log_reset may be called now. Otherwise returns PYR_ERR_BUSY (another
  * operation on the log is in progress), PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */
-MUST_CHECK enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr);
+enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr);
 
 /**
  * Empty the log and continue at @new_start, which must not be below the log end (Kafka's
@@ -324,7 +324,7 @@ int64_t segment_log_epochs_start(const struct segment_log *log);
 size_t segment_log_epochs_max(const struct segment_log *log);
 
 /** Cut the preallocated or stale bytes off the active segment. Blocks. */
-MUST_CHECK enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr);
+enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr);
 
 /* -- Append -- */
 
@@ -377,12 +377,12 @@ struct segment_append {
  * segment_append_apply(). An append writes to only one segment, so it might not take all of the
  * batches. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure.
  */
-MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
-                                            struct segment_append *job,
-                                            const struct bytes *parts,
-                                            size_t part_count,
-                                            int64_t clock_ms,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_append_plan(struct segment_log *log,
+                                 struct segment_append *job,
+                                 const struct bytes *parts,
+                                 size_t part_count,
+                                 int64_t clock_ms,
+                                 struct pyr_error *reterr);
 
 /** Take the next step of @job; any thread. The first step opens the files, and builds and writes
  * the indexes. @transfer and @may_block are as for data_writer_step(). */
@@ -396,9 +396,9 @@ void segment_append_run(struct segment_append *job);
 /** Apply the append's result. On failure the log end is unchanged. PYR_ERR_DISK_FULL and
  * PYR_ERR_NO_MEMORY are retryable. PYR_ERR_INVALID means that the batches do not continue the log.
  * Other errors are permanent (SEG-6). */
-MUST_CHECK enum pyr_err segment_append_apply(struct segment_log *log,
-                                             struct segment_append *job,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_append_apply(struct segment_log *log,
+                                  struct segment_append *job,
+                                  struct pyr_error *reterr);
 
 /* -- Preallocation -- */
 
@@ -455,9 +455,9 @@ struct segment_sync {
 
 /** Prepare @job, which will fsync all written data and finalize (seal) the segments that the log
  * has rolled past. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure. */
-MUST_CHECK enum pyr_err segment_sync_plan(struct segment_log *log,
-                                          struct segment_sync *job,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_sync_plan(struct segment_log *log,
+                               struct segment_sync *job,
+                               struct pyr_error *reterr);
 
 /** Take the next step of @job, like segment_append_step(). The step that returns SEGMENT_STEP_DONE
  * always runs with @may_block. */
@@ -471,9 +471,9 @@ void segment_sync_run(struct segment_sync *job);
 /** Advance the log's synced end after the sync @job. One job syncs a limited number of segments, so
  * another may be needed to reach the log end. PYR_ERR_DISK_FULL and PYR_ERR_NO_MEMORY are
  * retryable; other errors are permanent (SEG-6). */
-MUST_CHECK enum pyr_err segment_sync_apply(struct segment_log *log,
-                                           struct segment_sync *job,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_sync_apply(struct segment_log *log,
+                                struct segment_sync *job,
+                                struct pyr_error *reterr);
 
 /* -- Reader views -- */
 
@@ -502,27 +502,27 @@ struct segment_view {
 /** Take a read reference to the segment that holds @offset, or to the next segment if @offset is in
  * a gap. Release it with segment_log_view_release. Returns PYR_ERR_OUT_OF_RANGE if @offset is
  * outside the log. */
-MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
-                                         int64_t offset,
-                                         struct segment_view *ret_view,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_log_view(struct segment_log *log,
+                              int64_t offset,
+                              struct segment_view *ret_view,
+                              struct pyr_error *reterr);
 
 /** Return whether the files of @log are being replaced (install.h). */
 bool segment_log_is_installing(const struct segment_log *log);
 
 /** Take a read reference to a segment like segment_log_view, but allow offsets below the log start
  * within the first segment. Used for replication. */
-MUST_CHECK enum pyr_err segment_log_view_retained(struct segment_log *log,
-                                                  int64_t offset,
-                                                  struct segment_view *ret_view,
-                                                  struct pyr_error *reterr);
+enum pyr_err segment_log_view_retained(struct segment_log *log,
+                                       int64_t offset,
+                                       struct segment_view *ret_view,
+                                       struct pyr_error *reterr);
 
 /** Create a read view, like segment_log_view, of the first segment that has a timestamp at or after
  * @timestamp_ms. PYR_ERR_NOT_FOUND if none has. */
-MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
-                                              int64_t timestamp_ms,
-                                              struct segment_view *ret_view,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_log_view_time(struct segment_log *log,
+                                   int64_t timestamp_ms,
+                                   struct segment_view *ret_view,
+                                   struct pyr_error *reterr);
 
 /** Return whether a background job, such as compaction, has claimed the segment of @offset. */
 bool segment_log_is_claimed(const struct segment_log *log, int64_t offset);

@@ -80,7 +80,7 @@ static inline bool segment_error_is_damage(enum pyr_err err)
 
 /** Open the files of the segment that @view refers to, if they are not open yet. Blocks. Errors as
  * for segment_view_read. */
-MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr);
+enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr);
 
 /**
  * Read batches from the segment @view, starting with the one that holds want->offset, or the next
@@ -94,23 +94,23 @@ MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_
  * PYR_ERR_TOO_LARGE: the first batch does not fit the buffer; bytes_needed is set.
  * PYR_ERR_NOT_FOUND: the segment was deleted; acquire a new @view.
  */
-MUST_CHECK enum pyr_err segment_view_read(struct segment_view *view,
-                                          const struct segment_read *want,
-                                          struct segment_run *ret_run,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_view_read(struct segment_view *view,
+                               const struct segment_read *want,
+                               struct segment_run *ret_run,
+                               struct pyr_error *reterr);
 
 /** Find the base offset of the first batch with a timestamp at or after @timestamp_ms. Blocks.
  * Returns PYR_ERR_OUT_OF_RANGE if there is none; other errors as for segment_view_read. If a batch
  * is corrupt or unreadable, *@ret_offset tells the caller where to look for the damage. */
-MUST_CHECK enum pyr_err segment_view_find_time(struct segment_view *view,
-                                               int64_t timestamp_ms,
-                                               int64_t *ret_offset,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_view_find_time(struct segment_view *view,
+                                    int64_t timestamp_ms,
+                                    int64_t *ret_offset,
+                                    struct pyr_error *reterr);
 
 /** Read like segment_view_read() into *@buffer, which grows to `bytes_max` or to a larger batch.
  * The caller must free it with io_free(). */
-MUST_CHECK enum pyr_err segment_view_read_into(struct segment_view *view,
-                                               struct segment_read want,
-                                               struct bytes_mut *buffer,
-                                               struct segment_run *ret_run,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_view_read_into(struct segment_view *view,
+                                    struct segment_read want,
+                                    struct bytes_mut *buffer,
+                                    struct segment_run *ret_run,
+                                    struct pyr_error *reterr);

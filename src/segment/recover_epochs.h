@@ -12,7 +12,7 @@
 
 /** Build the table of leader epochs from the segments' .digest index files, which record where each
  * epoch starts. Rewrite leader-epoch-checkpoint if it differs from that table. */
-MUST_CHECK enum pyr_err segment_recover_epochs(struct segment_log *log,
-                                               const struct recovery_point *recovery_point,
-                                               struct segment_report *report,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_recover_epochs(struct segment_log *log,
+                                    const struct recovery_point *recovery_point,
+                                    struct segment_report *report,
+                                    struct pyr_error *reterr);

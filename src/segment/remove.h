@@ -11,56 +11,56 @@
 #include "segment/log.h"
 
 /** Delete the second copies (mirror.h) of a segment that have @suffix, ignoring missing ones. */
-MUST_CHECK enum pyr_err segment_copies_remove(struct io *io,
-                                              const char *dir,
-                                              int64_t offset_base,
-                                              enum segment_suffix suffix,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_copies_remove(struct io *io,
+                                   const char *dir,
+                                   int64_t offset_base,
+                                   enum segment_suffix suffix,
+                                   struct pyr_error *reterr);
 
 /** Delete the four files of a segment that have @suffix and their copies, ignoring missing ones. */
-MUST_CHECK enum pyr_err segment_files_remove(struct io *io,
-                                             const char *dir,
-                                             int64_t offset_base,
-                                             enum segment_suffix suffix,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_files_remove(struct io *io,
+                                  const char *dir,
+                                  int64_t offset_base,
+                                  enum segment_suffix suffix,
+                                  struct pyr_error *reterr);
 
 /** Change the suffix of the four files of a segment, the .log first, ignoring missing ones. A
  * segment that becomes *.deleted loses its second copies. */
-MUST_CHECK enum pyr_err segment_files_rename(struct io *io,
-                                             const char *dir,
-                                             int64_t offset_base,
-                                             enum segment_suffix from,
-                                             enum segment_suffix to,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_files_rename(struct io *io,
+                                  const char *dir,
+                                  int64_t offset_base,
+                                  enum segment_suffix from,
+                                  enum segment_suffix to,
+                                  struct pyr_error *reterr);
 
 /** Move @name from @dir into its quarantine/ directory, under an unused name. */
-MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
-                                           const char *dir,
-                                           const char *name,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_quarantine(struct io *io,
+                                const char *dir,
+                                const char *name,
+                                struct pyr_error *reterr);
 
 /** Durably replace the segments in [@offset_base, @offset_end) with the synced *.cleaned files.
  * After an error, only recovery can finish or undo the swap. The caller therefore lists @dir into
  * @entries first, which can fail for lack of memory or file descriptors. */
-MUST_CHECK enum pyr_err segment_swap(struct io *io,
-                                     const char *dir,
-                                     const struct io_entries *entries,
-                                     int64_t offset_base,
-                                     int64_t offset_end,
-                                     struct pyr_error *reterr);
+enum pyr_err segment_swap(struct io *io,
+                          const char *dir,
+                          const struct io_entries *entries,
+                          int64_t offset_base,
+                          int64_t offset_end,
+                          struct pyr_error *reterr);
 
 /** Only make the swap at @offset_base irrevocable. segment_finish_swaps() does the rest. */
-MUST_CHECK enum pyr_err segment_swap_begin(struct io *io,
-                                           const char *dir,
-                                           int64_t offset_base,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_swap_begin(struct io *io,
+                                const char *dir,
+                                int64_t offset_base,
+                                struct pyr_error *reterr);
 
 /** Finish the swaps that a crash has interrupted in @dir, whose listing is @entries. */
-MUST_CHECK enum pyr_err segment_finish_swaps(struct io *io,
-                                             const char *dir,
-                                             const struct log_id *log,
-                                             const struct io_entries *entries,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_finish_swaps(struct io *io,
+                                  const char *dir,
+                                  const struct log_id *log,
+                                  const struct io_entries *entries,
+                                  struct pyr_error *reterr);
 
 /* Base offsets of the segments in a directory, ascending. */
 struct segment_bases {
@@ -72,11 +72,11 @@ struct segment_bases {
  * versions, delete temporary files, and move unknown files to the quarantine subdirectory. If
  * @recovery_point->may_repair is set, recreate each missing .log file as an empty file. List the
  * remaining segments in *@ret_bases. */
-MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
-                                            const struct recovery_point *recovery_point,
-                                            struct segment_report *report,
-                                            struct segment_bases *ret_bases,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_dir_cleanup(const struct segment_log *log,
+                                 const struct recovery_point *recovery_point,
+                                 struct segment_report *report,
+                                 struct segment_bases *ret_bases,
+                                 struct pyr_error *reterr);
 
 /* -- Retention -- */
 
@@ -159,6 +159,6 @@ bool segment_removal_step(struct segment_removal *job, int64_t step_bytes);
 
 /** Record that @job has run. If the process stops before the second pass, recovery unlinks the
  * files at the next startup. */
-MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
-                                              struct segment_removal *job,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_removal_apply(struct segment_log *log,
+                                   struct segment_removal *job,
+                                   struct pyr_error *reterr);

@@ -10,20 +10,20 @@
 #include "io/io.h"
 
 /** Durably replace both copies of the file @name in @dir with @data. */
-MUST_CHECK enum pyr_err state_file_write(struct io *io,
-                                         const char *dir,
-                                         const char *name,
-                                         struct bytes data,
-                                         struct pyr_error *reterr);
+enum pyr_err state_file_write(struct io *io,
+                              const char *dir,
+                              const char *name,
+                              struct bytes data,
+                              struct pyr_error *reterr);
 
 /** Read an intact copy of the file @name in @dir, which the caller must free with io_free(). Errors
  * are those of io_mirror_read(). */
-MUST_CHECK enum pyr_err state_file_read(struct io *io,
-                                        const char *dir,
-                                        const char *name,
-                                        int64_t bytes_max,
-                                        struct bytes_mut *ret_data,
-                                        struct pyr_error *reterr);
+enum pyr_err state_file_read(struct io *io,
+                             const char *dir,
+                             const char *name,
+                             int64_t bytes_max,
+                             struct bytes_mut *ret_data,
+                             struct pyr_error *reterr);
 
 enum state_file_status {
     STATE_FILE_INTACT,     /* At most an interrupted write had to be completed. */
@@ -35,7 +35,7 @@ enum state_file_status {
 enum state_file_status state_file_repair(struct io *io, const char *dir, const char *name);
 
 /** Remove the copies of the file @name in @dir that exist, without syncing the directory. */
-MUST_CHECK enum pyr_err state_file_remove(struct io *io,
-                                          const char *dir,
-                                          const char *name,
-                                          struct pyr_error *reterr);
+enum pyr_err state_file_remove(struct io *io,
+                               const char *dir,
+                               const char *name,
+                               struct pyr_error *reterr);

@@ -68,11 +68,11 @@ size_t segment_tails_bytes(const struct segment_info *info);
 
 /** Read the last blocks of the segment @info in @dir, in the form that segment_tails_pack returns.
  * Blocks. */
-MUST_CHECK enum pyr_err segment_tails_load(struct io *io,
-                                           const char *dir,
-                                           const struct segment_info *info,
-                                           uint8_t **ret_packed,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_tails_load(struct io *io,
+                                const char *dir,
+                                const struct segment_info *info,
+                                uint8_t **ret_packed,
+                                struct pyr_error *reterr);
 
 /** If the block in which @file's data ends at @end is unreadable, overwrite it with @tail, which is
  * its used part, and with zeros. Return whether that was done. Blocks, and does not sync. */
@@ -83,27 +83,27 @@ bool segment_tail_rewrite(struct io *io, struct io_file *file, int64_t end, cons
 /** Back up @tail, the last block of the .log of the segment @info, as protection against torn
  * writes. The segment's .digest index file holds two backups; this overwrites number @sequence % 2.
  * Blocks the calling thread, and does not sync. */
-MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
-                                          struct segment_handle *handle,
-                                          const struct segment_info *info,
-                                          const uint8_t *tail,
-                                          uint32_t sequence,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_tail_save(struct io *io,
+                               struct segment_handle *handle,
+                               const struct segment_info *info,
+                               const uint8_t *tail,
+                               uint32_t sequence,
+                               struct pyr_error *reterr);
 
 /** Restore the last, partly filled block of the .log from a backup, if the backup is valid and
  * differs from the block. The segment's index file holds two backups; this uses number @sequence %
  * 2. Sets *@ret_changed if the .log was written. Blocks the calling thread. */
-MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
-                                             const char *dir,
-                                             const struct segment_identity *identity,
-                                             uint32_t sequence,
-                                             bool *ret_changed,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_tail_restore(struct io *io,
+                                  const char *dir,
+                                  const struct segment_identity *identity,
+                                  uint32_t sequence,
+                                  bool *ret_changed,
+                                  struct pyr_error *reterr);
 
 /** Get the sequence number of the newest valid backup of the .log's last block, or 0 if there is
  * none. Blocks. */
-MUST_CHECK enum pyr_err segment_tail_last_sequence(struct io *io,
-                                                   const char *dir,
-                                                   const struct segment_identity *identity,
-                                                   uint32_t *ret_sequence,
-                                                   struct pyr_error *reterr);
+enum pyr_err segment_tail_last_sequence(struct io *io,
+                                        const char *dir,
+                                        const struct segment_identity *identity,
+                                        uint32_t *ret_sequence,
+                                        struct pyr_error *reterr);

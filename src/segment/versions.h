@@ -33,10 +33,10 @@ struct bytes segment_log_versions(const struct segment_log *log);
 bool segment_is_stale(struct bytes versions, const struct segment_info *info);
 
 /** Start the empty list of @log with the @encoded one of a checkpoint. */
-MUST_CHECK enum pyr_err segment_versions_load(struct segment_log *log, struct bytes encoded);
+enum pyr_err segment_versions_load(struct segment_log *log, struct bytes encoded);
 
 /** Reserve capacity for @count more versions. */
-MUST_CHECK enum pyr_err segment_versions_reserve(struct segment_log *log, size_t count);
+enum pyr_err segment_versions_reserve(struct segment_log *log, size_t count);
 
 /** Make the segment @info the current version of its offsets. If it is compacted, capacity must be
  * reserved. */
@@ -51,7 +51,7 @@ uint32_t segment_versions_generation(const struct segment_log *log,
                                      int64_t offset_end);
 
 /** Find out whether the .log at @offset_base may be from before a rewrite. Blocks. */
-MUST_CHECK enum pyr_err segment_versions_check(const struct segment_log *log,
-                                               int64_t offset_base,
-                                               bool *ret_is_stale,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_versions_check(const struct segment_log *log,
+                                    int64_t offset_base,
+                                    bool *ret_is_stale,
+                                    struct pyr_error *reterr);

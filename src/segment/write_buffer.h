@@ -26,10 +26,10 @@ void write_buffer_init(struct write_buffer *stream,
                        int64_t position);
 
 /** Append @data. Returns 0 or an errno value. */
-MUST_CHECK int write_buffer_put(struct write_buffer *stream, struct bytes data);
+[[nodiscard]] int write_buffer_put(struct write_buffer *stream, struct bytes data);
 
 /** Write all buffered data. Returns 0 or an errno value. */
-MUST_CHECK int write_buffer_flush(struct write_buffer *stream);
+[[nodiscard]] int write_buffer_flush(struct write_buffer *stream);
 
 /** Free the buffer, discarding unwritten data. A zeroed @stream is allowed. */
 void write_buffer_deinit(struct write_buffer *stream);

@@ -45,12 +45,12 @@ struct segment_writer {
 
 /** Initialize @writer to append to the segment that @info describes. The writer keeps @info up to
  * date until it is closed. @suffix is added to the file names. */
-MUST_CHECK enum pyr_err segment_writer_open(struct segment_writer *writer,
-                                            struct io *io,
-                                            const char *dir,
-                                            enum segment_suffix suffix,
-                                            struct segment_info *info,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_writer_open(struct segment_writer *writer,
+                                 struct io *io,
+                                 const char *dir,
+                                 enum segment_suffix suffix,
+                                 struct segment_info *info,
+                                 struct pyr_error *reterr);
 
 /** Use the already open @file as the segment's file of type @kind (.log, .index and so on). The
  * caller still owns @file. */
@@ -61,31 +61,30 @@ void segment_writer_set_file(struct segment_writer *writer,
 /** Create the segment's files, and write the header and first entry of its .digest file, which
  * stores running hashes of the batches. The .log file is not created if this writer writes only
  * indexes, or if the caller supplied one with segment_writer_set_file. */
-MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
-                                                    struct pyr_error *reterr);
+enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct pyr_error *reterr);
 
 /** Write @entries to the checksum index (.digest file) of a compacted segment. They are carried
  * over from the index as it was before compaction. @count must equal history_count in the segment's
  * metadata. */
-MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
-                                               const struct digest_entry *entries,
-                                               uint32_t count,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_writer_history(struct segment_writer *writer,
+                                    const struct digest_entry *entries,
+                                    uint32_t count,
+                                    struct pyr_error *reterr);
 
 /** Write @entry to @slot of the .digest file, without buffering. */
-MUST_CHECK enum pyr_err segment_writer_entry(struct segment_writer *writer,
-                                             uint32_t slot,
-                                             const struct digest_entry *entry,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_writer_entry(struct segment_writer *writer,
+                                  uint32_t slot,
+                                  const struct digest_entry *entry,
+                                  struct pyr_error *reterr);
 
 /** Add the first batch in @data. Returns PYR_ERR_CORRUPT, with the reason in *@ret_why, if it is
  * not a valid successor to the previous batch. */
-MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
-                                           struct bytes data,
-                                           int64_t clock_ms,
-                                           struct segment_batch *ret_batch,
-                                           const char **ret_why,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_writer_add(struct segment_writer *writer,
+                                struct bytes data,
+                                int64_t clock_ms,
+                                struct segment_batch *ret_batch,
+                                const char **ret_why,
+                                struct pyr_error *reterr);
 
 /**
  * Keep the count of internal entries (such as the start of a leader epoch) correct after compaction
@@ -98,46 +97,43 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
  * empty control batch at @offset - 1, whose base timestamp field holds the number removed. Returns
  * PYR_ERR_CORRUPT if that number exceeds the number of offsets in the gap.
  */
-MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
-                                           int64_t offset,
-                                           int64_t internal_count,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_writer_pad(struct segment_writer *writer,
+                                int64_t offset,
+                                int64_t internal_count,
+                                struct pyr_error *reterr);
 
 /** Add an empty batch of @epoch that takes the @count offsets from @offset on. Consumers advance
  * over it, as over a batch that compaction has emptied. */
-MUST_CHECK enum pyr_err segment_writer_add_empty(struct segment_writer *writer,
-                                                 int64_t offset,
-                                                 int64_t count,
-                                                 int32_t epoch,
-                                                 struct pyr_error *reterr);
+enum pyr_err segment_writer_add_empty(struct segment_writer *writer,
+                                      int64_t offset,
+                                      int64_t count,
+                                      int32_t epoch,
+                                      struct pyr_error *reterr);
 
 /** Write all buffered data. */
-MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_error *reterr);
 
 /** Finish the segment: write the buffered data and the last entries of its .digest and .timeindex
  * index files, then cut the preallocated space off all its files. */
-MUST_CHECK enum pyr_err segment_writer_seal(struct segment_writer *writer,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error *reterr);
 
 /** Sync the files of the segment, which @writer must have sealed. */
-MUST_CHECK enum pyr_err segment_writer_sync(struct segment_writer *writer,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error *reterr);
 
 /** Close the files that the writer opened and free its buffers. A zeroed @writer is allowed. */
 void segment_writer_close(struct segment_writer *writer);
 
 /** Replace the file @name in @dir with @data, atomically and durably. */
-MUST_CHECK enum pyr_err segment_file_replace(struct io *io,
-                                             const char *dir,
-                                             const char *name,
-                                             struct bytes data,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_file_replace(struct io *io,
+                                  const char *dir,
+                                  const char *name,
+                                  struct bytes data,
+                                  struct pyr_error *reterr);
 
 /** Write the @count leader epochs in @rows to the leader-epoch-checkpoint file in @dir. Syncs
  * nothing: the file exists for other tools, and recovery rebuilds it from the segments. */
-MUST_CHECK enum pyr_err segment_epochs_write(struct io *io,
-                                             const char *dir,
-                                             const struct segment_epoch *rows,
-                                             size_t count,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_epochs_write(struct io *io,
+                                  const char *dir,
+                                  const struct segment_epoch *rows,
+                                  size_t count,
+                                  struct pyr_error *reterr);

@@ -17,8 +17,8 @@ struct server_access {
 
 /** Initialize the zeroed @access. Audit events go to @logger unless log.audit_file is set. The
  * caller must close access->audit_file and access->oauth, even after an error. */
-MUST_CHECK enum pyr_err server_access_open(struct server_access *access,
-                                           struct io *io,
-                                           const struct config_node *config,
-                                           struct logger *logger,
-                                           struct pyr_error *reterr);
+enum pyr_err server_access_open(struct server_access *access,
+                                struct io *io,
+                                const struct config_node *config,
+                                struct logger *logger,
+                                struct pyr_error *reterr);

@@ -34,9 +34,9 @@ struct certificates {
 /** Load the files of the `tls` section of @server, as tls_context_open does, or store NULL if it
  * names no certificate. Waits while the certificate is not valid yet, as on a machine that boots
  * without knowing the time. */
-MUST_CHECK enum pyr_err certificates_load(const struct server_options *server,
-                                          struct tls_context **ret_tls,
-                                          struct pyr_error *reterr);
+enum pyr_err certificates_load(const struct server_options *server,
+                               struct tls_context **ret_tls,
+                               struct pyr_error *reterr);
 
 /** Add @tls, unless it is NULL, before the shards start. The caller keeps its reference. */
 void certificates_watch(struct certificates *certificates, struct tls_context *tls);

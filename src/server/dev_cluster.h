@@ -54,13 +54,13 @@ struct dev_cluster_options {
 
 /** Start all nodes and block until they listen. The caller must stop them with dev_cluster_stop;
  * the strings in @options must stay valid until then. */
-MUST_CHECK enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
-                                          struct dev_cluster **ret_dev_cluster,
-                                          struct pyr_error *reterr);
+enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
+                               struct dev_cluster **ret_dev_cluster,
+                               struct pyr_error *reterr);
 
 /** Stop all nodes in parallel and free @dev_cluster. Blocks. Return false if one did not stop in
  * time; the process must then exit without cleanup. */
-MUST_CHECK bool dev_cluster_stop(struct dev_cluster *dev_cluster);
+[[nodiscard]] bool dev_cluster_stop(struct dev_cluster *dev_cluster);
 
 /** Return whether every node has current metadata that lists all nodes. */
 bool dev_cluster_is_formed(const struct dev_cluster *dev_cluster);

@@ -78,11 +78,11 @@ struct network {
 
 /** Create the transport without listening yet. The fields of @network before `lock` must be set.
  * The caller must destroy network->transport. */
-MUST_CHECK enum pyr_err network_open(struct network *network, struct pyr_error *reterr);
+enum pyr_err network_open(struct network *network, struct pyr_error *reterr);
 
 /** Start listening and connect to the peers. All shard threads must be running. An error names the
  * configuration key of the bad address. */
-MUST_CHECK enum pyr_err network_start(struct network *network, struct pyr_error *reterr);
+enum pyr_err network_start(struct network *network, struct pyr_error *reterr);
 
 /** Return the callbacks through which shard @index sends frames, posts messages and logs
  * events. They are valid as long as @network. */

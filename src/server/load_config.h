@@ -35,9 +35,9 @@ struct settings {
  * On PYR_ERR_INVALID, @reterr has the first validation error and *@ret_settings is still set, so
  * that the caller can list the others. On other errors it is not set.
  */
-MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
-                                      struct settings **ret_settings,
-                                      struct pyr_error *reterr);
+enum pyr_err settings_load(const struct settings_sources *sources,
+                           struct settings **ret_settings,
+                           struct pyr_error *reterr);
 
 /** Return the defaults for topics that @config gives. */
 struct topic_defaults settings_topic_defaults(const struct config *config);

@@ -15,11 +15,11 @@
 struct oauth;
 
 /** Start fetching the keys that @config names. The caller must call oauth_close. */
-MUST_CHECK enum pyr_err oauth_open(struct io *io,
-                                   const struct config_node *config,
-                                   struct logger *logger,
-                                   struct oauth **ret_oauth,
-                                   struct pyr_error *reterr);
+enum pyr_err oauth_open(struct io *io,
+                        const struct config_node *config,
+                        struct logger *logger,
+                        struct oauth **ret_oauth,
+                        struct pyr_error *reterr);
 
 /** Stop the thread and free @oauth (NULL does nothing). */
 void oauth_close(struct oauth *oauth);

@@ -38,13 +38,13 @@ struct server_options {
 };
 
 /** Start a node and block until it has recovered and listens. The caller must call server_stop. */
-MUST_CHECK enum pyr_err server_start(const struct server_options *options,
-                                     struct server **ret_server,
-                                     struct pyr_error *reterr);
+enum pyr_err server_start(const struct server_options *options,
+                          struct server **ret_server,
+                          struct pyr_error *reterr);
 
 /** Stop and free @server. Return false if a shard hangs or has failed; the process must then
  * exit without cleanup. */
-MUST_CHECK bool server_stop(struct server *server);
+[[nodiscard]] bool server_stop(struct server *server);
 
 /** Reopen the audit log. Also load the TLS files again, if @server uses TLS, and log the outcome.
  * After an error, the previous files stay in use. */
@@ -55,10 +55,10 @@ void server_poll_certificates(struct server *server);
 
 /** Open a client of @server that logs in with @login. The caller must close it before server_stop.
  * Thread-safe. */
-MUST_CHECK enum pyr_err server_open_client(const struct server *server,
-                                           const struct client_login *login,
-                                           struct pyr_client **ret_client,
-                                           struct pyr_error *reterr);
+enum pyr_err server_open_client(const struct server *server,
+                                const struct client_login *login,
+                                struct pyr_client **ret_client,
+                                struct pyr_error *reterr);
 
 /** Return the bound client address, valid as long as @server. */
 const char *server_client_address(const struct server *server);

@@ -72,7 +72,7 @@ struct server {
 struct host_file_reserves server_file_reserves(const struct server *server);
 
 /** Reserve the HTTP port, and choose the address at which other nodes and the CLI can reach it. */
-MUST_CHECK enum pyr_err server_hold_http_port(struct server *server, struct pyr_error *reterr);
+enum pyr_err server_hold_http_port(struct server *server, struct pyr_error *reterr);
 
 /** Open the HTTP API and start to serve. The shards and the client listeners must be running. */
-MUST_CHECK enum pyr_err server_start_http(struct server *server, struct pyr_error *reterr);
+enum pyr_err server_start_http(struct server *server, struct pyr_error *reterr);

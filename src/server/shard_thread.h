@@ -94,9 +94,9 @@ struct worker {
 
 /** Start the thread and block until its shard has recovered. @worker must stay valid until
  * worker_join. Fails like broker_open, leaving no thread. */
-MUST_CHECK enum pyr_err worker_start(struct worker *worker,
-                                     const struct worker_options *options,
-                                     struct pyr_error *reterr);
+enum pyr_err worker_start(struct worker *worker,
+                          const struct worker_options *options,
+                          struct pyr_error *reterr);
 
 /** Request the next @state. */
 void worker_request_state(struct worker *worker, enum worker_state state);
@@ -112,4 +112,4 @@ void worker_join(struct worker *worker);
 bool worker_post_peer(struct worker *worker, struct transport_buffer *frame);
 
 /** Post @msg. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
-MUST_CHECK bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);
+[[nodiscard]] bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);

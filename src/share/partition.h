@@ -134,10 +134,10 @@ struct dead_letter {
 /** Fill the empty @share from @start and the stored @runs, which share_runs_check() has accepted.
  * Offsets from @log_end on are forgotten, which raises the sequence. Return false if out of
  * memory. */
-MUST_CHECK bool share_partition_load(struct share_partition *share,
-                                     int64_t start,
-                                     struct bytes runs,
-                                     int64_t log_end);
+[[nodiscard]] bool share_partition_load(struct share_partition *share,
+                                        int64_t start,
+                                        struct bytes runs,
+                                        int64_t log_end);
 
 /** Free the runs of @share, which can then be loaded again. */
 void share_partition_clear(struct share_partition *share);
@@ -159,18 +159,18 @@ void share_partition_trim(struct share_partition *share, int64_t log_start);
 void share_partition_release(struct share_partition *share, struct share_caller caller);
 
 /** Check the form of @acks. Fails with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err share_acks_check(const struct share_ack *acks,
-                                         uint32_t count,
-                                         bool may_renew,
-                                         struct pyr_error *reterr);
+enum pyr_err share_acks_check(const struct share_ack *acks,
+                              uint32_t count,
+                              bool may_renew,
+                              struct pyr_error *reterr);
 
 /** Apply all of the checked @acks, or none. Offsets below the start are ignored. Fails with
  * PYR_ERR_CONDITION if @caller does not hold an offset, PYR_ERR_INVALID or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err share_partition_acknowledge(struct share_partition *share,
-                                                    struct share_caller caller,
-                                                    const struct share_ack *acks,
-                                                    uint32_t count,
-                                                    struct pyr_error *reterr);
+enum pyr_err share_partition_acknowledge(struct share_partition *share,
+                                         struct share_caller caller,
+                                         const struct share_ack *acks,
+                                         uint32_t count,
+                                         struct pyr_error *reterr);
 
 /** Begin to acquire from batches that were read from @offset, which is at most @share->end. */
 void share_acquisition_begin(struct share_acquisition *acquisition,

@@ -21,7 +21,7 @@
 bool sql_add_field(struct sql_vtab *vtab, const char *field, bool is_provisional);
 
 /** Add the columns of the virtual table of the new @cursor, which reads its first rows. */
-MUST_CHECK enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct pyr_error *reterr);
+enum pyr_err sql_discover_fields(struct sql_cursor *cursor, struct pyr_error *reterr);
 
 /** Return whether `SELECT *` includes the column @index. */
 bool sql_is_shown(const struct sql_vtab *vtab, int index);
@@ -35,4 +35,4 @@ bool sql_uses_all_fields(const struct sql_vtab *vtab, uint64_t used);
 
 /** Take a note of each new field in the current row of @cursor. Fails with PYR_ERR_CLOSED if there
  * is one, unless the catalog `defers_new_fields`. */
-MUST_CHECK enum pyr_err sql_check_fields(struct sql_cursor *cursor, struct pyr_error *reterr);
+enum pyr_err sql_check_fields(struct sql_cursor *cursor, struct pyr_error *reterr);

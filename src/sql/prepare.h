@@ -14,17 +14,17 @@
 enum pyr_err sql_error(const struct sql_catalog *catalog, int status, struct pyr_error *reterr);
 
 /** Make all tables discover their columns again when a statement next uses them. */
-MUST_CHECK enum pyr_err sql_reopen_tables(struct sql_catalog *catalog, struct pyr_error *reterr);
+enum pyr_err sql_reopen_tables(struct sql_catalog *catalog, struct pyr_error *reterr);
 
 /** Search the tables of each subquery in @text for the unqualified names that they seem to lack.
  * Mistakes in @text are left for sql_prepare to report. */
-MUST_CHECK enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,
-                                                   const char *text,
-                                                   struct pyr_error *reterr);
+enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,
+                                        const char *text,
+                                        struct pyr_error *reterr);
 
 /** Like sqlite3_prepare_v2, but discover the tables and columns that SQLite reports as unknown. */
-MUST_CHECK enum pyr_err sql_prepare(struct sql_catalog *catalog,
-                                    const char *text,
-                                    sqlite3_stmt **ret_query,
-                                    const char **tail,
-                                    struct pyr_error *reterr);
+enum pyr_err sql_prepare(struct sql_catalog *catalog,
+                         const char *text,
+                         sqlite3_stmt **ret_query,
+                         const char **tail,
+                         struct pyr_error *reterr);

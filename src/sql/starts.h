@@ -18,10 +18,10 @@
 /** Look up the starts of the partitions @first to @last of @vtab, unless the statement has them.
  * A partition that does not respond starts at 0, so that no deletion goes unnoticed. Fails only if
  * memory runs out. */
-MUST_CHECK enum pyr_err sql_fix_starts(struct sql_vtab *vtab,
-                                       int64_t first,
-                                       int64_t last,
-                                       struct pyr_error *reterr);
+enum pyr_err sql_fix_starts(struct sql_vtab *vtab,
+                            int64_t first,
+                            int64_t last,
+                            struct pyr_error *reterr);
 
 /** Return where the start of partition @number of @vtab is stored, or NULL if it is not fixed. */
 int64_t *sql_start_of(const struct sql_vtab *vtab, int64_t number);

@@ -24,12 +24,9 @@ bool sql_has_row_value_in(const char *text);
 /** Return an error if @text reads a table with an unquoted dot in its name. SQLite would take the
  * first part for a database, ignore it, and read the table that the second part names. If @db is
  * not NULL, the first part may name one of its databases. */
-MUST_CHECK enum pyr_err sql_check_table_names(sqlite3 *db,
-                                              const char *text,
-                                              struct pyr_error *reterr);
+enum pyr_err sql_check_table_names(sqlite3 *db, const char *text, struct pyr_error *reterr);
 
 /** Check the comparisons of the running statements (time_checks.h), before they read @vtab. The
  * extension sees a statement only once it runs, so there this also returns an error for the
  * constructs above, also in a view or a trigger. */
-MUST_CHECK enum pyr_err sql_check_running_statements(struct sql_vtab *vtab,
-                                                     struct pyr_error *reterr);
+enum pyr_err sql_check_running_statements(struct sql_vtab *vtab, struct pyr_error *reterr);

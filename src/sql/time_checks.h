@@ -105,21 +105,21 @@ unsigned sql_sample_origin(const struct sql_catalog *catalog, const struct sql_o
 
 /** Return an error if the two @operands cannot be compared in @manner, and otherwise remember the
  * comparison for sql_check_watches. */
-MUST_CHECK enum pyr_err sql_add_comparison(struct sql_catalog *catalog,
-                                           const struct sql_operand operands[2],
-                                           unsigned manner,
-                                           struct pyr_error *reterr);
+enum pyr_err sql_add_comparison(struct sql_catalog *catalog,
+                                const struct sql_operand operands[2],
+                                unsigned manner,
+                                struct pyr_error *reterr);
 
 /** Return an error if @json, the value of @column in a row of @vtab, makes a comparison wrong. */
-MUST_CHECK enum pyr_err sql_check_watches(const struct sql_vtab *vtab,
-                                          int column,
-                                          struct bytes json,
-                                          struct pyr_error *reterr);
+enum pyr_err sql_check_watches(const struct sql_vtab *vtab,
+                               int column,
+                               struct bytes json,
+                               struct pyr_error *reterr);
 
 /** Forget the comparisons of @catalog. Also forget the watches, unless a cursor is open. */
 void sql_clear_comparisons(struct sql_catalog *catalog);
 
 /** Pass each comparison in the program of @statement to sql_add_comparison. */
-MUST_CHECK enum pyr_err sql_inspect_bytecode(struct sql_catalog *catalog,
-                                             sqlite3_stmt *statement,
-                                             struct pyr_error *reterr);
+enum pyr_err sql_inspect_bytecode(struct sql_catalog *catalog,
+                                  sqlite3_stmt *statement,
+                                  struct pyr_error *reterr);

@@ -26,11 +26,10 @@ bool sql_is_time(struct bytes text);
 struct bytes sql_time_key(struct bytes text, char buffer[SQL_TIME_KEY_BYTES]);
 
 /** Define SQL_TIME_COLLATION and SQL_BYTES_COLLATION in @db. */
-MUST_CHECK enum pyr_err sql_define_collations(sqlite3 *db, struct pyr_error *reterr);
+enum pyr_err sql_define_collations(sqlite3 *db, struct pyr_error *reterr);
 
 /** Make BINARY compare times in the connection of @catalog, which must not have any table yet. */
-MUST_CHECK enum pyr_err sql_replace_binary_collation(struct sql_catalog *catalog,
-                                                     struct pyr_error *reterr);
+enum pyr_err sql_replace_binary_collation(struct sql_catalog *catalog, struct pyr_error *reterr);
 
 /** Widen the bound @text of a comparison with the collation, for a scan in the order of bytes.
  * Return false if it needs no change. Otherwise @buffer has the inclusive lower or the exclusive
@@ -39,10 +38,10 @@ bool sql_time_widen(struct bytes text, bool is_upper, char buffer[SQL_TIME_KEY_B
 
 /** Copy the statement @text, and add the collation where SQLite would bypass BINARY. This may
  * compile @text, and return its error. The caller must free the copy with sqlite3_free. */
-MUST_CHECK enum pyr_err sql_add_time_collations(struct sql_catalog *catalog,
-                                                const char *text,
-                                                char **ret_text,
-                                                struct pyr_error *reterr);
+enum pyr_err sql_add_time_collations(struct sql_catalog *catalog,
+                                     const char *text,
+                                     char **ret_text,
+                                     struct pyr_error *reterr);
 
 /** Reverse sql_add_time_collations, for a statement or a part of one. */
 char *sql_remove_time_collations(const char *text);

@@ -309,26 +309,24 @@ static inline struct bytes sql_text_of(sqlite3_value *value)
 
 /** Prepare the zeroed @catalog for use with @db. The caller must call sql_catalog_deinit after
  * closing @db, even after an error. */
-MUST_CHECK enum pyr_err sql_catalog_init(struct sql_catalog *catalog,
-                                         sqlite3 *db,
-                                         struct pyr_error *reterr);
+enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct pyr_error *reterr);
 
 /** Free the resources of @catalog, except its client. */
 void sql_catalog_deinit(struct sql_catalog *catalog);
 
 /** Register or replace the virtual table @name, which reads @kv, or else the table or topic whose
  * name is @name up to the first colon. */
-MUST_CHECK enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
-                                        const char *name,
-                                        struct pyr_kv *kv,
-                                        struct pyr_error *reterr);
+enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
+                             const char *name,
+                             struct pyr_kv *kv,
+                             struct pyr_error *reterr);
 
 /** Register all tables and topics again. Their columns are discovered at their next use. */
-MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr);
+enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr);
 
 /** Check that @vtab's topic was not recreated and has the same indexes, and learn of new
  * partitions. Returns PYR_ERR_CLOSED if @vtab is out of date. */
-MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
+enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
 
 /** Return whether a plan may use the constraint @index of @info: it is certain to compare texts
  * byte by byte or as times, and SQLite's own comparison stays right if it is used. */
@@ -351,27 +349,24 @@ struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
 void sql_clear_notes(struct sql_catalog *catalog);
 
 /** Report a row that was read outside SQLite's loop. Returns PYR_ERR_CLOSED to cancel. */
-MUST_CHECK enum pyr_err sql_report_progress(struct sql_catalog *catalog,
-                                            uint64_t rows,
-                                            uint64_t rows_estimated,
-                                            struct pyr_error *reterr);
+enum pyr_err sql_report_progress(struct sql_catalog *catalog,
+                                 uint64_t rows,
+                                 uint64_t rows_estimated,
+                                 struct pyr_error *reterr);
 
 /** Report the progress of the largest scan of the catalog @ctx, and return whether the application
  * wants the statement to stop. */
 bool sql_is_canceled(void *ctx);
 
 /** Read the first or the next row of @cursor's plan from its source. */
-MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
-                                        bool is_first,
-                                        struct pyr_error *reterr);
+enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct pyr_error *reterr);
 
 /** Replace the key and the value of the current row with JSON, if they name a schema. Fails only if
  * the registry does not respond or denies access, or memory runs out. */
-MUST_CHECK enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr);
+enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr);
 
 /** Set the `headers` of @cursor from its current record. */
-MUST_CHECK enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor,
-                                                  struct pyr_error *reterr);
+enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor, struct pyr_error *reterr);
 
 /** Write the key of the current row, or its partition and offset, to @out. */
 void sql_cursor_name_row(const struct sql_cursor *cursor, struct strbuf *out);
@@ -403,10 +398,10 @@ void sql_join_plan(const struct sql_vtab *vtab,
 struct sql_join_plan sql_join_plan_of(const char *description);
 
 /** Set cursor->join for the arguments of xFilter, and decide whether to probe a hash table. */
-MUST_CHECK enum pyr_err sql_join_start(struct sql_cursor *cursor,
-                                       const char *description,
-                                       sqlite3_value **values,
-                                       struct pyr_error *reterr);
+enum pyr_err sql_join_start(struct sql_cursor *cursor,
+                            const char *description,
+                            sqlite3_value **values,
+                            struct pyr_error *reterr);
 
 /** Move to the first or next row of a probe, or set is_end. */
 void sql_join_next(struct sql_cursor *cursor);

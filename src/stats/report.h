@@ -55,11 +55,11 @@ struct stats_report {
 };
 
 /** Write @report to @out in the Prometheus text format. Fails with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err stats_write_metrics(const struct stats_report *report,
-                                            FILE *out,
-                                            struct pyr_error *reterr);
+enum pyr_err stats_write_metrics(const struct stats_report *report,
+                                 FILE *out,
+                                 struct pyr_error *reterr);
 
 /** Write @report to @out as one JSON object. Fails with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err stats_write_status(const struct stats_report *report,
-                                           FILE *out,
-                                           struct pyr_error *reterr);
+enum pyr_err stats_write_status(const struct stats_report *report,
+                                FILE *out,
+                                struct pyr_error *reterr);

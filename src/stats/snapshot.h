@@ -240,10 +240,10 @@ struct stats_response {
 
 /** Create @slot_count statistics buffers, one for each thread that publishes statistics. The caller
  * must free them with stats_destroy. */
-MUST_CHECK enum pyr_err stats_create(struct io *io,
-                                     size_t slot_count,
-                                     struct stats **ret_stats,
-                                     struct pyr_error *reterr);
+enum pyr_err stats_create(struct io *io,
+                          size_t slot_count,
+                          struct stats **ret_stats,
+                          struct pyr_error *reterr);
 
 /** Free @stats, which may be NULL. No thread may still use it. */
 void stats_destroy(struct stats *stats);

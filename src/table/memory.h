@@ -51,10 +51,10 @@ void table_memory_update(struct table_memory *memory, struct kv_table *keys);
 
 /** Limit @keys for a client's put (if @has_value) or deletion of @key. Returns PYR_ERR_NO_MEMORY if
  * the key is new and the table is full. The caller must then call table_memory_lift_limit. */
-MUST_CHECK enum pyr_err table_memory_limit_change(const struct table_memory *memory,
-                                                  struct kv_table *keys,
-                                                  struct bytes key,
-                                                  bool has_value);
+enum pyr_err table_memory_limit_change(const struct table_memory *memory,
+                                       struct kv_table *keys,
+                                       struct bytes key,
+                                       bool has_value);
 
 /** Note that the table has taken records without a limit. The next table_memory_refresh counts all
  * of its keys as accepted. */

@@ -79,9 +79,9 @@ void tier_index_encode(const struct tier_index *index,
 
 /** Verify that @data is exactly one index of @log. *@ret_index points into @data. Fails with
  * PYR_ERR_CORRUPT, or with PYR_ERR_VERSION if the format is newer. */
-MUST_CHECK enum pyr_err tier_index_decode(struct bytes data,
-                                          const struct log_id *log,
-                                          struct tier_index *ret_index);
+enum pyr_err tier_index_decode(struct bytes data,
+                               const struct log_id *log,
+                               struct tier_index *ret_index);
 
 /** Return the entry @number of a decoded @index. */
 struct tier_entry tier_index_entry(const struct tier_index *index, uint32_t number);

@@ -25,4 +25,4 @@ void slow_log_destroy(struct slow_log *log);
 void slow_log_add(struct slow_log *log, const struct trace *trace);
 
 /** Write @log to @out as JSON. Fails with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err slow_log_write(struct slow_log *log, FILE *out, struct pyr_error *reterr);
+enum pyr_err slow_log_write(struct slow_log *log, FILE *out, struct pyr_error *reterr);

@@ -25,9 +25,7 @@ struct address {
 };
 
 /** Parse @text. PYR_ERR_INVALID: the address is malformed. */
-MUST_CHECK enum pyr_err address_parse(const char *text,
-                                      struct address *ret_address,
-                                      struct pyr_error *reterr);
+enum pyr_err address_parse(const char *text, struct address *ret_address, struct pyr_error *reterr);
 
 /** Return the host of @address without brackets, which points into @address. The host of a Unix
  * socket is "localhost". */

@@ -138,19 +138,19 @@ void connection_open(struct connection *connection,
 /** Send @frame. If @may_defer is true, the write waits for connection_flush or until enough data is
  * queued for a full-size write. Returns PYR_ERR_CLOSED if @connection has been reused and its ID is
  * no longer @id. Other errors are as for transport_send_on. */
-MUST_CHECK enum pyr_err connection_send(struct connection *connection,
-                                        uint64_t id,
-                                        enum transport_priority priority,
-                                        struct transport_buffer *frame,
-                                        bool may_defer);
+enum pyr_err connection_send(struct connection *connection,
+                             uint64_t id,
+                             enum transport_priority priority,
+                             struct transport_buffer *frame,
+                             bool may_defer);
 
 /** Like connection_send with deferral, for a @frame whose last bytes are still in @payload; see
  * transport_send_deferred. */
-MUST_CHECK enum pyr_err connection_send_with_payload(struct connection *connection,
-                                                     uint64_t id,
-                                                     enum transport_priority priority,
-                                                     struct transport_buffer *frame,
-                                                     struct bytes payload);
+enum pyr_err connection_send_with_payload(struct connection *connection,
+                                          uint64_t id,
+                                          enum transport_priority priority,
+                                          struct transport_buffer *frame,
+                                          struct bytes payload);
 
 /** Write any deferred frames of @connection. */
 void connection_flush(struct connection *connection);

@@ -56,7 +56,7 @@ struct http_call {
  * time ran out. PYR_ERR_CLOSED: the call was canceled. PYR_ERR_TOO_LARGE: the body is too large.
  * PYR_ERR_UNSUPPORTED: libcurl is not installed. Resolving a host name may exceed the timeout.
  */
-MUST_CHECK enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr);
+enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr);
 
 /** Close the @connection that calls have kept, which may be NULL. */
 void http_disconnect(void *connection);

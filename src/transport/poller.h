@@ -55,9 +55,7 @@ struct watch {
 };
 
 /** Start a poller thread. The caller must call poller_stop and then poller_destroy. */
-MUST_CHECK enum pyr_err poller_start(struct io *io,
-                                     struct poller **ret_poller,
-                                     struct pyr_error *reterr);
+enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_error *reterr);
 
 /** Stop and join the thread of @poller (NULL does nothing). All watches must be closed. */
 void poller_stop(struct poller *poller);
@@ -83,7 +81,7 @@ void poller_return(struct poller *poller);
 
 /** Start watching the socket @fd. The caller must first set watch->poller and watch->ready. Return
  * 0 or an errno value. */
-MUST_CHECK int watch_open(struct watch *watch, int fd);
+[[nodiscard]] int watch_open(struct watch *watch, int fd);
 
 /** Let @poller (NULL does nothing) serve the open @watch from now on, unless the kernel lacks the
  * memory. The old poller still serves the events that it has already taken. Must not run

@@ -67,12 +67,12 @@ void send_queue_deinit(struct send_queue *send_queue, struct io *io);
  *
  * PYR_ERR_BUSY: @bytes_max would be exceeded, or the ring cannot grow.
  */
-MUST_CHECK enum pyr_err send_queue_push(struct send_queue *send_queue,
-                                        struct io *io,
-                                        enum transport_priority priority,
-                                        struct transport_buffer *frame,
-                                        uint64_t bytes_in_flight,
-                                        uint64_t bytes_max);
+enum pyr_err send_queue_push(struct send_queue *send_queue,
+                             struct io *io,
+                             enum transport_priority priority,
+                             struct transport_buffer *frame,
+                             uint64_t bytes_in_flight,
+                             uint64_t bytes_max);
 
 /** Return whether enough is queued for a full write. */
 bool send_queue_has_full_write(const struct send_queue *send_queue);

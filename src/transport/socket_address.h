@@ -30,12 +30,12 @@ struct socket_addresses {
 };
 
 /** Resolve @url to at least one address. Return 0, or an error for socket_error_text. */
-MUST_CHECK int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses);
+[[nodiscard]] int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses);
 
 /** Like socket_addresses_resolve, for the @text "host:port" or "[host]:port" and one @family. */
-MUST_CHECK int socket_resolve_tcp(const char *text,
-                                  int family,
-                                  struct socket_addresses *ret_addresses);
+[[nodiscard]] int socket_resolve_tcp(const char *text,
+                                     int family,
+                                     struct socket_addresses *ret_addresses);
 
 /** Return the socket file path inside @url, or NULL if it is not an ipc:// URL. */
 const char *socket_path(const char *url);
@@ -45,10 +45,12 @@ int socket_create(const struct socket_address *address);
 
 /** Create a nonblocking socket that is bound to @address, and listens if @is_listener. Return 0 or
  * an errno value. */
-MUST_CHECK int socket_open_at(const struct socket_address *address, bool is_listener, int *ret_fd);
+[[nodiscard]] int socket_open_at(const struct socket_address *address,
+                                 bool is_listener,
+                                 int *ret_fd);
 
 /** Create a nonblocking socket that listens at @url. Return 0 or an error for socket_error_text. */
-MUST_CHECK int socket_listen_at(const char *url, int *ret_fd);
+[[nodiscard]] int socket_listen_at(const char *url, int *ret_fd);
 
 /** Return the address that @fd is bound to. */
 struct socket_address socket_local_address(int fd);

@@ -10,7 +10,7 @@
 #include "transport/stream.h"
 
 /** Implement stream_ops.dial. */
-MUST_CHECK enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url);
+enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url);
 
 /** Implement stream_ops.dialer_abort. */
 void socket_dial_abort(struct stream_dialer *dialer);

@@ -137,7 +137,7 @@ extern const struct stream_ops socket_stream_ops;
 void stream_deinit(struct stream *stream);
 
 /** Attach @stream_socket to the closed @stream. On error the caller still owns @stream_socket. */
-MUST_CHECK enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_socket);
+enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_socket);
 
 /** Start a read into @spans. on_read is always called. */
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);

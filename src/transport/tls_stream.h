@@ -21,11 +21,11 @@
 /** Add TLS to the newly opened @stream. The fields of @options that move ciphertext are not used.
  * Return false if out of memory. stream_end removes the filter. If the stream was accepted,
  * @on_handshake_due gets the stream's context whenever the owner must call tls_stream_continue. */
-MUST_CHECK bool tls_stream_open(struct stream *stream,
-                                struct io *io,
-                                struct tls_context *context,
-                                struct tls_session_options options,
-                                void (*on_handshake_due)(void *ctx));
+[[nodiscard]] bool tls_stream_open(struct stream *stream,
+                                   struct io *io,
+                                   struct tls_context *context,
+                                   struct tls_session_options options,
+                                   void (*on_handshake_due)(void *ctx));
 
 /** Perform the step of the handshake that is due on @stream, if any. @stream may be closed. */
 void tls_stream_continue(struct stream *stream);

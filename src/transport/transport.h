@@ -206,9 +206,9 @@ struct transport_options {
 
 /** Create a transport without connections or listeners. The caller must free it with
  * transport_destroy. */
-MUST_CHECK enum pyr_err transport_create(const struct transport_options *options,
-                                         struct transport **ret_transport,
-                                         struct pyr_error *reterr);
+enum pyr_err transport_create(const struct transport_options *options,
+                              struct transport **ret_transport,
+                              struct pyr_error *reterr);
 
 /** Close the listener and all connections, calling on_closed for each established one, and wait
  * until no callback is running. Later sends return PYR_ERR_CLOSED. Idempotent. Must not be called
@@ -228,9 +228,9 @@ void transport_set_account(struct transport *transport, uint64_t account);
  * Port 0 picks a free port; see transport_address. PYR_ERR_EXISTS: the address is in use. May block
  * on name resolution.
  */
-MUST_CHECK enum pyr_err transport_listen(struct transport *transport,
-                                         const char *address,
-                                         struct pyr_error *reterr);
+enum pyr_err transport_listen(struct transport *transport,
+                              const char *address,
+                              struct pyr_error *reterr);
 
 /** Return the address that @transport listens on, or "" if none. It can be passed to
  * transport_peer_add or transport_connect, and is valid as long as @transport. */
@@ -245,19 +245,19 @@ const char *transport_address(const struct transport *transport);
  * PYR_ERR_INVALID: the address is malformed. PYR_ERR_EXISTS: the node was already added. Does not
  * block; connection failures go to on_connect_failed. Only one thread at a time may add peers.
  */
-MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
-                                           struct node_id node,
-                                           const char *address,
-                                           struct transport_buffer *handshake,
-                                           struct pyr_error *reterr);
+enum pyr_err transport_peer_add(struct transport *transport,
+                                struct node_id node,
+                                const char *address,
+                                struct transport_buffer *handshake,
+                                struct pyr_error *reterr);
 
 /** Like transport_peer_add, but if @node was added before, reconnect to it at @address. If @address
  * is empty, close the connections to @node and open no new ones. */
-MUST_CHECK enum pyr_err transport_peer_set(struct transport *transport,
-                                           struct node_id node,
-                                           const char *address,
-                                           struct transport_buffer *handshake,
-                                           struct pyr_error *reterr);
+enum pyr_err transport_peer_set(struct transport *transport,
+                                struct node_id node,
+                                const char *address,
+                                struct transport_buffer *handshake,
+                                struct pyr_error *reterr);
 
 /** Send @handshake on later connections to the added @node. Takes over the caller's reference. Any
  * thread may call this. */
@@ -273,16 +273,16 @@ void transport_peer_set_handshake(struct transport *transport,
  * Return false if the peer was not added or memory runs out. Does not block. Only one thread may
  * add the routes of a lane.
  */
-MUST_CHECK bool transport_route_add(struct transport *transport,
-                                    struct transport_route route,
-                                    struct transport_buffer *handshake);
+[[nodiscard]] bool transport_route_add(struct transport *transport,
+                                       struct transport_route route,
+                                       struct transport_buffer *handshake);
 
 /** Move the incoming @connection to @lane. Call only from its on_handshake. Return false if the
  * remaining connections are reserved for lane 0; the callback must then reject the handshake
  * without sending a response. */
-MUST_CHECK bool transport_assign_lane(struct transport *transport,
-                                      struct connection_id connection,
-                                      uint32_t lane);
+[[nodiscard]] bool transport_assign_lane(struct transport *transport,
+                                         struct connection_id connection,
+                                         uint32_t lane);
 
 /**
  * Send @frame to the peer @node. The transport takes its own reference, and the caller keeps
@@ -291,19 +291,19 @@ MUST_CHECK bool transport_assign_lane(struct transport *transport,
  * PYR_ERR_BUSY: the peer's send queue is full for this priority. PYR_ERR_CLOSED: there is no
  * connection. PYR_ERR_NOT_FOUND: the peer was not added. On error nothing was queued.
  */
-MUST_CHECK enum pyr_err transport_send(struct transport *transport,
-                                       struct node_id node,
-                                       enum transport_priority priority,
-                                       struct transport_buffer *frame);
+enum pyr_err transport_send(struct transport *transport,
+                            struct node_id node,
+                            enum transport_priority priority,
+                            struct transport_buffer *frame);
 
 /* -- Individual connections -- */
 
 /** Like transport_connect, but take over @fd, a nonblocking socket that is connected already. The
  * transport must have no TLS. */
-MUST_CHECK enum pyr_err transport_adopt(struct transport *transport,
-                                        int fd,
-                                        struct connection_id *ret_connection,
-                                        struct pyr_error *reterr);
+enum pyr_err transport_adopt(struct transport *transport,
+                             int fd,
+                             struct connection_id *ret_connection,
+                             struct pyr_error *reterr);
 
 /**
  * Connect to the client listener at @address, waiting up to @timeout_ms after its name is resolved.
@@ -314,27 +314,27 @@ MUST_CHECK enum pyr_err transport_adopt(struct transport *transport,
  * PYR_ERR_IO: the server is unreachable. PYR_ERR_INVALID: the address is malformed. Must not be
  * called from a callback.
  */
-MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
-                                          const char *address,
-                                          uint32_t timeout_ms,
-                                          struct connection_id *ret_connection,
-                                          struct pyr_error *reterr);
+enum pyr_err transport_connect(struct transport *transport,
+                               const char *address,
+                               uint32_t timeout_ms,
+                               struct connection_id *ret_connection,
+                               struct pyr_error *reterr);
 
 /**
  * Like transport_send, but send @frame on @connection, which may be incoming or outgoing.
  *
  * PYR_ERR_CLOSED: the connection is gone.
  */
-MUST_CHECK enum pyr_err transport_send_on(struct transport *transport,
-                                          struct connection_id connection,
-                                          enum transport_priority priority,
-                                          struct transport_buffer *frame);
+enum pyr_err transport_send_on(struct transport *transport,
+                               struct connection_id connection,
+                               enum transport_priority priority,
+                               struct transport_buffer *frame);
 
 /** Like transport_send_on, but the write may be deferred until transport_flush. */
-MUST_CHECK enum pyr_err transport_queue_on(struct transport *transport,
-                                           struct connection_id connection,
-                                           enum transport_priority priority,
-                                           struct transport_buffer *frame);
+enum pyr_err transport_queue_on(struct transport *transport,
+                                struct connection_id connection,
+                                enum transport_priority priority,
+                                struct transport_buffer *frame);
 
 /** Close @connection once its queued frames are sent, or after a fifth of the idle timeout. @reason
  * is copied and passed to on_closed. Does nothing if it is already closed. */
@@ -354,11 +354,11 @@ void transport_close(struct transport *transport,
  *
  * PYR_ERR_NOT_FOUND: the peer or @route was not added.
  */
-MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
-                                                struct transport_route route,
-                                                enum transport_priority priority,
-                                                struct transport_buffer *frame,
-                                                struct bytes payload);
+enum pyr_err transport_send_deferred(struct transport *transport,
+                                     struct transport_route route,
+                                     enum transport_priority priority,
+                                     struct transport_buffer *frame,
+                                     struct bytes payload);
 
 /** Write the frames that transport_send_deferred has queued on @lane and on lane 0. Call this
  * before waiting for anything. It does not block, and is cheap if no such frames are queued. */

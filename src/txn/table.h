@@ -58,10 +58,10 @@ void txn_table_reset(struct txn_table *table, int64_t offset);
 
 /** Apply the committed @batches at the monotonic time @now_ns. After PYR_ERR_CORRUPT,
  * PYR_ERR_VERSION or PYR_ERR_NO_MEMORY, the table can only be reset. */
-MUST_CHECK enum pyr_err txn_table_apply(struct txn_table *table,
-                                        struct bytes batches,
-                                        uint64_t now_ns,
-                                        struct pyr_error *reterr);
+enum pyr_err txn_table_apply(struct txn_table *table,
+                             struct bytes batches,
+                             uint64_t now_ns,
+                             struct pyr_error *reterr);
 
 /** Return the time on the clock of @table at the monotonic time @now_ns. */
 int64_t txn_table_now_ms(const struct txn_table *table, uint64_t now_ns);
@@ -111,8 +111,8 @@ typedef enum pyr_err txn_append_fn(void *ctx, struct bytes_mut batch, int64_t *r
 
 /** Store @next in a record with the timestamp @wall_ms, which is passed to @append. Fails with the
  * error of @append or PYR_ERR_NO_MEMORY, and then changes nothing. */
-MUST_CHECK enum pyr_err txn_table_write(struct txn_table *table,
-                                        const struct txn *next,
-                                        int64_t wall_ms,
-                                        txn_append_fn *append,
-                                        void *ctx);
+enum pyr_err txn_table_write(struct txn_table *table,
+                             const struct txn *next,
+                             int64_t wall_ms,
+                             txn_append_fn *append,
+                             void *ctx);

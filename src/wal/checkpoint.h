@@ -79,35 +79,35 @@ void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
 bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpoint);
 
 /** Return PYR_ERR_TOO_LARGE if a checkpoint cannot hold @body. */
-MUST_CHECK enum pyr_err wal_checkpoint_check_bytes(struct bytes body, struct pyr_error *reterr);
+enum pyr_err wal_checkpoint_check_bytes(struct bytes body, struct pyr_error *reterr);
 
 /** Write a checkpoint file synchronously, for a new or renewed WAL. */
-MUST_CHECK enum pyr_err wal_checkpoint_write(struct io *io,
-                                             const char *dir,
-                                             const struct wal_identity *identity,
-                                             const struct wal_checkpoint *checkpoint,
-                                             struct pyr_error *reterr);
+enum pyr_err wal_checkpoint_write(struct io *io,
+                                  const char *dir,
+                                  const struct wal_identity *identity,
+                                  const struct wal_checkpoint *checkpoint,
+                                  struct pyr_error *reterr);
 
 /** Replace the `run` file, which counts the starts of the WAL. Blocks. */
-MUST_CHECK enum pyr_err wal_run_write(struct io *io,
-                                      const char *dir,
-                                      const struct wal_identity *identity,
-                                      const struct wal_run *run,
-                                      struct pyr_error *reterr);
+enum pyr_err wal_run_write(struct io *io,
+                           const char *dir,
+                           const struct wal_identity *identity,
+                           const struct wal_run *run,
+                           struct pyr_error *reterr);
 
 /** Read the `run` file, which counts the starts of the WAL. @identity may be NULL. Errors are those
  * of wal_dual_file_read(). Blocks. */
-MUST_CHECK enum pyr_err wal_run_read(struct io *io,
-                                     const char *dir,
-                                     const struct wal_identity *identity,
-                                     struct wal_run *ret_run,
-                                     struct pyr_error *reterr);
+enum pyr_err wal_run_read(struct io *io,
+                          const char *dir,
+                          const struct wal_identity *identity,
+                          struct wal_run *ret_run,
+                          struct pyr_error *reterr);
 
 /** Read the `checkpoint` file; errors as for wal_dual_file_read(). The body points into @ret_file,
  * which the caller must free with wal_dual_file_free(). Blocks. */
-MUST_CHECK enum pyr_err wal_checkpoint_read(struct io *io,
-                                            const char *dir,
-                                            const struct wal_identity *identity,
-                                            struct wal_checkpoint *ret_checkpoint,
-                                            struct wal_dual_file *ret_file,
-                                            struct pyr_error *reterr);
+enum pyr_err wal_checkpoint_read(struct io *io,
+                                 const char *dir,
+                                 const struct wal_identity *identity,
+                                 struct wal_checkpoint *ret_checkpoint,
+                                 struct wal_dual_file *ret_file,
+                                 struct pyr_error *reterr);

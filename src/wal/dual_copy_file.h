@@ -49,11 +49,11 @@ void wal_dual_file_seal(struct bytes_mut image,
 
 /** Replace the @kind file in @dir like io_mirror_write(). @image must have been prepared by
  * wal_dual_file_seal(). Blocks. */
-MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
-                                            const char *dir,
-                                            enum wal_dual_file_kind kind,
-                                            struct bytes image,
-                                            struct pyr_error *reterr);
+enum pyr_err wal_dual_file_write(struct io *io,
+                                 const char *dir,
+                                 enum wal_dual_file_kind kind,
+                                 struct bytes image,
+                                 struct pyr_error *reterr);
 
 /**
  * Read the @kind file in @dir (TWIN-2). The caller must free the result with
@@ -63,12 +63,12 @@ MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
  * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity. Offline inspection passes
  * NULL, and a bad copy is then not rewritten.
  */
-MUST_CHECK enum pyr_err wal_dual_file_read(struct io *io,
-                                           const char *dir,
-                                           enum wal_dual_file_kind kind,
-                                           const struct wal_identity *identity,
-                                           struct wal_dual_file *ret_loaded,
-                                           struct pyr_error *reterr);
+enum pyr_err wal_dual_file_read(struct io *io,
+                                const char *dir,
+                                enum wal_dual_file_kind kind,
+                                const struct wal_identity *identity,
+                                struct wal_dual_file *ret_loaded,
+                                struct pyr_error *reterr);
 
 /** Free the result of wal_dual_file_read(). Accepts a zeroed @loaded. */
 void wal_dual_file_free(struct io *io, struct wal_dual_file *loaded);

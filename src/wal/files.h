@@ -99,9 +99,9 @@ struct wal_files_options {
 
 /** Open and sync all WAL files, and read their headers. Call wal_files_close() even after a
  * failure. A damaged file is marked as such, and is not an error. Blocks. */
-MUST_CHECK enum pyr_err wal_files_open(struct wal_files *files,
-                                       const struct wal_files_options *options,
-                                       struct pyr_error *reterr);
+enum pyr_err wal_files_open(struct wal_files *files,
+                            const struct wal_files_options *options,
+                            struct pyr_error *reterr);
 
 /** Close all files. Accepts a zeroed @files. */
 void wal_files_close(struct wal_files *files);
@@ -109,11 +109,11 @@ void wal_files_close(struct wal_files *files);
 /** Read @span at @position of @file, with zeros for the blocks that are unreadable or cut off.
  * *@ret_is_lost says whether there are any. Return 0 or an errno value; more than
  * WAL_BAD_BLOCKS_MAX unreadable blocks are an error. Blocks. */
-MUST_CHECK int wal_files_salvage(const struct wal_files *files,
-                                 const struct wal_file *file,
-                                 int64_t position,
-                                 struct bytes_mut span,
-                                 bool *ret_is_lost);
+[[nodiscard]] int wal_files_salvage(const struct wal_files *files,
+                                    const struct wal_file *file,
+                                    int64_t position,
+                                    struct bytes_mut span,
+                                    bool *ret_is_lost);
 
 /** Mark @file, which is a row of @files, as damaged. */
 static inline void wal_files_mark_damaged(const struct wal_files *files,
@@ -130,9 +130,7 @@ bool wal_files_may_lack_next(const struct wal_files *files, uint64_t generation)
 
 /** Rename the damaged files to `<slot>.<@number>.damaged`, so that their bytes are kept and their
  * sectors are not used again. All other files become FREE. Blocks. */
-MUST_CHECK enum pyr_err wal_files_retire(struct wal_files *files,
-                                         uint64_t number,
-                                         struct pyr_error *reterr);
+enum pyr_err wal_files_retire(struct wal_files *files, uint64_t number, struct pyr_error *reterr);
 
 /** Return the file of @generation, or NULL. */
 struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generation);
@@ -148,9 +146,9 @@ void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH
 
 /** Durably rewrite the two copies of the header of @file, after one copy was found corrupt or
  * stale. Blocks. */
-MUST_CHECK enum pyr_err wal_files_repair_headers(struct wal_files *files,
-                                                 struct wal_file *file,
-                                                 struct pyr_error *reterr);
+enum pyr_err wal_files_repair_headers(struct wal_files *files,
+                                      struct wal_file *file,
+                                      struct pyr_error *reterr);
 
 /** Return how many bytes can still be written to @file from the WAL position @position on. */
 static inline uint64_t wal_files_left(const struct wal_files *files,

@@ -64,12 +64,12 @@ struct wal_inspect_end {
  * @verify checks the payloads that carry their own checksum; pass NULL to skip that check. Return
  * PYR_ERR_CORRUPT if the WAL's checkpoint is unreadable. The caller must call wal_inspect_close().
  * Blocks. */
-MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
-                                         const char *dir,
-                                         const char *checkpoint_dir,
-                                         wal_verify_fn verify,
-                                         struct wal_inspect **ret_inspect,
-                                         struct pyr_error *reterr);
+enum pyr_err wal_inspect_open(struct io *io,
+                              const char *dir,
+                              const char *checkpoint_dir,
+                              wal_verify_fn verify,
+                              struct wal_inspect **ret_inspect,
+                              struct pyr_error *reterr);
 
 /** Close @inspect (NULL does nothing). */
 void wal_inspect_close(struct wal_inspect *inspect);
@@ -84,18 +84,18 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
 
 /** Return the header of the next WAL flush (one group-commit write), valid until the next call, or
  * NULL after the last. Return PYR_ERR_CORRUPT at a hole. Blocks. */
-MUST_CHECK enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
-                                          const struct wal_flush_header **ret_header,
-                                          struct pyr_error *reterr);
+enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
+                               const struct wal_flush_header **ret_header,
+                               struct pyr_error *reterr);
 
 /** Make wal_inspect_flush() report the flush with @sequence as corrupt, for @reason. The caller
  * uses this if data that the flush refers to is damaged. */
 void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const char *reason);
 
 /** Like wal_discard_if_torn(), for the entry that wal_inspect_entry() has just returned. */
-MUST_CHECK enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
-                                                    bool *ret_is_torn,
-                                                    struct pyr_error *reterr);
+enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
+                                         bool *ret_is_torn,
+                                         struct pyr_error *reterr);
 
 /** Read the next intact entry of the current WAL flush (one group-commit write), or return false if
  * there is none. Its payload is valid until the next WAL flush is read. Also returns false if there
@@ -111,6 +111,6 @@ void wal_inspect_rewind(struct wal_inspect *inspect);
 
 /** Return the next WAL write past the point where wal_inspect_flush() has stopped, or
  * NULL if there are no more. Blocks. */
-MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
-                                              const struct wal_flush_header **ret_header,
-                                              struct pyr_error *reterr);
+enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
+                                   const struct wal_flush_header **ret_header,
+                                   struct pyr_error *reterr);

@@ -264,10 +264,10 @@ void wal_timers_init(struct wal *wal);
 /* -- flush.c -- */
 
 /** Take a free buffer that holds @bytes. Errors: PYR_ERR_BUSY and PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err wal_buffer_take(struct wal *wal,
-                                        uint64_t bytes,
-                                        struct wal_flush **ret_buffer,
-                                        struct pyr_error *reterr);
+enum pyr_err wal_buffer_take(struct wal *wal,
+                             uint64_t bytes,
+                             struct wal_flush **ret_buffer,
+                             struct pyr_error *reterr);
 
 /** Give back @flush, which wal_buffer_take() has returned. */
 void wal_buffer_release(struct wal *wal, struct wal_flush *flush);
@@ -277,11 +277,11 @@ enum pyr_err wal_report_no_buffer(struct wal *wal, struct pyr_error *reterr);
 
 /** Copy @entry into the WAL write that is collecting entries, starting one if needed. Errors are
  * those of wal_append(). */
-MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
-                                         const struct wal_entry *entry,
-                                         enum wal_class class,
-                                         uint64_t *ret_position,
-                                         struct pyr_error *reterr);
+enum pyr_err wal_flush_append(struct wal *wal,
+                              const struct wal_entry *entry,
+                              enum wal_class class,
+                              uint64_t *ret_position,
+                              struct pyr_error *reterr);
 
 /** Stop adding entries to the current WAL write: fill in its header and queue it for submission. */
 void wal_flush_close(struct wal *wal);
@@ -293,12 +293,12 @@ bool wal_flush_empty(struct wal *wal, uint16_t flags);
 /** Stop adding entries to the current write buffer, if any, and start a new one with space for an
  * entry of @entry_bytes. If @extent_bytes is nonzero, reserve that many bytes of the WAL file for
  * the new buffer, or the rest of the file if less remains. Errors as for wal_append(). */
-MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
-                                        uint64_t entry_bytes,
-                                        uint32_t extent_bytes,
-                                        enum wal_class class,
-                                        struct wal_flush **ret_flush,
-                                        struct pyr_error *reterr);
+enum pyr_err wal_flush_begin(struct wal *wal,
+                             uint64_t entry_bytes,
+                             uint32_t extent_bytes,
+                             enum wal_class class,
+                             struct wal_flush **ret_flush,
+                             struct pyr_error *reterr);
 
 /** Release the oldest WAL flushes (group-commit writes) that have completed, and advance the
  * written and durable positions. */
@@ -315,9 +315,7 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
 
 /** Make sure that a staging buffer has space for @bytes. The caller then calls wal_bypass_start()
  * or wal_bypass_cancel(). Errors are those of wal_buffer_take(). */
-MUST_CHECK enum pyr_err wal_bypass_reserve(struct wal *wal,
-                                           uint64_t bytes,
-                                           struct pyr_error *reterr);
+enum pyr_err wal_bypass_reserve(struct wal *wal, uint64_t bytes, struct pyr_error *reterr);
 
 /** Undo wal_bypass_reserve(), if it was called. */
 void wal_bypass_cancel(struct wal *wal);
@@ -344,10 +342,10 @@ void wal_flush_sync(struct wal *wal);
 
 /** Write @entry to the page cache. WAL entries are written in groups; @entry joins the open group
  * or starts a new one. Errors as for wal_append(); a write error fails the WAL. May block. */
-MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
-                                            const struct wal_entry *entry,
-                                            uint64_t *ret_position,
-                                            struct pyr_error *reterr);
+enum pyr_err wal_buffered_append(struct wal *wal,
+                                 const struct wal_entry *entry,
+                                 uint64_t *ret_position,
+                                 struct pyr_error *reterr);
 
 /** Close the group of WAL entries that wal_buffered_append has been writing to the page cache, so
  * that the next entry starts a new group. */

@@ -142,9 +142,9 @@ void wal_replay_deinit(struct wal_replay *replay);
 
 /** Advance to the next valid WAL flush (one group-commit write) and return its header, or NULL if
  * there is none. Errors as for wal_replay_next(). Blocks. */
-MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
-                                         const struct wal_flush_header **ret_header,
-                                         struct pyr_error *reterr);
+enum pyr_err wal_replay_flush(struct wal_replay *replay,
+                              const struct wal_flush_header **ret_header,
+                              struct pyr_error *reterr);
 
 /** Read the next entry of the current WAL flush (one group-commit write), or return false if there
  * is none. Checkpoint entries are not skipped, nor are entries that were repeated from the previous
@@ -153,20 +153,20 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
 
 /** If the entry @view, which was just read, is compressed, give replay->entry its original
  * payload. */
-MUST_CHECK enum pyr_err wal_replay_expand(struct wal_replay *replay,
-                                          const struct wal_entry_view *view,
-                                          struct pyr_error *reterr);
+enum pyr_err wal_replay_expand(struct wal_replay *replay,
+                               const struct wal_entry_view *view,
+                               struct pyr_error *reterr);
 
 /** Return the next entry that was appended with wal_append(), or NULL at the end of the valid data.
  * Errors as for wal_replay_next(). Blocks. */
-MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
-                                              const struct wal_replay_entry **ret_entry,
-                                              struct pyr_error *reterr);
+enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
+                                   const struct wal_replay_entry **ret_entry,
+                                   struct pyr_error *reterr);
 
 /** Implement wal_discard_if_torn(). */
-MUST_CHECK enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
-                                                   bool *ret_is_torn,
-                                                   struct pyr_error *reterr);
+enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
+                                        bool *ret_is_torn,
+                                        struct pyr_error *reterr);
 
 /* -- Scanning past the last good flush -- */
 
@@ -176,11 +176,10 @@ void wal_replay_scan_start(struct wal_replay *replay);
 /** Return the header of the next WAL write found past the point where replay ended, or NULL after
  * the last file. There are two reasons why replay may not have reached such a write: corrupt data
  * precedes it, or an earlier recovery discarded it and it has not been overwritten yet. Blocks. */
-MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
-                                             const struct wal_flush_header **ret_header,
-                                             struct pyr_error *reterr);
+enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
+                                  const struct wal_flush_header **ret_header,
+                                  struct pyr_error *reterr);
 
 /** Load the WAL write whose header wal_replay_scan_next() returned. wal_replay_entry() then returns
  * that write's entries, up to the first corrupt one. Blocks. */
-MUST_CHECK enum pyr_err wal_replay_scan_entries(struct wal_replay *replay,
-                                                struct pyr_error *reterr);
+enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error *reterr);

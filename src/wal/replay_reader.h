@@ -89,12 +89,12 @@ void wal_window_deinit(struct wal_window *window);
 /** Point *@ret_data at @bytes of @file at @position, reading whatever is not buffered yet. The data
  * is valid until the next call. A block that is unreadable or cut off reads as zeros, and marks the
  * file as damaged. Errors: PYR_ERR_NO_MEMORY, PYR_ERR_IO. Blocks. */
-MUST_CHECK enum pyr_err wal_window_read(struct wal_window *window,
-                                        const struct wal_file *file,
-                                        int64_t position,
-                                        size_t bytes,
-                                        const uint8_t **ret_data,
-                                        struct pyr_error *reterr);
+enum pyr_err wal_window_read(struct wal_window *window,
+                             const struct wal_file *file,
+                             int64_t position,
+                             size_t bytes,
+                             const uint8_t **ret_data,
+                             struct pyr_error *reterr);
 
 /** Discard the buffered data, and bypass the page cache until wal_window_allow_cache(). */
 void wal_window_bypass_cache(struct wal_window *window);

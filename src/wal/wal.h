@@ -306,10 +306,10 @@ struct wal_usage {
  * belongs to another data directory or shard), PYR_ERR_VERSION, and PYR_ERR_UNSUPPORTED (the
  * device's block size exceeds BLOCK_BYTES).
  */
-MUST_CHECK enum pyr_err wal_open(struct io_loop *loop,
-                                 const struct wal_options *options,
-                                 struct wal **ret_wal,
-                                 struct pyr_error *reterr);
+enum pyr_err wal_open(struct io_loop *loop,
+                      const struct wal_options *options,
+                      struct wal **ret_wal,
+                      struct pyr_error *reterr);
 
 /** Return the body of the checkpoint at which replay starts; empty for a new WAL. It is valid until
  * wal_start(). */
@@ -324,16 +324,14 @@ struct bytes wal_checkpoint_body(const struct wal *wal);
  * Replay skips a hole: a damaged range that was durable. It returns the entries in it that are
  * intact, and afterward the summaries that say where the logs ended.
  */
-MUST_CHECK enum pyr_err wal_replay_next(struct wal *wal,
-                                        const struct wal_replay_entry **ret_entry,
-                                        struct pyr_error *reterr);
+enum pyr_err wal_replay_next(struct wal *wal,
+                             const struct wal_replay_entry **ret_entry,
+                             struct pyr_error *reterr);
 
 /** Report that the blocks of the indirect entry that was just replayed are damaged. If a crash may
  * have interrupted their write, set *@ret_is_torn and end the WAL before the entry. The entry's
  * payload becomes invalid. Blocks. */
-MUST_CHECK enum pyr_err wal_discard_if_torn(struct wal *wal,
-                                            bool *ret_is_torn,
-                                            struct pyr_error *reterr);
+enum pyr_err wal_discard_if_torn(struct wal *wal, bool *ret_is_torn, struct pyr_error *reterr);
 
 /** Write the path of the file that holds @entry to @path, and return the entry's offset in that
  * file. @entry must be the last one that wal_replay_next() returned. */
@@ -352,7 +350,7 @@ bool wal_is_damaged(const struct wal *wal);
 
 /** Leave the replayed entries behind: write a checkpoint with @body that covers them all, and
  * continue in a fresh file. Damaged files are kept under the name `*.damaged`. Blocks. */
-MUST_CHECK enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *reterr);
+enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *reterr);
 
 /** Tell @wal, after replay, where the log of the replayed @entry now ends. Later summaries then
  * cover the replayed flushes too. Call this for every log that replay has returned. */
@@ -360,7 +358,7 @@ void wal_note_log_end(struct wal *wal, const struct wal_entry *entry);
 
 /** Durably increment the run number (the count of WAL starts) and start accepting appends (WAL-7).
  * Replay must have ended. Returns PYR_ERR_CORRUPT if wal_is_damaged(). Blocks. */
-MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
+enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
 
 /**
  * Copy @entry into the buffer for the next WAL write (flush).
@@ -373,11 +371,11 @@ MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
  * event loop and retry. Other errors: PYR_ERR_DISK_FULL, PYR_ERR_TOO_LARGE, PYR_ERR_FAILED,
  * PYR_ERR_CLOSED, and PYR_ERR_NO_MEMORY for an entry that is larger than a flush.
  */
-MUST_CHECK enum pyr_err wal_append(struct wal *wal,
-                                   const struct wal_entry *entry,
-                                   struct wal_need need,
-                                   uint64_t *ret_position,
-                                   struct pyr_error *reterr);
+enum pyr_err wal_append(struct wal *wal,
+                        const struct wal_entry *entry,
+                        struct wal_need need,
+                        uint64_t *ret_position,
+                        struct pyr_error *reterr);
 
 /** Submit the WAL writes that are due, and set a timer for the rest. Call this once after a group
  * of appends. */
@@ -470,10 +468,10 @@ const char *wal_describe(const struct wal *wal);
  * once the checkpoint and the WAL entry that records it are durable. Errors: PYR_ERR_BUSY (a
  * checkpoint is running), PYR_ERR_TOO_LARGE, PYR_ERR_NO_MEMORY, PYR_ERR_FAILED, PYR_ERR_CLOSED.
  */
-MUST_CHECK enum pyr_err wal_checkpoint_begin(struct wal *wal,
-                                             struct bytes body,
-                                             uint64_t position,
-                                             struct pyr_error *reterr);
+enum pyr_err wal_checkpoint_begin(struct wal *wal,
+                                  struct bytes body,
+                                  uint64_t position,
+                                  struct pyr_error *reterr);
 
 /** Announce that only commit entries will follow @position in this run. A checkpoint that covers
  * @position records that, so that the next replay can do without the WAL's files. */

@@ -82,16 +82,14 @@ static inline uint32_t frame_fields_at(uint8_t flags)
  * @bytes_max. The next frame cannot be found after either error, so the caller must close the
  * connection.
  */
-MUST_CHECK enum pyr_err frame_peek(struct bytes data,
-                                   uint32_t bytes_max,
-                                   struct frame_header *ret_header,
-                                   struct pyr_error *reterr);
+enum pyr_err frame_peek(struct bytes data,
+                        uint32_t bytes_max,
+                        struct frame_header *ret_header,
+                        struct pyr_error *reterr);
 
 /** Validate @data, which must be exactly one frame, and split it into parts that point into @data.
  * Fails with PYR_ERR_CORRUPT, or PYR_ERR_TOO_LARGE above FRAME_BYTES_MAX. */
-MUST_CHECK enum pyr_err frame_open(struct bytes data,
-                                   struct frame *ret_frame,
-                                   struct pyr_error *reterr);
+enum pyr_err frame_open(struct bytes data, struct frame *ret_frame, struct pyr_error *reterr);
 
 /** Complete the encoding of @frame in @data by writing the header, the sender's identity and the
  * checksum. The message fields must already be in @data, at offset frame_fields_at(). The payload

@@ -163,10 +163,10 @@ uint8_t wire_version_common(uint32_t least, uint32_t most);
 
 /** Fail with PYR_ERR_VERSION, and say which side is older, if this node supports none of
  * the versions @least to @most of the other @party, such as "the client". */
-MUST_CHECK enum pyr_err wire_version_check(const char *party,
-                                           uint32_t least,
-                                           uint32_t most,
-                                           struct pyr_error *reterr);
+enum pyr_err wire_version_check(const char *party,
+                                uint32_t least,
+                                uint32_t most,
+                                struct pyr_error *reterr);
 
 /** Return the oldest supported version that has the kind of @message and all of its nonzero fields.
  * The fields of array elements are not examined. */
@@ -176,8 +176,7 @@ uint8_t wire_version_needed(const struct wire_message *message);
 size_t wire_head_bytes(const struct wire_message *message);
 
 /** Return PYR_ERR_TOO_LARGE if a field of @message, or all of them together, exceed their limit. */
-MUST_CHECK enum pyr_err wire_check_limits(const struct wire_message *message,
-                                          struct pyr_error *reterr);
+enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_error *reterr);
 
 /**
  * Encode @message into @out, except for the payload, which the caller sends after the *@ret_bytes
@@ -187,10 +186,10 @@ MUST_CHECK enum pyr_err wire_check_limits(const struct wire_message *message,
  * version is unsupported or predates the kind, and PYR_ERR_INVALID for an unknown kind or
  * unexpected payload.
  */
-MUST_CHECK enum pyr_err wire_encode(const struct wire_message *message,
-                                    struct bytes_mut out,
-                                    size_t *ret_bytes,
-                                    struct pyr_error *reterr);
+enum pyr_err wire_encode(const struct wire_message *message,
+                         struct bytes_mut out,
+                         size_t *ret_bytes,
+                         struct pyr_error *reterr);
 
 /**
  * Decode the untrusted frame @data. @ret_message points into @data and @arena, which must outlive
@@ -200,7 +199,7 @@ MUST_CHECK enum pyr_err wire_encode(const struct wire_message *message,
  * for an unknown kind, or PYR_ERR_TOO_LARGE if @arena is too small. WIRE_ARENA_FACTOR times the
  * header's field_bytes is always enough.
  */
-MUST_CHECK enum pyr_err wire_decode(struct bytes data,
-                                    struct wire_arena *arena,
-                                    struct wire_message *ret_message,
-                                    struct pyr_error *reterr);
+enum pyr_err wire_decode(struct bytes data,
+                         struct wire_arena *arena,
+                         struct wire_message *ret_message,
+                         struct pyr_error *reterr);

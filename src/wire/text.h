@@ -34,7 +34,7 @@ const char *wire_take_argument(struct wire_arguments *arguments, const char *pre
 
 /** Set the fields of @message, which has a kind and a zeroed body, from the untrusted @arguments.
  * @message then points into their texts and into @arena. Fails with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err wire_parse(struct wire_arguments *arguments,
-                                   struct wire_arena *arena,
-                                   struct wire_message *message,
-                                   struct pyr_error *reterr);
+enum pyr_err wire_parse(struct wire_arguments *arguments,
+                        struct wire_arena *arena,
+                        struct wire_message *message,
+                        struct pyr_error *reterr);

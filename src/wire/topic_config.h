@@ -132,17 +132,17 @@ struct topic_config_value topic_config_text(struct bytes text);
 
 /** Check @text as a value of @key, and store its number, which is 0 for free text. Fails with
  * PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err topic_config_parse(enum topic_config key,
-                                           const char *text,
-                                           int64_t *ret_number,
-                                           struct pyr_error *reterr);
+enum pyr_err topic_config_parse(enum topic_config key,
+                                const char *text,
+                                int64_t *ret_number,
+                                struct pyr_error *reterr);
 
 /** The inverse of topic_config_parse. An invalid @number yields an invalid text. */
 struct topic_config_value topic_config_format(enum topic_config key, int64_t number);
 
 /** Apply the untrusted @change, which is not a deletion, to @value, the text of @key. Fails with
  * PYR_ERR_INVALID if the result is not a valid value. */
-MUST_CHECK enum pyr_err topic_config_edit(enum topic_config key,
-                                          const struct wire_config_change *change,
-                                          struct topic_config_value *value,
-                                          struct pyr_error *reterr);
+enum pyr_err topic_config_edit(enum topic_config key,
+                               const struct wire_config_change *change,
+                               struct topic_config_value *value,
+                               struct pyr_error *reterr);

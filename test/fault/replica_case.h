@@ -110,9 +110,7 @@ int trio_await_leader(void);
 int trio_elect_next(int leader);
 
 /** Append a one-record batch on replica @number, retrying on PYR_ERR_BUSY. */
-MUST_CHECK enum pyr_err trio_append(int number,
-                                    uint64_t value,
-                                    struct replica_proposal *ret_proposal);
+enum pyr_err trio_append(int number, uint64_t value, struct replica_proposal *ret_proposal);
 
 /** Append @record, which must have no key, in the same way as trio_append. */
 enum pyr_err trio_append_record(int number,

@@ -61,13 +61,11 @@ const char *shard_case_name(size_t index);
 
 /** Open the shards and their logs on @disk, with random seed @seed. The caller must call
  * shard_case_end even after an error. */
-MUST_CHECK enum pyr_err shard_case_begin(struct shard_fixture *fixture,
-                                         struct sim_disk *disk,
-                                         uint64_t seed);
+enum pyr_err shard_case_begin(struct shard_fixture *fixture, struct sim_disk *disk, uint64_t seed);
 
 /** Run the two steps of shard_case_begin separately, so that faults can be added in between. */
 void shard_case_init(struct shard_fixture *fixture, struct sim_disk *disk, uint64_t seed);
-MUST_CHECK enum pyr_err shard_case_open(struct shard_fixture *fixture);
+enum pyr_err shard_case_open(struct shard_fixture *fixture);
 
 /** Return whether @fixture has log @index. */
 bool shard_case_has(const struct shard_fixture *fixture, size_t index);
@@ -89,15 +87,13 @@ size_t shard_case_build(const struct shard_fixture *fixture,
                         struct bytes_mut space);
 
 /** Append a batch of @count records to log @index, waiting while the queues are full. */
-MUST_CHECK enum pyr_err shard_case_append(struct shard_fixture *fixture,
-                                          size_t index,
-                                          size_t count);
+enum pyr_err shard_case_append(struct shard_fixture *fixture, size_t index, size_t count);
 
 /** Run one event loop iteration. */
 void shard_case_tick(struct shard_fixture *fixture);
 
 /** Run until all appended records are durable or a shard fails. */
-MUST_CHECK enum pyr_err shard_case_settle(struct shard_fixture *fixture);
+enum pyr_err shard_case_settle(struct shard_fixture *fixture);
 
 /**
  * Verify every record of log @index from its start offset to its high watermark.

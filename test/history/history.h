@@ -91,17 +91,15 @@ bool history_parse(struct history *history, const char *line);
  *
  * Returns PYR_ERR_CORRUPT for a violation, with a message that starts with the name of the check.
  */
-MUST_CHECK enum pyr_err history_check(struct history *history,
-                                      bool is_compacted,
-                                      struct pyr_error *reterr);
+enum pyr_err history_check(struct history *history, bool is_compacted, struct pyr_error *reterr);
 
 /** Check that the @count @ops of one group, sorted by `begin`, are linearizable. */
-MUST_CHECK enum pyr_err history_check_linearizable(const struct history_op *ops,
-                                                   size_t count,
-                                                   struct pyr_error *reterr);
+enum pyr_err history_check_linearizable(const struct history_op *ops,
+                                        size_t count,
+                                        struct pyr_error *reterr);
 
 /** Check the versions, local reads and watches in the @count @ops of one group, sorted likewise. */
-MUST_CHECK enum pyr_err history_check_versions(const struct history_op *ops,
-                                               size_t count,
-                                               bool is_compacted,
-                                               struct pyr_error *reterr);
+enum pyr_err history_check_versions(const struct history_op *ops,
+                                    size_t count,
+                                    bool is_compacted,
+                                    struct pyr_error *reterr);

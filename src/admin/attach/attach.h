@@ -74,9 +74,9 @@ struct attach_outcome {
 
 /** Recreate the selected tiered topics from the object store in the cluster that @api is connected
  * to. @view is a snapshot of that cluster's state. Blocks. */
-MUST_CHECK enum pyr_err attach_store(struct pyr_client *api,
-                                     const struct view *view,
-                                     const struct attach_options *options,
-                                     struct reporter reporter,
-                                     struct attach_outcome *ret_outcome,
-                                     struct pyr_error *reterr);
+enum pyr_err attach_store(struct pyr_client *api,
+                          const struct view *view,
+                          const struct attach_options *options,
+                          struct reporter reporter,
+                          struct attach_outcome *ret_outcome,
+                          struct pyr_error *reterr);

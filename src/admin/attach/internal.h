@@ -75,7 +75,7 @@ struct attach {
 /* -- saved_topics.c -- */
 
 /** Find out whether this cluster owns the object store, and set its generation. */
-MUST_CHECK enum pyr_err attach_read_owners(struct attach *attach, struct pyr_error *reterr);
+enum pyr_err attach_read_owners(struct attach *attach, struct pyr_error *reterr);
 
 /** Return the value of @name in the @tail of a saved topic, or "" if it has none. */
 const char *saved_tail_text(const char *tail, const char *name);
@@ -88,14 +88,14 @@ bool saved_tail_is_newer(const char *tail, const char *other);
 
 /** Read the newest manifest of partition @number of @topic. If the store has nothing of that
  * partition, return an empty manifest. */
-MUST_CHECK enum pyr_err attach_read_manifest(struct attach *attach,
-                                             const struct saved_topic *topic,
-                                             int32_t number,
-                                             struct tier_index *ret_index,
-                                             struct pyr_error *reterr);
+enum pyr_err attach_read_manifest(struct attach *attach,
+                                  const struct saved_topic *topic,
+                                  int32_t number,
+                                  struct tier_index *ret_index,
+                                  struct pyr_error *reterr);
 
 /** Free attach->topics, and leave that list empty. */
 void attach_free_topics(struct attach *attach);
 
 /** Replace attach->topics with the topics that the object store has now. */
-MUST_CHECK enum pyr_err attach_read_topics(struct attach *attach, struct pyr_error *reterr);
+enum pyr_err attach_read_topics(struct attach *attach, struct pyr_error *reterr);

@@ -95,7 +95,7 @@ void attach_scan_add(struct attach_scan *scan, const struct tier_index *manifest
 /** Read the recent transaction markers of all partitions in @scan, and find the transactions that
  * must be left out (scan->cut). A missing or damaged object is not an error; it only sets the field
  * `doubt` of the affected partitions. */
-MUST_CHECK enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr);
+enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr);
 
 /** Return the partition of @scan with the id @log, or NULL if it was not added. Call this only
  * after attach_scan_run(). */
@@ -112,9 +112,9 @@ void attach_scan_release(struct attach_scan *scan);
  * upload copies of the affected objects, in which these transactions are listed as aborted. Then
  * update the partition's manifest in memory to refer to the copies. Repeating the call writes the
  * same objects. */
-MUST_CHECK enum pyr_err attach_hide(const struct attach_scan *scan,
-                                    struct saved_partition *partition,
-                                    struct pyr_error *reterr);
+enum pyr_err attach_hide(const struct attach_scan *scan,
+                         struct saved_partition *partition,
+                         struct pyr_error *reterr);
 
 /** Set the manifest of @partition to a copy of @manifest that lists @entries instead of its own
  * entries. */
@@ -129,12 +129,12 @@ struct tier_entry *saved_index_entries(const struct tier_index *index);
  * that lead from the manifest to that object and, if @reads_object, the object itself. They are
  * stored in the zeroed @path, whose depth stays 0 if no object matches. The caller must call
  * saved_path_release, even on failure. */
-MUST_CHECK enum pyr_err saved_path_load(const struct attach_scan *scan,
-                                        const struct saved_partition *partition,
-                                        struct tier_query query,
-                                        bool reads_object,
-                                        struct saved_path *path,
-                                        struct pyr_error *reterr);
+enum pyr_err saved_path_load(const struct attach_scan *scan,
+                             const struct saved_partition *partition,
+                             struct tier_query query,
+                             bool reads_object,
+                             struct saved_path *path,
+                             struct pyr_error *reterr);
 
 /** Free the memory of @path. */
 void saved_path_release(struct saved_path *path);

@@ -115,35 +115,31 @@ struct backup;
 
 /** Prepare to work with the backup at the URL in @options. This checks the URL, but does not
  * contact the store. The caller must call backup_close. */
-MUST_CHECK enum pyr_err backup_open(struct io *io,
-                                    const struct backup_options *options,
-                                    struct reporter reporter,
-                                    struct backup **ret_backup,
-                                    struct pyr_error *reterr);
+enum pyr_err backup_open(struct io *io,
+                         const struct backup_options *options,
+                         struct reporter reporter,
+                         struct backup **ret_backup,
+                         struct pyr_error *reterr);
 
 /** Free @backup. */
 void backup_close(struct backup *backup);
 
 /** Create or update the backup: copy the records and group offsets that it does not have yet from
  * the cluster that @api is connected to. */
-MUST_CHECK enum pyr_err backup_create(struct backup *backup,
-                                      struct pyr_client *api,
-                                      struct pyr_error *reterr);
+enum pyr_err backup_create(struct backup *backup, struct pyr_client *api, struct pyr_error *reterr);
 
 /** Report each run (restorable state) that the backup keeps, through the reporter. */
-MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
 
 /** Verify the files of the backup run that the options select, or else of every run. Each damaged
  * file is reported as a notice. */
-MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
 
 /** Verify the backup, and then restore the selected topics into the cluster of @api. */
-MUST_CHECK enum pyr_err backup_restore(struct backup *backup,
-                                       struct pyr_client *api,
-                                       struct pyr_error *reterr);
+enum pyr_err backup_restore(struct backup *backup,
+                            struct pyr_client *api,
+                            struct pyr_error *reterr);
 
 /** Repair the selected topics in the cluster of @client: replace damaged records that no replica
  * has intact with their copies from the backup. Reports the result for each topic. */
-MUST_CHECK enum pyr_err backup_fill(struct backup *backup,
-                                    struct client *client,
-                                    struct pyr_error *reterr);
+enum pyr_err backup_fill(struct backup *backup, struct client *client, struct pyr_error *reterr);

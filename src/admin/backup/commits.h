@@ -48,7 +48,7 @@ struct commit_search {
 /** Read the high watermarks that the backup must reach in the selected partitions. The caller sets
  * the first three fields of @search and zeroes the others. It must call commits_release, even on
  * failure. */
-MUST_CHECK enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reterr);
+enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reterr);
 
 /** Return the offset up to which partition @number of @topic must be backed up, or -1 if
  * unknown. */
@@ -66,15 +66,15 @@ void commits_expect(cJSON *entry);
 
 /** Save the commit markers that lie among the newly copied records of @partition. @entry is the
  * partition's entry in the manifest. */
-MUST_CHECK enum pyr_err commits_copy(struct commit_search *search,
-                                     const struct wire_topic *topic,
-                                     struct client_partition *partition,
-                                     cJSON *entry,
-                                     struct pyr_error *reterr);
+enum pyr_err commits_copy(struct commit_search *search,
+                          const struct wire_topic *topic,
+                          struct client_partition *partition,
+                          cJSON *entry,
+                          struct pyr_error *reterr);
 
 /** Find the transactions that the backup has only in part, and record them in the manifest entry of
  * each topic that this run has copied. */
-MUST_CHECK enum pyr_err commits_end(struct commit_search *search, struct pyr_error *reterr);
+enum pyr_err commits_end(struct commit_search *search, struct pyr_error *reterr);
 
 /** Free the memory of @search, which may be zeroed. */
 void commits_release(struct commit_search *search);

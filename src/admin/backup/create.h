@@ -64,6 +64,6 @@ struct copy {
 
 /** Copy the records of @copy's partition that the backup lacks, and list their files in its
  * manifest entry. */
-MUST_CHECK enum pyr_err backup_copy_partition(struct creation *creation,
-                                              struct copy *copy,
-                                              struct pyr_error *reterr);
+enum pyr_err backup_copy_partition(struct creation *creation,
+                                   struct copy *copy,
+                                   struct pyr_error *reterr);

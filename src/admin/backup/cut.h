@@ -27,16 +27,14 @@ struct backup_cut {
 /** Prepare the zeroed @cut for a restore. Finds the transactions that the option --until would
  * restore only in part, and warns if the selected topics were backed up at different times. The
  * caller must call cut_release, even on failure. */
-MUST_CHECK enum pyr_err cut_begin(struct backup_cut *cut,
-                                  struct backup *backup,
-                                  struct pyr_error *reterr);
+enum pyr_err cut_begin(struct backup_cut *cut, struct backup *backup, struct pyr_error *reterr);
 
 /** Prepare cut_excludes() for the partition that is restored next. @topic and @partition are
  * entries of the manifest. */
-MUST_CHECK enum pyr_err cut_select(struct backup_cut *cut,
-                                   const cJSON *topic,
-                                   const cJSON *partition,
-                                   struct pyr_error *reterr);
+enum pyr_err cut_select(struct backup_cut *cut,
+                        const cJSON *topic,
+                        const cJSON *partition,
+                        struct pyr_error *reterr);
 
 /** Return whether the restore must skip the batch with @header, because it belongs to a transaction
  * that cannot be restored completely. The batch is in the partition that was last passed to

@@ -65,31 +65,27 @@ struct backup {
 
 /** Load the manifest of the backup run that the options select. Returns PYR_ERR_NOT_FOUND if that
  * run lacks a topic that the options name. */
-MUST_CHECK enum pyr_err backup_load_selected(struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_load_selected(struct backup *backup, struct pyr_error *reterr);
 
 /** Load the manifest of the selected backup run, and verify its files as backup_verify_files
  * does. */
-MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
-                                      bool reports,
-                                      struct pyr_error *reterr);
+enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr);
 
 /** Check every data file of the selected topics in the manifest. Warns of each damaged file, and
  * then returns PYR_ERR_CORRUPT. If @reports, also reports each intact topic. */
-MUST_CHECK enum pyr_err backup_verify_files(struct backup *backup,
-                                            bool reports,
-                                            struct pyr_error *reterr);
+enum pyr_err backup_verify_files(struct backup *backup, bool reports, struct pyr_error *reterr);
 
 /** Remove each selected topic that has a damaged or missing file from the manifest. */
-MUST_CHECK enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr);
 
 /** Fetch from the leader of @partition without waiting for new records. @fetch supplies the offset,
  * the epoch, the size limit and `cleaned_to`. The caller must release @ret_call, even after an
  * error. */
-MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
-                                     struct client_partition *partition,
-                                     struct wire_fetch fetch,
-                                     struct client_call *ret_call,
-                                     struct pyr_error *reterr);
+enum pyr_err backup_fetch(struct backup *backup,
+                          struct client_partition *partition,
+                          struct wire_fetch fetch,
+                          struct client_call *ret_call,
+                          struct pyr_error *reterr);
 
 /* -- Users, quotas and ACLs -- */
 
@@ -99,14 +95,14 @@ const cJSON *backup_access_file(const struct backup *backup);
 
 /** Copy the users, quotas and ACLs from the cluster to the backup. Only a superuser may read them;
  * for any other user, this warns and succeeds. */
-MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
 
 /** Read and check the users, quotas and ACLs in the backup; does nothing if --topic is given. If
  * @restores, also store them in the cluster. If @reports, report how many there are. */
-MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
-                                           bool restores,
-                                           bool reports,
-                                           struct pyr_error *reterr);
+enum pyr_err backup_access_load(struct backup *backup,
+                                bool restores,
+                                bool reports,
+                                struct pyr_error *reterr);
 
 /* -- Selecting and reporting -- */
 
@@ -174,28 +170,28 @@ void manifest_take_setting(const cJSON *topic,
 
 /** Read and check the manifest file @name. The caller must free it with cJSON_Delete. Errors:
  * PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT, PYR_ERR_VERSION and those of the file system. */
-MUST_CHECK enum pyr_err manifest_load(const struct backup *backup,
-                                      const char *name,
-                                      cJSON **ret_manifest,
-                                      struct pyr_error *reterr);
+enum pyr_err manifest_load(const struct backup *backup,
+                           const char *name,
+                           cJSON **ret_manifest,
+                           struct pyr_error *reterr);
 
 /** Like manifest_load(), for the completed backup version number @run, or for the latest one if
  * @run is 0. */
-MUST_CHECK enum pyr_err manifest_load_run(const struct backup *backup,
-                                          int64_t run,
-                                          cJSON **ret_manifest,
-                                          struct pyr_error *reterr);
+enum pyr_err manifest_load_run(const struct backup *backup,
+                               int64_t run,
+                               cJSON **ret_manifest,
+                               struct pyr_error *reterr);
 
 /** Durably store backup->manifest as the file @name. If @is_exclusive and that file exists with
  * other contents, return PYR_ERR_EXISTS instead of replacing it. */
-MUST_CHECK enum pyr_err manifest_save(const struct backup *backup,
-                                      const char *name,
-                                      bool is_exclusive,
-                                      struct pyr_error *reterr);
+enum pyr_err manifest_save(const struct backup *backup,
+                           const char *name,
+                           bool is_exclusive,
+                           struct pyr_error *reterr);
 
 /** Complete the new backup version (run) by storing its manifest in runs/. Returns PYR_ERR_LOCKED
  * if another command has completed a version with the same number first. */
-MUST_CHECK enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr);
+enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr);
 
 /* -- Data files -- */
 
@@ -210,29 +206,29 @@ struct object_request backup_request(enum object_verb verb,
 /** Check the checksums of @batches, and that their offsets increase from *@offset on. Advances
  * *@offset past them, and stores the header of the last batch, if any, in @ret_last. Counts the
  * records and bytes in @totals. Returns PYR_ERR_CORRUPT if a check fails. */
-MUST_CHECK enum pyr_err backup_check_batches(struct backup_totals *totals,
-                                             struct bytes batches,
-                                             int64_t *offset,
-                                             struct batch_header *ret_last,
-                                             struct pyr_error *reterr);
+enum pyr_err backup_check_batches(struct backup_totals *totals,
+                                  struct bytes batches,
+                                  int64_t *offset,
+                                  struct batch_header *ret_last,
+                                  struct pyr_error *reterr);
 
 /** Durably write @batches to a new data file, and list that file in the manifest's entry
  * @partition. @end is the offset that follows the batches. Releases backup->lock while it
  * writes. */
-MUST_CHECK enum pyr_err backup_file_write(struct backup *backup,
-                                          cJSON *partition,
-                                          struct bytes_mut batches,
-                                          int64_t end,
-                                          struct pyr_error *reterr);
+enum pyr_err backup_file_write(struct backup *backup,
+                               cJSON *partition,
+                               struct bytes_mut batches,
+                               int64_t end,
+                               struct pyr_error *reterr);
 
 /** Read the data file that the manifest's entry @file describes, and check its size and checksum.
  * The caller must io_free() @ret_batches->data. An error names the file. */
-MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
-                                         const cJSON *file,
-                                         struct bytes_mut *ret_batches,
-                                         struct pyr_error *reterr);
+enum pyr_err backup_file_read(const struct backup *backup,
+                              const cJSON *file,
+                              struct bytes_mut *ret_batches,
+                              struct pyr_error *reterr);
 
 /** After manifest_commit(), remove the backup versions (runs) that are too old to keep, and then
  * the data files that no remaining version needs. If a data file of the new version is missing,
  * remove nothing and return PYR_ERR_CORRUPT. */
-MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);
+enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);

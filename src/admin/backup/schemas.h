@@ -46,24 +46,24 @@ struct backup_schemas {
 
 /** Read the backup's schema registry and the cluster's into @schemas. The caller must call
  * backup_schemas_release, even after an error. */
-MUST_CHECK enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
-                                            struct backup *backup,
-                                            struct pyr_client *api,
-                                            struct pyr_error *reterr);
+enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
+                                 struct backup *backup,
+                                 struct pyr_client *api,
+                                 struct pyr_error *reterr);
 
 /** Collect the schema ids that the records in @batches use. The batches have been verified, and
  * will be restored. */
-MUST_CHECK enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
-                                            struct bytes batches,
-                                            struct pyr_error *reterr);
+enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
+                                 struct bytes batches,
+                                 struct pyr_error *reterr);
 
 /** Merge the backup's schemas into the cluster's schema registry. With --topic, merge only the
  * schemas that the restored records use, and those registered under the subjects TOPIC-key and
  * TOPIC-value of the selected topics. @is_same_cluster says that the backup was taken from this
  * cluster. */
-MUST_CHECK enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
-                                               bool is_same_cluster,
-                                               struct pyr_error *reterr);
+enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
+                                    bool is_same_cluster,
+                                    struct pyr_error *reterr);
 
 /** For a restore with --without-schemas: reserve the schema ids that occur in the restored records,
  * so that the cluster's registry does not assign them to new schemas. Warns if the cluster already

@@ -72,10 +72,10 @@ struct deployment_sources {
 /** Read and check the topics, users, ACLs and schemas that the node's configuration declares,
  * including the files that it names. Mistakes are added to @problems. *@ret_deployment is NULL if
  * nothing is declared. Free it with deployment_free. */
-MUST_CHECK enum pyr_err deployment_load(const struct deployment_sources *sources,
-                                        struct config_problems *problems,
-                                        struct deployment **ret_deployment,
-                                        struct pyr_error *reterr);
+enum pyr_err deployment_load(const struct deployment_sources *sources,
+                             struct config_problems *problems,
+                             struct deployment **ret_deployment,
+                             struct pyr_error *reterr);
 
 /** Erase the passwords in @deployment, and free it. NULL does nothing. */
 void deployment_free(struct deployment *deployment);
@@ -107,16 +107,16 @@ struct deployment_gap {
 
 /** Count the items of @deployment that the cluster @target lacks, without changing anything.
  * @reporter is used only to ask whether to stop. */
-MUST_CHECK enum pyr_err deployment_compare(struct deployment *deployment,
-                                           const struct deployment_target *target,
-                                           const struct reporter *reporter,
-                                           struct deployment_gap *ret_gap,
-                                           struct pyr_error *reterr);
+enum pyr_err deployment_compare(struct deployment *deployment,
+                                const struct deployment_target *target,
+                                const struct reporter *reporter,
+                                struct deployment_gap *ret_gap,
+                                struct pyr_error *reterr);
 
 /** Create the items of @deployment that the cluster @target lacks. Each created item is reported to
  * @reporter as a result, which is a string. An existing item that differs from its declaration
  * causes a warning. After an error, the call can be repeated. */
-MUST_CHECK enum pyr_err deployment_apply(struct deployment *deployment,
-                                         const struct deployment_target *target,
-                                         const struct reporter *reporter,
-                                         struct pyr_error *reterr);
+enum pyr_err deployment_apply(struct deployment *deployment,
+                              const struct deployment_target *target,
+                              const struct reporter *reporter,
+                              struct pyr_error *reterr);

@@ -43,29 +43,29 @@ void *reader_alloc(struct deployment_reader *reader, size_t bytes);
 
 /** Fail unless @node is an object without repeated keys. If @keys is not NULL, it lists the allowed
  * keys, separated by ", ". */
-MUST_CHECK enum pyr_err reader_check_object(struct deployment_reader *reader,
-                                            const struct json_node *node,
-                                            const char *keys,
-                                            struct pyr_error *reterr);
+enum pyr_err reader_check_object(struct deployment_reader *reader,
+                                 const struct json_node *node,
+                                 const char *keys,
+                                 struct pyr_error *reterr);
 
 /** Read the string field @key of @object into *@text. A missing field is an error if *@text is
  * NULL; otherwise *@text keeps its value as the default. */
-MUST_CHECK enum pyr_err reader_text(struct deployment_reader *reader,
-                                    const struct json_node *object,
-                                    const char *key,
-                                    const char **text,
-                                    struct pyr_error *reterr);
+enum pyr_err reader_text(struct deployment_reader *reader,
+                         const struct json_node *object,
+                         const char *key,
+                         const char **text,
+                         struct pyr_error *reterr);
 
 /** Resolve @path relative to the directory of the file that declares the deployment. */
 const char *reader_path(struct deployment_reader *reader, const char *path);
 
 /** Read the file at @path into *@ret_text. At most @bytes_max + 1 bytes are read, so that the
  * caller can detect a file that is too large. */
-MUST_CHECK enum pyr_err reader_file(struct deployment_reader *reader,
-                                    const char *path,
-                                    size_t bytes_max,
-                                    struct bytes *ret_text,
-                                    struct pyr_error *reterr);
+enum pyr_err reader_file(struct deployment_reader *reader,
+                         const char *path,
+                         size_t bytes_max,
+                         struct bytes *ret_text,
+                         struct pyr_error *reterr);
 
 /* Each of these checks one @item of a list, and adds it to the deployment. */
 typedef enum pyr_err item_reader_fn(struct deployment_reader *reader,
@@ -79,6 +79,6 @@ item_reader_fn declare_schema;
 
 /** Add the topic that @item, one entry of the variable KAFKA_CREATE_TOPICS, declares to the
  * deployment. @item is modified, and the deployment keeps pointers into it. */
-MUST_CHECK enum pyr_err declare_kafka_topic(struct deployment_reader *reader,
-                                            char *item,
-                                            struct pyr_error *reterr);
+enum pyr_err declare_kafka_topic(struct deployment_reader *reader,
+                                 char *item,
+                                 struct pyr_error *reterr);

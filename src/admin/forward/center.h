@@ -51,14 +51,14 @@ struct center_record {
 /** Load librdkafka, and read the client properties for the target cluster. The caller sets
  * `options`, `on_delivery` and `ctx` of @center, and zeroes the rest. It must call center_deinit,
  * even after an error. */
-MUST_CHECK enum pyr_err center_init(struct center *center, struct pyr_error *reterr);
+enum pyr_err center_init(struct center *center, struct pyr_error *reterr);
 
 /** Free @center, whose producer must be closed. */
 void center_deinit(struct center *center);
 
 /** Create the producer for the target cluster, without waiting for a connection. Returns
  * PYR_ERR_FAILED if a file that the client properties name has become unusable. */
-MUST_CHECK enum pyr_err center_open(struct center *center, struct pyr_error *reterr);
+enum pyr_err center_open(struct center *center, struct pyr_error *reterr);
 
 /** Fail all records that are not acknowledged yet. center_poll then passes them to the delivery
  * callback. */
@@ -69,10 +69,10 @@ void center_close(struct center *center);
 
 /** Wait up to @timeout_ms until a broker of the target cluster responds, and copy that cluster's id
  * to @ret_cluster_id. */
-MUST_CHECK enum pyr_err center_reach(struct center *center,
-                                     int timeout_ms,
-                                     struct strbuf *ret_cluster_id,
-                                     struct pyr_error *reterr);
+enum pyr_err center_reach(struct center *center,
+                          int timeout_ms,
+                          struct strbuf *ret_cluster_id,
+                          struct pyr_error *reterr);
 
 /** Call the delivery callback for each record that has been acknowledged or has failed. Waits up to
  * @wait_ms for the first event. */
@@ -85,16 +85,16 @@ bool center_is_refusal(rd_kafka_resp_err_t code);
 /** Convert librdkafka's error @code into an error with the message "cannot @action ...". Returns
  * PYR_OK if @code is 0, PYR_ERR_DENIED if the target cluster has rejected the request,
  * PYR_ERR_TIMEOUT if it does not respond, and otherwise PYR_ERR_IO. */
-MUST_CHECK enum pyr_err center_check(struct center *center,
-                                     rd_kafka_resp_err_t code,
-                                     const char *action,
-                                     struct pyr_error *reterr);
+enum pyr_err center_check(struct center *center,
+                          rd_kafka_resp_err_t code,
+                          const char *action,
+                          struct pyr_error *reterr);
 
 /** Like center_check, for an @error object, which may be NULL and is destroyed. */
-MUST_CHECK enum pyr_err center_check_error(struct center *center,
-                                           rd_kafka_error_t *error,
-                                           const char *action,
-                                           struct pyr_error *reterr);
+enum pyr_err center_check_error(struct center *center,
+                                rd_kafka_error_t *error,
+                                const char *action,
+                                struct pyr_error *reterr);
 
 /* A topic in the target cluster. */
 struct center_topic {
@@ -110,20 +110,20 @@ struct center_topic {
 
 /** Look up @topic in the target cluster, and create it there if it does not exist. The errors are
  * those of center_check. */
-MUST_CHECK enum pyr_err center_open_topic(struct center *center,
-                                          struct center_topic *topic,
-                                          struct pyr_error *reterr);
+enum pyr_err center_open_topic(struct center *center,
+                               struct center_topic *topic,
+                               struct pyr_error *reterr);
 
 /** Destroy the handle of @topic, if it has one. */
 void center_close_topic(struct center *center, struct center_topic *topic);
 
 /** Queue a copy of @record for @partition of @topic. The errors are those of center_check. */
-MUST_CHECK enum pyr_err center_send(struct center *center,
-                                    const struct center_topic *topic,
-                                    int32_t partition,
-                                    const struct center_record *record,
-                                    void *tag,
-                                    struct pyr_error *reterr);
+enum pyr_err center_send(struct center *center,
+                         const struct center_topic *topic,
+                         int32_t partition,
+                         const struct center_record *record,
+                         void *tag,
+                         struct pyr_error *reterr);
 
 /** Return the maximum size of a batch that the producer sends to the target cluster. */
 uint32_t center_batch_bytes(const struct center *center);
@@ -137,9 +137,9 @@ void center_halve_batches(struct center *center);
 
 /** Fill @partitions with the offsets and metadata that the forwarder's group (center->id) has
  * committed in the target cluster. */
-MUST_CHECK enum pyr_err center_read_offsets(struct center *center,
-                                            rd_kafka_topic_partition_list_t *partitions,
-                                            struct pyr_error *reterr);
+enum pyr_err center_read_offsets(struct center *center,
+                                 rd_kafka_topic_partition_list_t *partitions,
+                                 struct pyr_error *reterr);
 
 /* How long a request to the center may take, including the handshakes of a new connection. */
 enum { CENTER_CALL_MS = 20000 };

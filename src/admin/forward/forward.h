@@ -77,7 +77,7 @@ struct forward_loss {
  * PYR_ERR_FENCED if another forwarder with the same name has started, and PYR_ERR_UNSUPPORTED if
  * librdkafka is not installed.
  */
-MUST_CHECK enum pyr_err forward_run(struct pyr_client *api,
-                                    const struct forward_options *options,
-                                    struct reporter reporter,
-                                    struct pyr_error *reterr);
+enum pyr_err forward_run(struct pyr_client *api,
+                         const struct forward_options *options,
+                         struct reporter reporter,
+                         struct pyr_error *reterr);

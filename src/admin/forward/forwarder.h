@@ -278,10 +278,10 @@ void forward_report_loss(struct forwarder *forwarder,
 
 /** List the topics of the local cluster. Start to forward new topics and partitions, and mark the
  * deleted ones. */
-MUST_CHECK enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Look up the end offsets of all forwarded partitions in the local cluster. */
-MUST_CHECK enum pyr_err site_find_ends(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err site_find_ends(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Free the deleted topics or, if @is_all, all topics. No record may be in flight. */
 void site_free_topics(struct forwarder *forwarder, bool is_all);
@@ -295,7 +295,7 @@ struct client_partition *site_partition(const struct forwarder *forwarder,
 
 /** Join the consumer group in which the forwarder stores its positions, or renew the membership.
  * Returns PYR_ERR_FENCED if another forwarder with the same name has taken over. */
-MUST_CHECK enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Leave the forwarder's consumer group, if it is a member. The group's committed offsets must then
  * be loaded again before forwarding continues. */
@@ -304,14 +304,14 @@ void positions_leave(struct forwarder *forwarder);
 /** Read the stored positions (the offsets forwarded so far) of the @count new @partitions. @count
  * is at most POSITIONS_PAGE_MAX. Returns PYR_ERR_FOREIGN if the positions were stored for another
  * --to or --prefix. */
-MUST_CHECK enum pyr_err positions_load(struct forwarder *forwarder,
-                                       struct forward_partition *const *partitions,
-                                       uint32_t count,
-                                       struct pyr_error *reterr);
+enum pyr_err positions_load(struct forwarder *forwarder,
+                            struct forward_partition *const *partitions,
+                            uint32_t count,
+                            struct pyr_error *reterr);
 
 /** Commit the positions (the offsets forwarded so far) that have changed to the forwarder's group,
  * together with their metadata (struct forward_note). Waits until they are durable. */
-MUST_CHECK enum pyr_err positions_save(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err positions_save(struct forwarder *forwarder, struct pyr_error *reterr);
 
 enum { POSITIONS_PAGE_MAX = 128 };
 
@@ -319,12 +319,12 @@ enum { POSITIONS_PAGE_MAX = 128 };
 
 /** Choose the next partition that has records to send, if there is one, and start its turn: the
  * reading and sending of one batch. */
-MUST_CHECK enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Read and send some records of the partition that is currently being forwarded. Partitions take
  * turns, one batch each. Ends this partition's turn if its batch is full or it has no more
  * records. */
-MUST_CHECK enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Stop reading the partition that is currently being forwarded, if there is one. */
 void turn_end(struct forwarder *forwarder);
@@ -372,20 +372,20 @@ int64_t trial_limit(const struct forwarder *forwarder, const struct forward_part
 
 /** Add @partition to the open transaction in the target cluster, and begin a transaction if there
  * is none. Does nothing if transactions are disabled. */
-MUST_CHECK enum pyr_err transaction_add(struct forwarder *forwarder,
-                                        struct forward_partition *partition,
-                                        struct pyr_error *reterr);
+enum pyr_err transaction_add(struct forwarder *forwarder,
+                             struct forward_partition *partition,
+                             struct pyr_error *reterr);
 
 /** Return whether a transaction is open in the target cluster, and is old enough to be
  * committed. */
 bool transaction_is_due(const struct forwarder *forwarder);
 
 /** Commit the open transaction, if there is one. No record may be in flight. */
-MUST_CHECK enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Ask the target cluster about the transactions whose outcome is unknown after a failure. If one
  * has committed, mark its records as forwarded, so that they are not sent again. */
-MUST_CHECK enum pyr_err transaction_resolve(struct forwarder *forwarder, struct pyr_error *reterr);
+enum pyr_err transaction_resolve(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Make @failure more precise: if the target cluster has refused a part of the open transaction,
  * replace @failure with that refusal. */
@@ -396,10 +396,10 @@ void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure)
 /** Replace the local schema ids in @record with the ids that the same schemas have in the target's
  * registry, registering them there if necessary. The result is valid until the next call. After an
  * error, the record must not be sent. */
-MUST_CHECK enum pyr_err schemas_translate(struct forwarder *forwarder,
-                                          const struct forward_topic *topic,
-                                          struct center_record *record,
-                                          struct pyr_error *reterr);
+enum pyr_err schemas_translate(struct forwarder *forwarder,
+                               const struct forward_topic *topic,
+                               struct center_record *record,
+                               struct pyr_error *reterr);
 
 /** Forget the cached schema ids that have no counterpart in the target's registry yet. Their
  * schemas may have been registered since they were looked up. */

@@ -61,10 +61,10 @@ struct diagnosis_options {
  * PYR_ERR_CLOSED if options.wait returns false. The caller must call diagnosis_close, even on
  * failure.
  */
-MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
-                                       struct diagnosis_options options,
-                                       struct diagnosis *diagnosis,
-                                       struct pyr_error *reterr);
+enum pyr_err diagnosis_open(struct client *client,
+                            struct diagnosis_options options,
+                            struct diagnosis *diagnosis,
+                            struct pyr_error *reterr);
 
 /** Free the snapshots, readings and findings of @diagnosis. */
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
@@ -72,10 +72,10 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 /** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it,
  * and store them in @diagnosis->findings. To rule out transient problems, this may replace
  * @diagnosis->now with a later snapshot. Returns the errors of view_open and view_scope. */
-MUST_CHECK enum pyr_err diagnose(struct client *client,
-                                 struct diagnosis *diagnosis,
-                                 const char *name,
-                                 struct pyr_error *reterr);
+enum pyr_err diagnose(struct client *client,
+                      struct diagnosis *diagnosis,
+                      const char *name,
+                      struct pyr_error *reterr);
 
 /** Like diagnose(). If that finds no problem, also look for consumer groups that are stuck in the
  * selected partitions, are past their end, or are about to lose unread records to retention. This
@@ -83,10 +83,10 @@ MUST_CHECK enum pyr_err diagnose(struct client *client,
  *
  * If no topic or partition has the @name, examine the cluster and only the group of that name.
  * Returns PYR_ERR_NOT_FOUND if there is no such group either. */
-MUST_CHECK enum pyr_err diagnose_with_consumers(struct pyr_client *client,
-                                                struct diagnosis *diagnosis,
-                                                const char *name,
-                                                struct pyr_error *reterr);
+enum pyr_err diagnose_with_consumers(struct pyr_client *client,
+                                     struct diagnosis *diagnosis,
+                                     const char *name,
+                                     struct pyr_error *reterr);
 
 /** After diagnose(), also read the state of the forwarders, which copy records to another cluster,
  * and report those that do not deliver. */

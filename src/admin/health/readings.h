@@ -44,7 +44,7 @@ struct readings {
 
 /** Allocate an empty set of node metrics (struct readings). The caller must free it with
  * readings_destroy. */
-MUST_CHECK enum pyr_err readings_create(struct readings **ret_readings, struct pyr_error *reterr);
+enum pyr_err readings_create(struct readings **ret_readings, struct pyr_error *reterr);
 
 /** Free @readings, which may be NULL. */
 void readings_destroy(struct readings *readings);
@@ -57,16 +57,16 @@ void readings_add_cluster(struct readings *readings,
 
 /** Add a node to @readings whose earlier and later metrics were saved in the files @older and
  * @newer. */
-MUST_CHECK enum pyr_err readings_add_files(struct readings *readings,
-                                           const char *older,
-                                           const char *newer,
-                                           struct pyr_error *reterr);
+enum pyr_err readings_add_files(struct readings *readings,
+                                const char *older,
+                                const char *newer,
+                                struct pyr_error *reterr);
 
 /** Fetch the page @path from the HTTP port of @node, like http_port_get. */
-MUST_CHECK enum pyr_err readings_get_page(const struct node_readings *node,
-                                          const char *path,
-                                          struct http_page *ret_page,
-                                          struct pyr_error *reterr);
+enum pyr_err readings_get_page(const struct node_readings *node,
+                               const char *path,
+                               struct http_page *ret_page,
+                               struct pyr_error *reterr);
 
 /** Fetch the current metrics and settings of every node in @readings, and keep the previous ones
  * for comparison. If a node cannot be read, its `error` is set. */

@@ -64,17 +64,17 @@ void import_continue(struct import_partition *part, int64_t log_end);
 
 /** Start an import of @part in which the caller supplies all batches from offset 0. Looks up the
  * partition's end offset, so that the batches which it already has are skipped. */
-MUST_CHECK enum pyr_err import_begin(struct importer *importer,
-                                     struct import_partition *part,
-                                     struct pyr_error *reterr);
+enum pyr_err import_begin(struct importer *importer,
+                          struct import_partition *part,
+                          struct pyr_error *reterr);
 
 /** After an error, drop the batches that were not sent yet, and look up the end offset of @part
  * again. The caller must then supply the batches from @offset on again. @offset is an earlier value
  * of part->end. */
-MUST_CHECK enum pyr_err import_rewind(struct importer *importer,
-                                      struct import_partition *part,
-                                      int64_t offset,
-                                      struct pyr_error *reterr);
+enum pyr_err import_rewind(struct importer *importer,
+                           struct import_partition *part,
+                           int64_t offset,
+                           struct pyr_error *reterr);
 
 /** After an error, drop the batches that were not sent yet. The caller must resume each partition
  * that had such batches. Returns the partition whose append has failed, or NULL if the error had
@@ -86,10 +86,10 @@ struct import_partition *import_discard(struct importer *importer);
 /** Queue a copy of the intact @batch for appending to @part, without its producer id. Offsets that
  * it skips are filled with empty batches. Returns PYR_ERR_FOREIGN if the partition already has
  * other records at those offsets. */
-MUST_CHECK enum pyr_err import_batch(struct importer *importer,
-                                     struct import_partition *part,
-                                     struct bytes batch,
-                                     struct pyr_error *reterr);
+enum pyr_err import_batch(struct importer *importer,
+                          struct import_partition *part,
+                          struct bytes batch,
+                          struct pyr_error *reterr);
 
 struct import_record {
     int64_t offset;
@@ -99,26 +99,25 @@ struct import_record {
 
 /** Queue @record for appending to @part. Its offset must not be below part->end. If the record is
  * too large for any batch, this sets *@ret_is_too_large and returns PYR_OK. */
-MUST_CHECK enum pyr_err import_record(struct importer *importer,
-                                      struct import_partition *part,
-                                      const struct import_record *record,
-                                      bool *ret_is_too_large,
-                                      struct pyr_error *reterr);
+enum pyr_err import_record(struct importer *importer,
+                           struct import_partition *part,
+                           const struct import_record *record,
+                           bool *ret_is_too_large,
+                           struct pyr_error *reterr);
 
 /** Fill the offsets from part->end up to @offset with empty batches. Does nothing if @part has
  * reached @offset. */
-MUST_CHECK enum pyr_err import_skip_to(struct importer *importer,
-                                       struct import_partition *part,
-                                       int64_t offset,
-                                       struct pyr_error *reterr);
+enum pyr_err import_skip_to(struct importer *importer,
+                            struct import_partition *part,
+                            int64_t offset,
+                            struct pyr_error *reterr);
 
 /** Append all queued batches, and wait for the results. */
-MUST_CHECK enum pyr_err import_flush(struct importer *importer, struct pyr_error *reterr);
+enum pyr_err import_flush(struct importer *importer, struct pyr_error *reterr);
 
 /** Call after supplying all batches of @part. Returns PYR_ERR_FOREIGN if the partition already
  * extended beyond them, which shows that it has records from elsewhere. */
-MUST_CHECK enum pyr_err import_check_end(const struct import_partition *part,
-                                         struct pyr_error *reterr);
+enum pyr_err import_check_end(const struct import_partition *part, struct pyr_error *reterr);
 
 /* -- Single batches -- */
 
@@ -128,7 +127,7 @@ void import_strip_producer(struct bytes_mut batch);
 
 /** Check that @log has @batch, with the same offsets, timestamps and records. Returns
  * PYR_ERR_FOREIGN if it has something else there, or the error of the fetch. */
-MUST_CHECK enum pyr_err import_compare_batch(struct client *client,
-                                             struct client_partition *log,
-                                             struct bytes batch,
-                                             struct pyr_error *reterr);
+enum pyr_err import_compare_batch(struct client *client,
+                                  struct client_partition *log,
+                                  struct bytes batch,
+                                  struct pyr_error *reterr);

@@ -87,13 +87,13 @@ void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct 
 
 /** Replace the contents of @map with the schema registry of the cluster that @api is connected to.
  * @map is left empty if that cluster has no registry. */
-MUST_CHECK enum pyr_err import_read_registry(struct pyr_client *api,
-                                             struct kv_map *map,
-                                             struct pyr_error *reterr);
+enum pyr_err import_read_registry(struct pyr_client *api,
+                                  struct kv_map *map,
+                                  struct pyr_error *reterr);
 
 /** Merge the schema registry merge->source into that of the cluster that @api is connected to.
  * Returns PYR_ERR_FOREIGN if an id or a subject version stands for different schemas in the two
  * registries. */
-MUST_CHECK enum pyr_err import_merge_registry(struct pyr_client *api,
-                                              struct registry_merge *merge,
-                                              struct pyr_error *reterr);
+enum pyr_err import_merge_registry(struct pyr_client *api,
+                                   struct registry_merge *merge,
+                                   struct pyr_error *reterr);

@@ -16,8 +16,8 @@ uint32_t import_choose_replicas(uint32_t requested, uint32_t original, uint32_t 
 /** Create the topic that @change describes if @creates, and otherwise alter it. If the cluster
  * refuses only the setting remote.storage.enable, apply the other settings, and store the reason in
  * @ret_refusal. In all other cases, the code of @ret_refusal is PYR_OK. */
-MUST_CHECK enum pyr_err import_apply_change(struct client *client,
-                                            struct client_topic_change *change,
-                                            bool creates,
-                                            struct pyr_error *ret_refusal,
-                                            struct pyr_error *reterr);
+enum pyr_err import_apply_change(struct client *client,
+                                 struct client_topic_change *change,
+                                 bool creates,
+                                 struct pyr_error *ret_refusal,
+                                 struct pyr_error *reterr);

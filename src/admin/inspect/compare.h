@@ -54,14 +54,14 @@ struct compare_totals {
 /** Compare the logs that both data @directories have, and report the result for each. The
  * directories must come from offline_open_batches. Differences and damage are reported, and are not
  * errors. @totals is set even on failure. */
-MUST_CHECK enum pyr_err offline_compare(const struct offline directories[COMPARE_SIDES],
-                                        struct reporter reporter,
-                                        struct compare_totals *totals,
-                                        struct pyr_error *reterr);
+enum pyr_err offline_compare(const struct offline directories[COMPARE_SIDES],
+                             struct reporter reporter,
+                             struct compare_totals *totals,
+                             struct pyr_error *reterr);
 
 /** Read the logs of the two @cursors again, and compare the newest record of each key. @ret_finding
  * describes one difference, or is empty. Fails if a batch cannot be decoded or memory runs out. */
-MUST_CHECK enum pyr_err log_compare_keys(struct cursor *const *cursors,
-                                         char *ret_finding,
-                                         size_t finding_bytes,
-                                         struct pyr_error *reterr);
+enum pyr_err log_compare_keys(struct cursor *const *cursors,
+                              char *ret_finding,
+                              size_t finding_bytes,
+                              struct pyr_error *reterr);

@@ -64,8 +64,8 @@ void cursor_close(struct cursor *cursor);
 
 /** Return the records of the batch @data in @ret_records, decompressing if necessary. *@memory,
  * initially NULL, holds them until the next call; the caller must free it. */
-MUST_CHECK enum pyr_err offline_decompress_records(uint8_t **memory,
-                                                   struct bytes data,
-                                                   const struct batch_header *header,
-                                                   struct bytes *ret_records,
-                                                   struct pyr_error *reterr);
+enum pyr_err offline_decompress_records(uint8_t **memory,
+                                        struct bytes data,
+                                        const struct batch_header *header,
+                                        struct bytes *ret_records,
+                                        struct pyr_error *reterr);

@@ -42,7 +42,7 @@ struct verify_totals {
 /** Verify the WALs and logs of the data directory @offline, and report each problem to @reporter.
  * Damage is not an error, but a file that cannot be read is, and so is an unfinished compaction.
  * @totals is set even on failure. */
-MUST_CHECK enum pyr_err offline_verify(const struct offline *offline,
-                                       struct reporter reporter,
-                                       struct verify_totals *totals,
-                                       struct pyr_error *reterr);
+enum pyr_err offline_verify(const struct offline *offline,
+                            struct reporter reporter,
+                            struct verify_totals *totals,
+                            struct pyr_error *reterr);

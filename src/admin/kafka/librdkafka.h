@@ -19,7 +19,7 @@ struct librdkafka {
 
 /** Fill @rd with the functions of librdkafka. Returns PYR_ERR_UNSUPPORTED if the library is not
  * installed. */
-MUST_CHECK enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *reterr);
+enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *reterr);
 
 /** Set the property @name of @conf to @value. Returns PYR_ERR_INVALID if librdkafka refuses the
  * name or the value. */
@@ -30,7 +30,7 @@ enum pyr_err librdkafka_set(const struct librdkafka *rd,
                             struct pyr_error *reterr);
 
 /** Set the properties that the file at @path lists as NAME=VALUE, one on each line. */
-MUST_CHECK enum pyr_err librdkafka_read_properties(const struct librdkafka *rd,
-                                                   rd_kafka_conf_t *conf,
-                                                   const char *path,
-                                                   struct pyr_error *reterr);
+enum pyr_err librdkafka_read_properties(const struct librdkafka *rd,
+                                        rd_kafka_conf_t *conf,
+                                        const char *path,
+                                        struct pyr_error *reterr);

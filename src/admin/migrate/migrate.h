@@ -76,14 +76,14 @@ void migrate_destroy(struct migration *migration);
 
 /** Make the copied topics writable as they are, without contacting the source cluster. This is for
  * a source that is lost. */
-MUST_CHECK enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *reterr);
 
 /** Connect to the source cluster. Call this before the functions below. */
-MUST_CHECK enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr);
 
 /** Keep copying from the source cluster until the user interrupts it, or until another process has
  * completed the migration. */
-MUST_CHECK enum pyr_err migrate_follow(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_follow(struct migration *migration, struct pyr_error *reterr);
 
 /** Return whether the migration of all selected topics was already complete when the topics were
  * last listed. */
@@ -91,9 +91,9 @@ bool migrate_is_cut_over(const struct migration *migration);
 
 /** Copy and verify the records that the source cluster has now, so that migrate_cut_over() has less
  * to do while the producers are stopped. */
-MUST_CHECK enum pyr_err migrate_prepare(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_prepare(struct migration *migration, struct pyr_error *reterr);
 
 /** Complete the migration: copy the remaining records, compare both clusters, and make the copied
  * topics writable. Returns PYR_ERR_LOCKED if the source still has producers or consumers, and
  * PYR_ERR_CORRUPT if the checksums differ. */
-MUST_CHECK enum pyr_err migrate_cut_over(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_cut_over(struct migration *migration, struct pyr_error *reterr);

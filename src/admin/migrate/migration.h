@@ -175,9 +175,9 @@ void migrate_warn(struct migration *migration, const char *format, ...)
 /** Handle the result @err of copying one topic, partition or group. If the migration will end by
  * switching clients to this cluster (a cutover), return @err. Otherwise warn of @error, mark the
  * lag as unknown and return PYR_OK, so that one failure does not hold back the rest. */
-MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
-                                         enum pyr_err err,
-                                         const struct pyr_error *error);
+enum pyr_err migrate_tolerate(struct migration *migration,
+                              enum pyr_err err,
+                              const struct pyr_error *error);
 
 /** Report the progress, at most once per options.progress_ms. */
 void migrate_progress(struct migration *migration);
@@ -193,29 +193,29 @@ struct copy_topic *migrate_topic(struct migration *migration, const char *name);
 struct copy_partition *migrate_next(const struct migration *migration, struct copy_partition *part);
 
 /** Create and alter topics in this cluster to match the selected topics of the source cluster. */
-MUST_CHECK enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr);
 
 /** Open all selected topics that an earlier migration has copied and left read-only, without
  * contacting the source cluster. */
-MUST_CHECK enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *reterr);
 
 /** Stop copying @topic, and release its handles in both clusters. */
 void migrate_close_topic(struct migration *migration, struct copy_topic *topic);
 
 /** Make the copied topics writable for producers, and wait until their leaders know that. */
-MUST_CHECK enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr);
 
 /* -- copy.c -- */
 
 /** Look up the start and end offsets of all copied partitions in the source cluster (`source_start`
  * and `source_end`). */
-MUST_CHECK enum pyr_err migrate_find_bounds(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_find_bounds(struct migration *migration, struct pyr_error *reterr);
 
 /** Start reading @part from the source at @offset. */
-MUST_CHECK enum pyr_err migrate_read(struct migration *migration,
-                                     struct copy_partition *part,
-                                     int64_t offset,
-                                     struct pyr_error *reterr);
+enum pyr_err migrate_read(struct migration *migration,
+                          struct copy_partition *part,
+                          int64_t offset,
+                          struct pyr_error *reterr);
 
 /** Stop reading @part, if it is being read. */
 void migrate_stop(struct migration *migration, struct copy_partition *part);
@@ -225,19 +225,19 @@ void migrate_stop_all(struct migration *migration);
 
 /** Delete from the migrated topics the old records that the source cluster has deleted. Then start
  * reading the source partitions that are not being read yet. */
-MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
 
 /** Wait briefly for records from the source, and append those that have arrived. After an error,
  * the caller must call migrate_resume. A record that cannot be copied stops only its partition,
  * unless the migration is to end with a cutover (the final switch to this cluster). */
-MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
 
 /* -- registry.c -- */
 
 /** Copy the new schemas from the registry that the options name or, without one, from the registry
  * of a Pyralog source. Returns PYR_ERR_FOREIGN if this cluster has other schemas with the same
  * ids. */
-MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
 
 /** Take this cluster's schema registry out of the mode IMPORT, so that it accepts new schemas
  * again. If only some topics were selected, it stays in that mode, because others may still be
@@ -252,17 +252,16 @@ void migrate_note_schema(struct migration *migration, struct schema_id id, enum 
 
 /** Copy the source's schema registry, and record that this cluster now has the schemas of all
  * records below the `source_end` of each partition. */
-MUST_CHECK enum pyr_err migrate_refresh_schemas(struct migration *migration,
-                                                struct pyr_error *reterr);
+enum pyr_err migrate_refresh_schemas(struct migration *migration, struct pyr_error *reterr);
 
 /** Call before copying the record @at of @part. If it uses a schema that was not copied yet, copy
  * the source's registry again, and warn if the schema is still missing. If *@ret_may_copy is false,
  * the caller must stop reading @part until the topics and schemas are next refreshed. */
-MUST_CHECK enum pyr_err migrate_await_schemas(struct migration *migration,
-                                              struct copy_partition *part,
-                                              const struct import_record *at,
-                                              bool *ret_may_copy,
-                                              struct pyr_error *reterr);
+enum pyr_err migrate_await_schemas(struct migration *migration,
+                                   struct copy_partition *part,
+                                   const struct import_record *at,
+                                   bool *ret_may_copy,
+                                   struct pyr_error *reterr);
 
 /* -- verify.c -- */
 
@@ -272,21 +271,21 @@ uint64_t migrate_hash(int64_t offset, const struct record *record);
 /** Find the last record that has been copied to @part, if one is near its end. Stores its offset
  * and hash, and sets `must_check_last`, so that it is compared with the source before copying
  * resumes. */
-MUST_CHECK enum pyr_err migrate_find_last(struct migration *migration,
-                                          struct copy_partition *part,
-                                          struct pyr_error *reterr);
+enum pyr_err migrate_find_last(struct migration *migration,
+                               struct copy_partition *part,
+                               struct pyr_error *reterr);
 
 /** Stop copying, and compare the checksums of the records that are not verified yet in both
  * clusters. Compacted topics are compared only once the source's clients have stopped
  * (`is_stopped`). Returns PYR_ERR_CORRUPT if the checksums differ. */
-MUST_CHECK enum pyr_err migrate_verify(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_verify(struct migration *migration, struct pyr_error *reterr);
 
 /* -- groups.c and acls.c -- */
 
 /** Copy the consumer group offsets for the migrated topics. During the cutover (the final switch to
  * this cluster), returns PYR_ERR_LOCKED if a group that reads these topics still has members in the
  * source cluster. */
-MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
 
 /** After the migration has completed, warn of group offsets for the migrated topics that exist in
  * this cluster but not in the source cluster. */
@@ -302,7 +301,7 @@ void migrate_acls_convert(struct migration *migration,
 
 /** Copy the source cluster's ACLs to this cluster, and delete those that were removed from the
  * source since the last call. */
-MUST_CHECK enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
+enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
 
 /** Free @list, which may be zeroed. */
 void migrate_acls_free(const struct source *source, const struct acl_list *list);

@@ -45,18 +45,18 @@ struct source_item {
 /** Connect to the source cluster's brokers at @addresses. The caller sets source->timeout_ms and
  * zeroes the rest. @path names a file of librdkafka properties, or is NULL. The caller must call
  * source_close, even after an error. */
-MUST_CHECK enum pyr_err source_open(struct source *source,
-                                    const char *addresses,
-                                    const char *path,
-                                    struct pyr_error *reterr);
+enum pyr_err source_open(struct source *source,
+                         const char *addresses,
+                         const char *path,
+                         struct pyr_error *reterr);
 
 /** Open the librdkafka client that reads the offsets of all groups, unless it is open already.
  * @group becomes its group.id, without which librdkafka crashes if a coordinator has moved.
  * librdkafka looks up the coordinator of @group, which could create `__consumer_offsets` in the
  * source cluster, so @group must be a group that exists there. */
-MUST_CHECK enum pyr_err source_open_offsets(struct source *source,
-                                            const char *group,
-                                            struct pyr_error *reterr);
+enum pyr_err source_open_offsets(struct source *source,
+                                 const char *group,
+                                 struct pyr_error *reterr);
 
 /** Close the client from source_open_offsets() if it is open, so that it forgets the group
  * coordinators that it has cached. */
@@ -68,45 +68,41 @@ void source_close(struct source *source);
 /** Convert librdkafka's error @code into an error with the message "cannot read @what ...". Returns
  * PYR_OK if @code is 0, PYR_ERR_DENIED if a permission is missing, PYR_ERR_UNSUPPORTED if the
  * source has security disabled, and otherwise PYR_ERR_IO. */
-MUST_CHECK enum pyr_err source_check(struct source *source,
-                                     rd_kafka_resp_err_t code,
-                                     const char *what,
-                                     struct pyr_error *reterr);
+enum pyr_err source_check(struct source *source,
+                          rd_kafka_resp_err_t code,
+                          const char *what,
+                          struct pyr_error *reterr);
 
 /** Wait on @queue for the result of the admin request that was just sent. @what describes the
  * requested data, for error messages. The caller must destroy *@ret_event. */
-MUST_CHECK enum pyr_err source_await(struct source *source,
-                                     rd_kafka_queue_t *queue,
-                                     const char *what,
-                                     rd_kafka_event_t **ret_event,
-                                     struct pyr_error *reterr);
+enum pyr_err source_await(struct source *source,
+                          rd_kafka_queue_t *queue,
+                          const char *what,
+                          rd_kafka_event_t **ret_event,
+                          struct pyr_error *reterr);
 
 /** Ask the source cluster whether it has @topic. Returns PYR_ERR_NOT_FOUND if it does not. */
-MUST_CHECK enum pyr_err source_find_topic(struct source *source,
-                                          const char *topic,
-                                          struct pyr_error *reterr);
+enum pyr_err source_find_topic(struct source *source, const char *topic, struct pyr_error *reterr);
 
 /** Store the end offset of the first partition of @topic in @ret_end. */
-MUST_CHECK enum pyr_err source_find_end(struct source *source,
-                                        const char *topic,
-                                        int64_t *ret_end,
-                                        struct pyr_error *reterr);
+enum pyr_err source_find_end(struct source *source,
+                             const char *topic,
+                             int64_t *ret_end,
+                             struct pyr_error *reterr);
 
 /** Call @visit for each record in the first partition of @topic, until its end is reached. This
  * does not disturb source_poll. */
-MUST_CHECK enum pyr_err source_read_all(struct source *source,
-                                        const char *topic,
-                                        void (*visit)(void *ctx,
-                                                      struct bytes key,
-                                                      struct bytes value),
-                                        void *ctx,
-                                        struct pyr_error *reterr);
+enum pyr_err source_read_all(struct source *source,
+                             const char *topic,
+                             void (*visit)(void *ctx, struct bytes key, struct bytes value),
+                             void *ctx,
+                             struct pyr_error *reterr);
 
 /** Wait up to @wait_ms for the next record or end of partition from the source cluster. *@ret_item
  * is valid until the next call. After an error, the caller must restart its reads, because
  * librdkafka skips a damaged batch. If the error concerns only one partition, the fields `topic`
  * and `partition` of @ret_item say which. */
-MUST_CHECK enum pyr_err source_poll(struct source *source,
-                                    int wait_ms,
-                                    struct source_item *ret_item,
-                                    struct pyr_error *reterr);
+enum pyr_err source_poll(struct source *source,
+                         int wait_ms,
+                         struct source_item *ret_item,
+                         struct pyr_error *reterr);

@@ -25,8 +25,8 @@ struct rebalance_progress {
 
 /** Carry out the reassignments of @plan. Blocks until each row has `is_done` or an `error` set.
  * Fails only if the cluster's metadata cannot be read. */
-MUST_CHECK enum pyr_err rebalance_execute(struct client *client,
-                                          struct plan *plan,
-                                          const struct rebalance_options *options,
-                                          struct reporter reporter,
-                                          struct pyr_error *reterr);
+enum pyr_err rebalance_execute(struct client *client,
+                               struct plan *plan,
+                               const struct rebalance_options *options,
+                               struct reporter reporter,
+                               struct pyr_error *reterr);

@@ -34,8 +34,8 @@ struct leader_moves {
 /** Transfer the leadership of the partitions in @view that @options select. Blocks until each row
  * of @ret_moves has `is_done` or an `error` set. The caller must free() @ret_moves->rows. Fails
  * only if options->scope names no topic or partition. */
-MUST_CHECK enum pyr_err transfer_leaders(struct client *client,
-                                         const struct view *view,
-                                         const struct transfer_options *options,
-                                         struct leader_moves *ret_moves,
-                                         struct pyr_error *reterr);
+enum pyr_err transfer_leaders(struct client *client,
+                              const struct view *view,
+                              const struct transfer_options *options,
+                              struct leader_moves *ret_moves,
+                              struct pyr_error *reterr);

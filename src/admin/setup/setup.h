@@ -51,9 +51,7 @@ struct setup_text {
 
 /** Durably write the certificates and configuration files that @parts selects and that do not exist
  * yet. @parts is a bit set of enum setup_part. */
-MUST_CHECK enum pyr_err setup_write(const struct setup *setup,
-                                    uint32_t parts,
-                                    struct pyr_error *reterr);
+enum pyr_err setup_write(const struct setup *setup, uint32_t parts, struct pyr_error *reterr);
 
 /** Return host:port of node @index (zero-based). */
 struct setup_text setup_address(const struct setup *setup, size_t index, enum setup_port port);

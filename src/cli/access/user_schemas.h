@@ -17,8 +17,8 @@ enum user_schemas_action {
 };
 
 /** Add the versions and subject settings that @account owns to @state, after applying @action. */
-MUST_CHECK enum pyr_err user_schemas_add(struct cli_session *session,
-                                         uint64_t account,
-                                         enum user_schemas_action action,
-                                         struct user_state *state,
-                                         struct pyr_error *reterr);
+enum pyr_err user_schemas_add(struct cli_session *session,
+                              uint64_t account,
+                              enum user_schemas_action action,
+                              struct user_state *state,
+                              struct pyr_error *reterr);

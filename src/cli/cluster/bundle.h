@@ -9,6 +9,6 @@
 
 /** Write the findings of the deep @diagnosis, and the pages of its nodes, to the new .tar.gz
  * file @path. Fails only if that file cannot be written. */
-MUST_CHECK enum pyr_err bundle_write(const char *path,
-                                     const struct diagnosis *diagnosis,
-                                     struct pyr_error *reterr);
+enum pyr_err bundle_write(const char *path,
+                          const struct diagnosis *diagnosis,
+                          struct pyr_error *reterr);

@@ -133,12 +133,12 @@ struct args_found {
  * @values keeps pointers into @argv. Returns PYR_ERR_INVALID with a message that names the option.
  * If --help or --version is present, nothing else is checked.
  */
-MUST_CHECK enum pyr_err args_parse(const struct args_command *command,
-                                   int argc,
-                                   const char *const *argv,
-                                   void *values,
-                                   struct args_found *ret_found,
-                                   struct pyr_error *reterr);
+enum pyr_err args_parse(const struct args_command *command,
+                        int argc,
+                        const char *const *argv,
+                        void *values,
+                        struct args_found *ret_found,
+                        struct pyr_error *reterr);
 
 /** Return how many arguments at the start of @argv are options of @command or their values. */
 int args_count_leading(const struct args_command *command, int argc, const char *const *argv);
@@ -149,11 +149,11 @@ size_t args_unescape(const char *text, uint8_t *ret_byte);
 
 /** Parse the first number of the comma-separated list *@text, which is the value of @option, and
  * advance *@text to the next one. */
-MUST_CHECK enum pyr_err args_next_number(const char *option,
-                                         const char **text,
-                                         struct parse_range range,
-                                         int64_t *ret_number,
-                                         struct pyr_error *reterr);
+enum pyr_err args_next_number(const char *option,
+                              const char **text,
+                              struct parse_range range,
+                              int64_t *ret_number,
+                              struct pyr_error *reterr);
 
 /** Print the help of @command to @out. */
 void args_help(const struct args_command *command, FILE *out);
@@ -166,11 +166,11 @@ int args_fail(const struct args_command *command, const struct pyr_error *error)
 
 /** Parse like args_parse, and handle --help and --version. Returns -1 if the command should run,
  * otherwise the exit status. */
-MUST_CHECK int args_parse_or_help(const struct args_command *command,
-                                  int argc,
-                                  char **argv,
-                                  void *values,
-                                  struct args_found *ret_found);
+[[nodiscard]] int args_parse_or_help(const struct args_command *command,
+                                     int argc,
+                                     char **argv,
+                                     void *values,
+                                     struct args_found *ret_found);
 
 /** Print the program's name, version and build details. */
 void args_version(const struct args_command *command);

@@ -20,15 +20,15 @@ struct config_args {
  * The caller must free *@ret_settings with settings_free. If there are several errors, returns the
  * last one and prints the others.
  */
-MUST_CHECK enum pyr_err config_args_load(const struct args_command *command,
-                                         struct config_args args,
-                                         struct settings **ret_settings,
-                                         struct pyr_error *reterr);
+enum pyr_err config_args_load(const struct args_command *command,
+                              struct config_args args,
+                              struct settings **ret_settings,
+                              struct pyr_error *reterr);
 
 /** Print all of @problems but the last, and return that one. There must be at least one. */
-MUST_CHECK enum pyr_err config_args_report(const struct args_command *command,
-                                           const struct config_problems *problems,
-                                           struct pyr_error *reterr);
+enum pyr_err config_args_report(const struct args_command *command,
+                                const struct config_problems *problems,
+                                struct pyr_error *reterr);
 
 /** Print what an acknowledgement guarantees under @config. Warnings about @config go to stderr. */
 void config_args_describe(const struct config *config);

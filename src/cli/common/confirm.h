@@ -39,15 +39,15 @@ bool confirm_check_begin(struct cli_session *session);
 
 /** Return @err, the result of the check. PYR_ERR_VERSION means that the cluster cannot check the
  * change, and becomes PYR_OK. */
-MUST_CHECK enum pyr_err confirm_check_end(struct cli_session *session, enum pyr_err err);
+enum pyr_err confirm_check_end(struct cli_session *session, enum pyr_err err);
 
 /** Complete the preview with the sentences in @format, unless it is NULL, and return PYR_OK if the
  * command may make its change. The caller must return any other result. After a dry run, the driver
  * turns it into success. */
-MUST_CHECK enum pyr_err confirm_change(struct cli_session *session,
-                                       struct pyr_error *reterr,
-                                       const char *format,
-                                       ...) __attribute__((format(printf, 3, 4)));
+enum pyr_err confirm_change(struct cli_session *session,
+                            struct pyr_error *reterr,
+                            const char *format,
+                            ...) __attribute__((format(printf, 3, 4)));
 
 /** Print "To undo @what:". Return how each of the commands that follow must start: with an indent,
  * "pyralog", and the options that selected the cluster. The string belongs to @session. Call this

@@ -86,9 +86,9 @@ extern const char connect_default_address[];
 
 /** Complete @profile from its files, and prompt for a missing password. @profile then points into
  * @storage. Every error is PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err connect_resolve(struct client_profile *profile,
-                                        struct profile_storage *storage,
-                                        struct pyr_error *reterr);
+enum pyr_err connect_resolve(struct client_profile *profile,
+                             struct profile_storage *storage,
+                             struct pyr_error *reterr);
 
 /**
  * Open a client with the resolved @profile, and wait until a node responds. Unless
@@ -97,11 +97,11 @@ MUST_CHECK enum pyr_err connect_resolve(struct client_profile *profile,
  * Returns PYR_ERR_INVALID for a malformed address, PYR_ERR_UNAUTHENTICATED, or the reason why no
  * node could be reached.
  */
-MUST_CHECK enum pyr_err connect_open(const struct client_profile *profile,
-                                     const struct pyr_client_options *options,
-                                     bool waits_until_formed,
-                                     struct pyr_client **ret_client,
-                                     struct pyr_error *reterr);
+enum pyr_err connect_open(const struct client_profile *profile,
+                          const struct pyr_client_options *options,
+                          bool waits_until_formed,
+                          struct pyr_client **ret_client,
+                          struct pyr_error *reterr);
 
 /** If the server address in @given is the likely cause of @error, which connect_open returned, add
  * where that address came from. */

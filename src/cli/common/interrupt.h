@@ -46,9 +46,9 @@ struct interrupt {
 
 /** Start handling termination signals. @interrupt and @message must stay valid until
  * interrupt_end. */
-MUST_CHECK enum pyr_err interrupt_begin(struct interrupt *interrupt,
-                                        const char *message,
-                                        struct pyr_error *reterr);
+enum pyr_err interrupt_begin(struct interrupt *interrupt,
+                             const char *message,
+                             struct pyr_error *reterr);
 
 /** Stop handling signals. */
 void interrupt_end(struct interrupt *interrupt);

@@ -22,10 +22,10 @@ struct options_file {
 
 /** Parse the options of @session again, with those in the file at @path before its command line.
  * The caller must call options_file_free, even after an error. */
-MUST_CHECK enum pyr_err options_file_apply(struct cli_session *session,
-                                           const char *path,
-                                           struct options_file *file,
-                                           struct pyr_error *reterr);
+enum pyr_err options_file_apply(struct cli_session *session,
+                                const char *path,
+                                struct options_file *file,
+                                struct pyr_error *reterr);
 
 /** Free the words of @file. */
 void options_file_free(struct options_file *file);

@@ -64,30 +64,28 @@ uint64_t cli_limit_from_now(const struct cli_session *session);
 
 /** Connect to the cluster that the command line names, and give the client the command's limit
  * (client_set_limit). The errors are those of connect_open. */
-MUST_CHECK enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);
+enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);
 
 /** Connect, and take a snapshot of the topic @name (NULL for all) as session->view. */
-MUST_CHECK enum pyr_err cli_open_view(struct cli_session *session,
-                                      const char *name,
-                                      struct pyr_error *reterr);
+enum pyr_err cli_open_view(struct cli_session *session, const char *name, struct pyr_error *reterr);
 
 /** Call interrupt_begin for session->interrupt. The driver calls interrupt_end. */
-MUST_CHECK enum pyr_err cli_catch_interrupt(struct cli_session *session,
-                                            const char *message,
-                                            struct pyr_error *reterr);
+enum pyr_err cli_catch_interrupt(struct cli_session *session,
+                                 const char *message,
+                                 struct pyr_error *reterr);
 
 /** Parse the first operand as a node id. Returns PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err cli_parse_node(const struct cli_session *session,
-                                       struct node_id *ret_node,
-                                       struct pyr_error *reterr);
+enum pyr_err cli_parse_node(const struct cli_session *session,
+                            struct node_id *ret_node,
+                            struct pyr_error *reterr);
 
 /** Replace session->metadata with the controller's nodes and its topic @name (NULL for all).
  * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request. */
-MUST_CHECK enum pyr_err cli_get_metadata(struct cli_session *session,
-                                         const char *name,
-                                         struct pyr_error *reterr);
+enum pyr_err cli_get_metadata(struct cli_session *session,
+                              const char *name,
+                              struct pyr_error *reterr);
 
 /** Replace session->topic with the topic @name. Errors are those of client_topic_open. */
-MUST_CHECK enum pyr_err cli_open_topic(struct cli_session *session,
-                                       const char *name,
-                                       struct pyr_error *reterr);
+enum pyr_err cli_open_topic(struct cli_session *session,
+                            const char *name,
+                            struct pyr_error *reterr);

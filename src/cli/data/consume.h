@@ -37,12 +37,12 @@ struct positions {
 /** Resolve @position, the value of @option, in each partition of @name, which is a topic or one
  * partition. A position is "start", "end", an offset, an age or a timestamp.
  * The caller initializes @positions, and must free its offsets even after an error. */
-MUST_CHECK enum pyr_err positions_resolve(struct cli_session *session,
-                                          const char *name,
-                                          const char *option,
-                                          const char *position,
-                                          struct positions *positions,
-                                          struct pyr_error *reterr);
+enum pyr_err positions_resolve(struct cli_session *session,
+                               const char *name,
+                               const char *option,
+                               const char *position,
+                               struct positions *positions,
+                               struct pyr_error *reterr);
 
 /** Print the offset at @index with its partition's name: after @text, or as the JSON field @key. */
 void positions_print(const struct cli_session *session,
@@ -61,7 +61,7 @@ void record_print(const struct cli_session *session,
                   const struct pyr_record *record);
 
 /** Validate the --format string. Returns PYR_ERR_INVALID for an unknown directive. */
-MUST_CHECK enum pyr_err format_check(const char *format, struct pyr_error *reterr);
+enum pyr_err format_check(const char *format, struct pyr_error *reterr);
 
 /** Report the deleted offsets of @batch that are below @end, and set the exit status. */
 void gap_print(struct cli_session *session, const struct pyr_batch *batch, int64_t end);

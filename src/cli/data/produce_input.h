@@ -38,14 +38,14 @@ struct input {
 
 /** Open the files that the operands after the first one name; "-" or none means stdin. The caller
  * must have called cli_catch_interrupt, and must call input_close even after an error. */
-MUST_CHECK enum pyr_err input_open(struct input *input, struct pyr_error *reterr);
+enum pyr_err input_open(struct input *input, struct pyr_error *reterr);
 
 /** Close the files and erase the progress line. */
 void input_close(struct input *input);
 
 /** Read more input, blocking until data or a signal arrives. This invalidates the lines returned so
  * far. Returns PYR_ERR_TOO_LARGE if a line is too long. */
-MUST_CHECK enum pyr_err input_read(struct input *input, struct pyr_error *reterr);
+enum pyr_err input_read(struct input *input, struct pyr_error *reterr);
 
 /** Return the next line without its delimiter, or false if the caller must call input_read. */
 bool input_next(struct input *input, struct bytes *ret_line);

@@ -55,7 +55,7 @@ struct bytes cli_schemas_decode(struct cli_schemas *schemas,
 void cli_schemas_close(struct cli_schemas *schemas);
 
 /** A remote_compile_fn that runs in this process. Its context is a struct io. */
-MUST_CHECK enum pyr_err cli_schemas_compile(void *io,
-                                            struct bytes job,
-                                            struct outbuf *out,
-                                            struct pyr_error *reterr);
+enum pyr_err cli_schemas_compile(void *io,
+                                 struct bytes job,
+                                 struct outbuf *out,
+                                 struct pyr_error *reterr);

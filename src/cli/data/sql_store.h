@@ -17,15 +17,13 @@ struct sql_store {
 
 /** List the tables of the store at @path in the zeroed @store. The caller must call
  * sql_store_close, even after an error. */
-MUST_CHECK enum pyr_err sql_store_open(struct sql_store *store,
-                                       const char *path,
-                                       struct pyr_error *reterr);
+enum pyr_err sql_store_open(struct sql_store *store, const char *path, struct pyr_error *reterr);
 
 /** Give @sql the current contents of each table whose name occurs in @statement. */
-MUST_CHECK enum pyr_err sql_store_load(struct sql_store *store,
-                                       struct pyr_sql *sql,
-                                       const char *statement,
-                                       struct pyr_error *reterr);
+enum pyr_err sql_store_load(struct sql_store *store,
+                            struct pyr_sql *sql,
+                            const char *statement,
+                            struct pyr_error *reterr);
 
 /** Close @store, after the SQL session that uses it. */
 void sql_store_close(struct sql_store *store);

@@ -24,4 +24,4 @@ struct forward_arguments {
 };
 
 /** Run the command, whose options have been checked. */
-MUST_CHECK enum pyr_err forward_command_run(struct cli_session *session, struct pyr_error *reterr);
+enum pyr_err forward_command_run(struct cli_session *session, struct pyr_error *reterr);

@@ -7,4 +7,4 @@
 #include "cli/common/session.h"
 
 /** Compare the data directories in the two operands, and print their differences and damage. */
-MUST_CHECK enum pyr_err log_compare_run(struct cli_session *session, struct pyr_error *reterr);
+enum pyr_err log_compare_run(struct cli_session *session, struct pyr_error *reterr);

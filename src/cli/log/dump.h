@@ -31,12 +31,12 @@ bool dump_is_full(const struct dump *dump);
 
 /** Verify and print the batch @data of @log, found at @position of @file ("" for the WAL). With
  * --records, also print its records. */
-MUST_CHECK enum pyr_err dump_batch(struct dump *dump,
-                                   const char *log,
-                                   const char *file,
-                                   int64_t position,
-                                   struct bytes data,
-                                   struct pyr_error *reterr);
+enum pyr_err dump_batch(struct dump *dump,
+                        const char *log,
+                        const char *file,
+                        int64_t position,
+                        struct bytes data,
+                        struct pyr_error *reterr);
 
 /** Print the column headings for @file. */
 void dump_heading(const struct dump *dump, const char *log, const char *file);

@@ -22,4 +22,4 @@ struct migrate_arguments {
 };
 
 /** Run the command, whose options have been checked. */
-MUST_CHECK enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr);
+enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr);

@@ -27,16 +27,16 @@ struct client_group_offsets {
 
 /** Atomically reset the committed offsets of group @name to @targets. Errors are those of
  * pyr_group_reset. */
-MUST_CHECK enum pyr_err client_group_reset(struct client *client,
-                                           const char *name,
-                                           const struct client_group_offsets *targets,
-                                           struct pyr_error *reterr);
+enum pyr_err client_group_reset(struct client *client,
+                                const char *name,
+                                const struct client_group_offsets *targets,
+                                struct pyr_error *reterr);
 
 /** Like pyr_group_read, but ask no partition's leader. End offsets and lags are unknown. */
-MUST_CHECK enum pyr_err client_group_read_positions(struct pyr_client *client,
-                                                    const char *name,
-                                                    struct pyr_group **ret_group,
-                                                    struct pyr_error *reterr);
+enum pyr_err client_group_read_positions(struct pyr_client *client,
+                                         const char *name,
+                                         struct pyr_group **ret_group,
+                                         struct pyr_error *reterr);
 
 /* Receives one group, which is valid only during the call. */
 typedef enum pyr_err group_row_fn(void *ctx,
@@ -45,10 +45,10 @@ typedef enum pyr_err group_row_fn(void *ctx,
 
 /** Call @visit for each group that the user may describe, in the order of their names. Stops at the
  * first error. */
-MUST_CHECK enum pyr_err client_groups_visit(struct pyr_client *client,
-                                            group_row_fn *visit,
-                                            void *ctx,
-                                            struct pyr_error *reterr);
+enum pyr_err client_groups_visit(struct pyr_client *client,
+                                 group_row_fn *visit,
+                                 void *ctx,
+                                 struct pyr_error *reterr);
 
 /* Receives one page of the list of group settings. The page is valid only during the call. */
 typedef enum pyr_err group_configs_fn(void *ctx,
@@ -56,12 +56,12 @@ typedef enum pyr_err group_configs_fn(void *ctx,
                                       struct pyr_error *reterr);
 
 /** Pass the settings of all groups to @visit, in pages. Stops at the first error. */
-MUST_CHECK enum pyr_err client_group_configs_visit(struct client *client,
-                                                   group_configs_fn *visit,
-                                                   void *ctx,
-                                                   struct pyr_error *reterr);
+enum pyr_err client_group_configs_visit(struct client *client,
+                                        group_configs_fn *visit,
+                                        void *ctx,
+                                        struct pyr_error *reterr);
 
 /** Fail with PYR_ERR_OUT_OF_RANGE if one of @targets is past the end of its partition. Blocks. */
-MUST_CHECK enum pyr_err client_group_check(struct client *client,
-                                           const struct client_group_offsets *targets,
-                                           struct pyr_error *reterr);
+enum pyr_err client_group_check(struct client *client,
+                                const struct client_group_offsets *targets,
+                                struct pyr_error *reterr);

@@ -49,31 +49,31 @@ void client_topic_ensure_number(struct client_topic_change *change,
                                 uint64_t number);
 
 /** Like client_topic_set, for the setting @name. PYR_ERR_INVALID: there is no such setting. */
-MUST_CHECK enum pyr_err client_topic_set_named(struct client_topic_change *change,
-                                               struct bytes name,
-                                               const char *text,
-                                               struct pyr_error *reterr);
+enum pyr_err client_topic_set_named(struct client_topic_change *change,
+                                    struct bytes name,
+                                    const char *text,
+                                    struct pyr_error *reterr);
 
 /** Create a topic, and wait until it accepts appends. The errors are those of pyr_topic_create. */
-MUST_CHECK enum pyr_err client_topic_create(struct client *client,
-                                            const struct client_topic_change *change,
-                                            struct pyr_error *reterr);
+enum pyr_err client_topic_create(struct client *client,
+                                 const struct client_topic_change *change,
+                                 struct pyr_error *reterr);
 
 /** Alter a topic, and wait until new partitions accept appends and new indexes can be scanned.
  * The errors are those of pyr_topic_alter. */
-MUST_CHECK enum pyr_err client_topic_alter(struct client *client,
-                                           const struct client_topic_change *change,
-                                           struct pyr_error *reterr);
+enum pyr_err client_topic_alter(struct client *client,
+                                const struct client_topic_change *change,
+                                struct pyr_error *reterr);
 
 /** Like pyr_topic_delete, but fail with PYR_ERR_NOT_FOUND unless the topic still has the @id. */
-MUST_CHECK enum pyr_err client_topic_delete_by_id(struct client *client,
-                                                  const char *name,
-                                                  const struct topic_id *id,
-                                                  struct pyr_error *reterr);
+enum pyr_err client_topic_delete_by_id(struct client *client,
+                                       const char *name,
+                                       const struct topic_id *id,
+                                       struct pyr_error *reterr);
 
 /** Like pyr_topic_restore, but select among the deleted topics of that @name by @id, which is in
  * hexadecimal. */
-MUST_CHECK enum pyr_err client_topic_restore_by_id(struct client *client,
-                                                   const char *name,
-                                                   const char *id,
-                                                   struct pyr_error *reterr);
+enum pyr_err client_topic_restore_by_id(struct client *client,
+                                        const char *name,
+                                        const char *id,
+                                        struct pyr_error *reterr);

@@ -79,12 +79,12 @@ static inline enum client_position client_position_for(enum client_position posi
 
 /** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME and
  * CLIENT_POSITION_TIME_END. Blocks, and returns the request's error if it fails. */
-MUST_CHECK enum pyr_err client_find_offset(struct client *client,
-                                           struct client_partition *partition,
-                                           enum client_position position,
-                                           int64_t timestamp_ms,
-                                           int64_t *ret_offset,
-                                           struct pyr_error *reterr);
+enum pyr_err client_find_offset(struct client *client,
+                                struct client_partition *partition,
+                                enum client_position position,
+                                int64_t timestamp_ms,
+                                int64_t *ret_offset,
+                                struct pyr_error *reterr);
 
 /* Where a reader begins that wants the records from a time on. */
 struct client_time_start {
@@ -97,42 +97,42 @@ struct client_time_start {
 
 /** Look up where to read @partition from @timestamp_ms on. Errors are those of
  * client_find_offset. */
-MUST_CHECK enum pyr_err client_find_time_start(struct client *client,
-                                               struct client_partition *partition,
-                                               int64_t timestamp_ms,
-                                               bool reads_uncommitted,
-                                               struct client_time_start *ret_start,
-                                               struct pyr_error *reterr);
+enum pyr_err client_find_time_start(struct client *client,
+                                    struct client_partition *partition,
+                                    int64_t timestamp_ms,
+                                    bool reads_uncommitted,
+                                    struct client_time_start *ret_start,
+                                    struct pyr_error *reterr);
 
 /** Look up the start offsets of the @count @partitions. An entry is -1 if no replica responded.
  * Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err client_find_starts(struct client *client,
-                                           struct client_partition *const *partitions,
-                                           uint32_t count,
-                                           int64_t *ret_starts,
-                                           struct pyr_error *reterr);
+enum pyr_err client_find_starts(struct client *client,
+                                struct client_partition *const *partitions,
+                                uint32_t count,
+                                int64_t *ret_starts,
+                                struct pyr_error *reterr);
 
 /** Look up the high watermarks of the @count @partitions. An entry is -1 if its leader did not
  * respond within @timeout_ms. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err client_find_ends(struct client *client,
-                                         struct client_partition *const *partitions,
-                                         uint32_t count,
-                                         uint32_t timeout_ms,
-                                         int64_t *ret_ends,
-                                         struct pyr_error *reterr);
+enum pyr_err client_find_ends(struct client *client,
+                              struct client_partition *const *partitions,
+                              uint32_t count,
+                              uint32_t timeout_ms,
+                              int64_t *ret_ends,
+                              struct pyr_error *reterr);
 
 /** Delete the records of @partition below @offset on all replicas. Blocks. PYR_ERR_OUT_OF_RANGE:
  * @offset is past the end of the log. */
-MUST_CHECK enum pyr_err client_trim(struct client *client,
-                                    struct client_partition *partition,
-                                    int64_t offset,
-                                    struct pyr_error *reterr);
+enum pyr_err client_trim(struct client *client,
+                         struct client_partition *partition,
+                         int64_t offset,
+                         struct pyr_error *reterr);
 
 /** Open a reader without fetching yet. The caller must close it with client_reader_close. */
-MUST_CHECK enum pyr_err client_reader_open(struct client *client,
-                                           const struct client_reader_options *options,
-                                           struct client_reader **ret_reader,
-                                           struct pyr_error *reterr);
+enum pyr_err client_reader_open(struct client *client,
+                                const struct client_reader_options *options,
+                                struct client_reader **ret_reader,
+                                struct pyr_error *reterr);
 
 /** Close @reader (NULL does nothing). Records that it returned become invalid. */
 void client_reader_close(struct client_reader *reader);
@@ -144,10 +144,10 @@ void client_reader_close(struct client_reader *reader);
  * PYR_ERR_OUT_OF_RANGE: the offset is outside the log. PYR_ERR_CORRUPT: the fetched data is
  * corrupt. After an error, the next call retries from the same offset.
  */
-MUST_CHECK enum pyr_err client_reader_next(struct client_reader *reader,
-                                           uint32_t timeout_ms,
-                                           struct record_view *ret_record,
-                                           struct pyr_error *reterr);
+enum pyr_err client_reader_next(struct client_reader *reader,
+                                uint32_t timeout_ms,
+                                struct record_view *ret_record,
+                                struct pyr_error *reterr);
 
 /** Return the next record of the current batch, or false at its end. Earlier records of the batch
  * stay valid. */
@@ -160,10 +160,10 @@ void client_reader_prefetch(struct client_reader *reader);
 /** Return the next batches, undecoded. Otherwise like client_reader_next, except that *@ret_batches
  * is empty once the reader has reached its `offset_end`. Unread records of the current batch are
  * skipped. */
-MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
-                                              uint32_t timeout_ms,
-                                              struct bytes *ret_batches,
-                                              struct pyr_error *reterr);
+enum pyr_err client_reader_batches(struct client_reader *reader,
+                                   uint32_t timeout_ms,
+                                   struct bytes *ret_batches,
+                                   struct pyr_error *reterr);
 
 /* The leader epoch of a batch, and its role in a Kafka transaction. */
 struct reader_batch {
@@ -198,9 +198,9 @@ void client_reader_seek_position(struct client_reader *reader,
 
 /** Resolve a pending client_reader_seek_position, waiting up to @timeout_ms. PYR_ERR_TIMEOUT: not
  * resolved yet. After any error the next call continues the lookup. */
-MUST_CHECK enum pyr_err client_reader_resolve(struct client_reader *reader,
-                                              uint32_t timeout_ms,
-                                              struct pyr_error *reterr);
+enum pyr_err client_reader_resolve(struct client_reader *reader,
+                                   uint32_t timeout_ms,
+                                   struct pyr_error *reterr);
 
 /** Return the offset of the next record. After client_reader_seek_position(), this stays the offset
  * from before the seek until the new offset has been looked up. */

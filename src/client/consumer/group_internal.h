@@ -122,7 +122,7 @@ void coordinator_choose(struct client *client,
                         struct client_coordinator *coordinator);
 
 /** Ask for the committed offsets of the next assignments whose offsets are not known. */
-MUST_CHECK enum pyr_err group_offsets_request(struct client_group *group, struct pyr_error *reterr);
+enum pyr_err group_offsets_request(struct client_group *group, struct pyr_error *reterr);
 
 /** Store the offsets that the response to group_offsets_request has in the assignments. */
-MUST_CHECK enum pyr_err group_offsets_store(struct client_group *group, struct pyr_error *reterr);
+enum pyr_err group_offsets_store(struct client_group *group, struct pyr_error *reterr);

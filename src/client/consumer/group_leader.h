@@ -31,20 +31,20 @@ struct group_assignments {
 };
 
 /** Call client_topic_poll for @topic, and return PYR_ERR_TIMEOUT if the wait is not over. */
-MUST_CHECK enum pyr_err group_lookup_poll(struct client *client,
-                                          struct group_lookup *lookup,
-                                          struct client_topic *topic,
-                                          struct pyr_error *reterr);
+enum pyr_err group_lookup_poll(struct client *client,
+                               struct group_lookup *lookup,
+                               struct client_topic *topic,
+                               struct pyr_error *reterr);
 
 /** Assign partitions to the members of @response, with the assignor that it names. @assignments
  * must be zeroed before the first call, and freed with group_assignments_free even after an error.
  * PYR_ERR_UNSUPPORTED: unknown assignor. Other errors are those of group_lookup_poll; after
  * PYR_ERR_TIMEOUT, call again with the same arguments. */
-MUST_CHECK enum pyr_err group_assignments_compute(struct client *client,
-                                                  const struct wire_group_join_response *response,
-                                                  struct group_lookup *lookup,
-                                                  struct group_assignments *assignments,
-                                                  struct pyr_error *reterr);
+enum pyr_err group_assignments_compute(struct client *client,
+                                       const struct wire_group_join_response *response,
+                                       struct group_lookup *lookup,
+                                       struct group_assignments *assignments,
+                                       struct pyr_error *reterr);
 
 /** Free the contents of @group_assignments, which may be zeroed. */
 void group_assignments_free(struct client *client, struct group_assignments *group_assignments);

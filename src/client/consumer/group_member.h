@@ -83,14 +83,14 @@ struct client_group_options {
 
 /** Open a group member, with no partitions yet. Does not wait. The caller must close the member
  * with client_group_close. PYR_ERR_INVALID: a name or timeout is invalid. */
-MUST_CHECK enum pyr_err client_group_open(struct client *client,
-                                          const struct client_group_options *options,
-                                          struct client_group **ret_group,
-                                          struct pyr_error *reterr);
+enum pyr_err client_group_open(struct client *client,
+                               const struct client_group_options *options,
+                               struct client_group **ret_group,
+                               struct pyr_error *reterr);
 
 /** Take the first steps of client_group_step: look up the topics, and create the internal offsets
  * topic if needed. Blocks. PYR_ERR_NOT_FOUND: a subscribed topic does not exist. */
-MUST_CHECK enum pyr_err client_group_resolve(struct client_group *group, struct pyr_error *reterr);
+enum pyr_err client_group_resolve(struct client_group *group, struct pyr_error *reterr);
 
 /** Revoke the assignment and leave the group, without waiting. Return false if that is not
  * finished; call again after the next event. It takes a few seconds at most. */
@@ -108,9 +108,9 @@ void client_group_close(struct client_group *group);
  * the group rejects this member, because its instance ID was taken over or there is no common
  * assignor. After other errors, calling this function again retries.
  */
-MUST_CHECK enum pyr_err client_group_step(struct client_group *group,
-                                          uint32_t timeout_ms,
-                                          struct pyr_error *reterr);
+enum pyr_err client_group_step(struct client_group *group,
+                               uint32_t timeout_ms,
+                               struct pyr_error *reterr);
 
 /** Return the name of the group of the member @group. */
 const char *client_group_name(const struct client_group *group);
@@ -134,11 +134,11 @@ struct client_commit_offset {
 
 /** Start to commit the @count offsets in @rows, with a timeout of @timeout_ms (0: the client's
  * timeout). No other commit may be in flight (CLG-2). */
-MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
-                                                  const struct client_commit_offset *rows,
-                                                  uint32_t count,
-                                                  uint32_t timeout_ms,
-                                                  struct pyr_error *reterr);
+enum pyr_err client_group_commit_start(struct client_group *group,
+                                       const struct client_commit_offset *rows,
+                                       uint32_t count,
+                                       uint32_t timeout_ms,
+                                       struct pyr_error *reterr);
 
 /** Return whether a commit is in flight. Its end is an event. */
 bool client_group_is_committing(struct client_group *group);
@@ -149,23 +149,22 @@ bool client_group_is_committing(struct client_group *group);
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
  * client_group_step handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
-MUST_CHECK enum pyr_err client_group_commit_wait(struct client_group *group,
-                                                 struct pyr_error *reterr);
+enum pyr_err client_group_commit_wait(struct client_group *group, struct pyr_error *reterr);
 
 /** Commit @rows and wait for the result. They may name partitions that are not assigned to this
  * member, and may carry a metadata string for each offset. */
-MUST_CHECK enum pyr_err client_group_commit_rows(struct client_group *group,
-                                                 const struct wire_group_offset *rows,
-                                                 uint32_t count,
-                                                 struct pyr_error *reterr);
+enum pyr_err client_group_commit_rows(struct client_group *group,
+                                      const struct wire_group_offset *rows,
+                                      uint32_t count,
+                                      struct pyr_error *reterr);
 
 /** Fetch the committed offsets of the @count partitions in @rows. The response in @ret_call lists
  * them in the same order. The caller must release it, even after an error. */
-MUST_CHECK enum pyr_err client_group_fetch_rows(struct client_group *group,
-                                                const struct wire_group_offset *rows,
-                                                uint32_t count,
-                                                struct client_call *ret_call,
-                                                struct pyr_error *reterr);
+enum pyr_err client_group_fetch_rows(struct client_group *group,
+                                     const struct wire_group_offset *rows,
+                                     uint32_t count,
+                                     struct client_call *ret_call,
+                                     struct pyr_error *reterr);
 
 /* -- The coordinator -- */
 
@@ -180,9 +179,9 @@ struct client_coordinator {
 /** Find the coordinator of group @name, waiting up to @timeout_ms. The caller must close
  * ret_coordinator->topic. If OFFSETS_TOPIC does not exist, create it if @should_create, or else
  * return PYR_ERR_NOT_FOUND. */
-MUST_CHECK enum pyr_err client_find_coordinator(struct client *client,
-                                                const char *name,
-                                                bool should_create,
-                                                uint32_t timeout_ms,
-                                                struct client_coordinator *ret_coordinator,
-                                                struct pyr_error *reterr);
+enum pyr_err client_find_coordinator(struct client *client,
+                                     const char *name,
+                                     bool should_create,
+                                     uint32_t timeout_ms,
+                                     struct client_coordinator *ret_coordinator,
+                                     struct pyr_error *reterr);

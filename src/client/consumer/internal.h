@@ -97,12 +97,12 @@ struct pyr_consumer {
 };
 
 /** Resolve @position to an offset in @partition. Errors are those of client_find_offset. */
-MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
-                                                struct client_partition *partition,
-                                                const struct position *position,
-                                                bool reads_uncommitted,
-                                                int64_t *ret_offset,
-                                                struct pyr_error *reterr);
+enum pyr_err position_resolve_offset(struct client *client,
+                                     struct client_partition *partition,
+                                     const struct position *position,
+                                     bool reads_uncommitted,
+                                     int64_t *ret_offset,
+                                     struct pyr_error *reterr);
 
 /** Wake a poll that is waiting on the consumer @ctx, because a response has arrived.
  * Thread-safe. */
@@ -124,11 +124,11 @@ bool consumer_wait(struct pyr_consumer *consumer,
 
 /** Start consuming partition @number of topic @name from @position. The topic must be open, and the
  * consumer must not have that partition yet. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
-                                   const char *name,
-                                   uint32_t number,
-                                   const struct position *position,
-                                   struct pyr_error *reterr);
+enum pyr_err source_add(struct pyr_consumer *consumer,
+                        const char *name,
+                        uint32_t number,
+                        const struct position *position,
+                        struct pyr_error *reterr);
 
 /** Return whether the topic of @source was deleted and created again since its position was set. */
 bool source_is_recreated(const struct pyr_consumer *consumer, const struct source *source);
@@ -137,9 +137,9 @@ bool source_is_recreated(const struct pyr_consumer *consumer, const struct sourc
 void source_restart(struct pyr_consumer *consumer, struct source *source);
 
 /** Open the reader of @source. Its first read resolves the start position. */
-MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,
-                                           struct source *source,
-                                           struct pyr_error *reterr);
+enum pyr_err source_open_reader(struct pyr_consumer *consumer,
+                                struct source *source,
+                                struct pyr_error *reterr);
 
 /** Stop reading @partition of the topic @name. If @name is NULL, stop reading all partitions that
  * the group has assigned. */
@@ -154,8 +154,7 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
  * PYR_ERR_TIMEOUT: a rebalance is in progress. Also returns a permanent error of an earlier
  * background commit.
  */
-MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
-                                            struct pyr_error *reterr);
+enum pyr_err consumer_group_step(struct pyr_consumer *consumer, struct pyr_error *reterr);
 
 /** Return when the next consumer_group_step is due, or IO_TIME_NEVER outside a group. */
 uint64_t consumer_group_due_ns(struct pyr_consumer *consumer);
@@ -165,8 +164,7 @@ void consumer_mark_processed(struct pyr_consumer *consumer);
 
 /** Return the result of the last commit that has ended. A timeout becomes PYR_ERR_IO, because
  * PYR_ERR_TIMEOUT would tell the application to keep waiting. */
-MUST_CHECK enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer,
-                                               struct pyr_error *reterr);
+enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer, struct pyr_error *reterr);
 
 /** Handle the result of the last commit, and start the next one if it is wanted. Return whether no
  * commit is in flight afterward. */
@@ -176,8 +174,8 @@ bool consumer_commits_advance(struct pyr_consumer *consumer);
  * Does not wait: PYR_ERR_TIMEOUT means that the commit has not finished, and the caller must call
  * again later. If the commit fails permanently, the next consumer_group_step() returns the
  * error. */
-MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
-                                                           struct source *source);
+enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
+                                                struct source *source);
 
 /** Leave the group of @consumer, if it is in one. If it has begun to leave, stop waiting for
  * that. */

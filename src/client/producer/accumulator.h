@@ -162,9 +162,9 @@ struct append_args {
  *
  * PYR_ERR_BUSY: the memory limit is reached, and nothing was added.
  */
-MUST_CHECK enum pyr_err accumulator_append(struct pyr_producer *producer,
-                                           const struct append_args *append_args,
-                                           struct pyr_error *reterr);
+enum pyr_err accumulator_append(struct pyr_producer *producer,
+                                const struct append_args *append_args,
+                                struct pyr_error *reterr);
 
 /** Update the partition count and grow producer->queues to match. If memory runs out, the old count
  * stays in use; return false only if there are then no queues at all. The caller must hold the lock

@@ -74,39 +74,39 @@ struct client_append {
 };
 
 /** Request a new producer ID, waiting up to @timeout_ms (0: the client's timeout). */
-MUST_CHECK enum pyr_err client_producer_id_request(struct client *client,
-                                                   uint32_t timeout_ms,
-                                                   struct client_producer_id *ret_number,
-                                                   struct pyr_error *reterr);
+enum pyr_err client_producer_id_request(struct client *client,
+                                        uint32_t timeout_ms,
+                                        struct client_producer_id *ret_number,
+                                        struct pyr_error *reterr);
 
 /** Start @call as a request for a new producer ID. The caller has zeroed it, and has set its
  * deadline and its callback. Errors are those of client_call_start. */
-MUST_CHECK enum pyr_err client_producer_id_start(struct client *client,
-                                                 struct client_call *call,
-                                                 struct pyr_error *reterr);
+enum pyr_err client_producer_id_start(struct client *client,
+                                      struct client_call *call,
+                                      struct pyr_error *reterr);
 
 /** Take the producer ID from that completed @call, and release the call. */
-MUST_CHECK enum pyr_err client_producer_id_finish(struct client *client,
-                                                  struct client_call *call,
-                                                  struct client_producer_id *ret_number,
-                                                  struct pyr_error *reterr);
+enum pyr_err client_producer_id_finish(struct client *client,
+                                       struct client_call *call,
+                                       struct client_producer_id *ret_number,
+                                       struct pyr_error *reterr);
 
 /** Open a producer. @options is copied, but its partition must outlive the producer. Blocks if it
  * needs to request a producer ID. The caller must close it with client_producer_close. */
-MUST_CHECK enum pyr_err client_producer_open(struct client *client,
-                                             const struct client_producer_options *options,
-                                             struct client_producer **ret_producer,
-                                             struct pyr_error *reterr);
+enum pyr_err client_producer_open(struct client *client,
+                                  const struct client_producer_options *options,
+                                  struct client_producer **ret_producer,
+                                  struct pyr_error *reterr);
 
 /** Free @producer (NULL does nothing). No append may be in flight. */
 void client_producer_close(struct client_producer *producer);
 
 /** Start a batch of at most @bytes, including its header. Pass it to client_produce,
  * client_produce_start or client_batch_drop. PYR_ERR_BUSY: the client's memory limit is reached. */
-MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
-                                           size_t bytes,
-                                           struct client_batch *ret_batch,
-                                           struct pyr_error *reterr);
+enum pyr_err client_batch_begin(struct client *client,
+                                size_t bytes,
+                                struct client_batch *ret_batch,
+                                struct pyr_error *reterr);
 
 /** Compress @batch into a new buffer. Do nothing if memory is short, or if @adaptive, the
  * compression statistics of earlier batches, suggests that it is not worthwhile. No records may be
@@ -126,13 +126,13 @@ void client_batch_drop(struct client_batch *batch);
  * the call blocks to get a new producer ID. If the producer's options specified the ID, the call
  * returns PYR_ERR_FAILED instead.
  */
-MUST_CHECK enum pyr_err client_produce_start(struct client_producer *producer,
-                                             struct client_batch *batch,
-                                             struct client_append *append,
-                                             struct pyr_error *reterr);
+enum pyr_err client_produce_start(struct client_producer *producer,
+                                  struct client_batch *batch,
+                                  struct client_append *append,
+                                  struct pyr_error *reterr);
 
 /** Append @batch like client_produce_start, and wait for the result. @ret_receipt may be NULL. */
-MUST_CHECK enum pyr_err client_produce(struct client_producer *producer,
-                                       struct client_batch *batch,
-                                       struct pyr_receipt *ret_receipt,
-                                       struct pyr_error *reterr);
+enum pyr_err client_produce(struct client_producer *producer,
+                            struct client_batch *batch,
+                            struct pyr_receipt *ret_receipt,
+                            struct pyr_error *reterr);

@@ -52,11 +52,11 @@ struct served_table {
 /* -- Tables -- */
 
 /** Connect to the table @name. The caller must close it with served_close. */
-MUST_CHECK enum pyr_err served_connect(struct pyr_client *client,
-                                       const char *name,
-                                       enum pyr_level level,
-                                       struct served_table **ret_table,
-                                       struct pyr_error *reterr);
+enum pyr_err served_connect(struct pyr_client *client,
+                            const char *name,
+                            enum pyr_level level,
+                            struct served_table **ret_table,
+                            struct pyr_error *reterr);
 
 /** Free @table. */
 void served_close(struct served_table *table);
@@ -69,10 +69,10 @@ int32_t served_range_partition(const struct served_table *table, const struct py
 
 /** Initialize @ret_call for an idempotent request to the leader of @partition. Fails in a forked
  * child, and with PYR_ERR_NOT_FOUND if the table was deleted and a new topic has its name. */
-MUST_CHECK enum pyr_err served_call_init(const struct served_table *table,
-                                         uint32_t partition,
-                                         struct client_call *ret_call,
-                                         struct pyr_error *reterr);
+enum pyr_err served_call_init(const struct served_table *table,
+                              uint32_t partition,
+                              struct client_call *ret_call,
+                              struct pyr_error *reterr);
 
 /** Record that the handle @table has seen the changes of @partition below the version (log offset)
  * @version_end. Its later reads must then see them too, even on a follower (CLI-5). */
@@ -80,7 +80,7 @@ void served_observe(struct served_table *table, uint32_t partition, int64_t vers
 
 /** Return PYR_ERR_TOO_LARGE if a key or a range bound of @bytes exceeds the maximum size of a
  * table's keys. */
-MUST_CHECK enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr);
+enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr);
 
 /* -- Writing -- */
 
@@ -106,10 +106,10 @@ struct kv_write_call {
 
 /** Apply the atomic write @call to @table exactly once, even if it must be retried. Blocks.
  * @ret_receipt may be NULL. */
-MUST_CHECK enum pyr_err served_write(struct served_table *table,
-                                     const struct kv_write_call *call,
-                                     struct pyr_receipt *ret_receipt,
-                                     struct pyr_error *reterr);
+enum pyr_err served_write(struct served_table *table,
+                          const struct kv_write_call *call,
+                          struct pyr_receipt *ret_receipt,
+                          struct pyr_error *reterr);
 
 /* -- Reading -- */
 
@@ -121,9 +121,9 @@ static inline struct pyr_kv_entry served_entry(const struct wire_table_entry *ro
 }
 
 /** Open a reader of @table. The caller must close it with served_reader_close. */
-MUST_CHECK enum pyr_err served_reader_open(struct served_table *table,
-                                           struct served_reader **ret_reader,
-                                           struct pyr_error *reterr);
+enum pyr_err served_reader_open(struct served_table *table,
+                                struct served_reader **ret_reader,
+                                struct pyr_error *reterr);
 
 /** Free @reader and the entries that it has returned. */
 void served_reader_close(struct served_reader *reader);
@@ -136,23 +136,23 @@ void served_reader_set_options(struct served_reader *reader,
 void served_release(struct served_reader *reader);
 
 /** Look up the @count @keys, which may be in different partitions. Implements pyr_kv_get_many. */
-MUST_CHECK enum pyr_err served_get_many(struct served_reader *reader,
-                                        const struct pyr_kv_key *keys,
-                                        size_t count,
-                                        struct pyr_kv_entry *ret_entries,
-                                        struct pyr_error *reterr);
+enum pyr_err served_get_many(struct served_reader *reader,
+                             const struct pyr_kv_key *keys,
+                             size_t count,
+                             struct pyr_kv_entry *ret_entries,
+                             struct pyr_error *reterr);
 
 /** Return the TTL of the key that the last call of served_get_many has found, as pyr_kv_get_ttl
  * does. That call must have had one key. */
-MUST_CHECK enum pyr_err served_found_ttl(const struct served_reader *reader,
-                                         int64_t *ret_ttl_ms,
-                                         struct pyr_error *reterr);
+enum pyr_err served_found_ttl(const struct served_reader *reader,
+                              int64_t *ret_ttl_ms,
+                              struct pyr_error *reterr);
 
 /** Start a scan of @range, and fetch the first page of entries from each partition. range->limit is
  * used only to choose the page size, so the caller must itself stop after that many entries. */
-MUST_CHECK enum pyr_err served_scan(struct served_reader *reader,
-                                    const struct pyr_kv_range *range,
-                                    struct pyr_error *reterr);
+enum pyr_err served_scan(struct served_reader *reader,
+                         const struct pyr_kv_range *range,
+                         struct pyr_error *reterr);
 
 /** Return the scan's next entry, or NULL at its end or after an error, which is stored in @reterr.
  * The entry is valid until the next call that advances or ends the scan. */
@@ -196,16 +196,16 @@ int64_t served_pin(struct served_reader *reader);
 int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition);
 
 /** Estimate the number of entries in @range. Implements pyr_kv_estimate. */
-MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
-                                        const struct pyr_kv_range *range,
-                                        uint64_t *ret_count,
-                                        struct pyr_error *reterr);
+enum pyr_err served_estimate(struct served_reader *reader,
+                             const struct pyr_kv_range *range,
+                             uint64_t *ret_count,
+                             struct pyr_error *reterr);
 
 /** Fetch the current table version (a log offset) of each partition into @ret_versions, which may
  * be NULL. Implements pyr_kv_versions. */
-MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
-                                        int64_t *ret_versions,
-                                        struct pyr_error *reterr);
+enum pyr_err served_versions(struct served_reader *reader,
+                             int64_t *ret_versions,
+                             struct pyr_error *reterr);
 
 /** Return the request that served_stat sends. */
 struct wire_message served_stat_request(struct served_table *table,
@@ -214,44 +214,44 @@ struct wire_message served_stat_request(struct served_table *table,
 
 /** Fetch the statistics of @partition, which must exist, at the consistency @level. The caller must
  * not use ret_stat->message, which points into a response that has been freed. */
-MUST_CHECK enum pyr_err served_stat(struct served_table *table,
-                                    uint32_t partition,
-                                    enum pyr_level level,
-                                    struct wire_table_stat_response *ret_stat,
-                                    struct pyr_error *reterr);
+enum pyr_err served_stat(struct served_table *table,
+                         uint32_t partition,
+                         enum pyr_level level,
+                         struct wire_table_stat_response *ret_stat,
+                         struct pyr_error *reterr);
 
 /** Declare that the events of @partition below @version have been processed, so that compaction may
  * remove them. @partition must exist. Implements pyr_kv_partition_events_done. */
-MUST_CHECK enum pyr_err served_events_done(struct served_table *table,
-                                           uint32_t partition,
-                                           int64_t version,
-                                           struct pyr_error *reterr);
+enum pyr_err served_events_done(struct served_table *table,
+                                uint32_t partition,
+                                int64_t version,
+                                struct pyr_error *reterr);
 
 /* -- Watching -- */
 
 /** Open a watch, which is a feed of all changes to @table. @positions has the version (log offset)
  * to start from in each partition. The watch keeps that array up to date, so the array must outlive
  * it. The caller must close the watch with served_watch_close. */
-MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
-                                          int64_t *positions,
-                                          struct served_watch **ret_watch,
-                                          struct pyr_error *reterr);
+enum pyr_err served_watch_open(struct served_table *table,
+                               int64_t *positions,
+                               struct served_watch **ret_watch,
+                               struct pyr_error *reterr);
 
 /** Limit the memory for the decompressed batches of @watch with @budget, which is copied. Call this
  * before the first served_watch_next. */
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget);
 
 /** Implement pyr_kv_watch_descriptor. */
-MUST_CHECK enum pyr_err served_watch_descriptor(struct served_watch *watch,
-                                                int *ret_fd,
-                                                struct pyr_error *reterr);
+enum pyr_err served_watch_descriptor(struct served_watch *watch,
+                                     int *ret_fd,
+                                     struct pyr_error *reterr);
 
 /** Free @watch (NULL does nothing). */
 void served_watch_close(struct served_watch *watch);
 
 /** Return the next change to any key, and its partition. See pyr_kv_watch_next. */
-MUST_CHECK enum pyr_err served_watch_next(struct served_watch *watch,
-                                          int64_t timeout_ms,
-                                          struct pyr_record *ret_change,
-                                          uint32_t *ret_partition,
-                                          struct pyr_error *reterr);
+enum pyr_err served_watch_next(struct served_watch *watch,
+                               int64_t timeout_ms,
+                               struct pyr_record *ret_change,
+                               uint32_t *ret_partition,
+                               struct pyr_error *reterr);

@@ -82,9 +82,9 @@ struct groups *groups_of(const struct hosted_partition *hosted);
 struct bytes group_op_name(const struct op *op);
 
 /** Check the permission of @op for its group, and for each topic in `args.offsets`. */
-MUST_CHECK enum status group_authorize_offsets(const struct op *op,
-                                               struct acl_action action,
-                                               struct pyr_error *reterr);
+enum status group_authorize_offsets(const struct op *op,
+                                    struct acl_action action,
+                                    struct pyr_error *reterr);
 
 /* -- config_expiry.c -- */
 

@@ -82,8 +82,7 @@ void bootstrap_update_identity(struct bootstrap *bootstrap);
 
 /** Fail if this node believes that it is the only node, but another node of its cluster has tried
  * to connect. That means that this node's data directory is empty or out of date (FRM-4). */
-MUST_CHECK enum pyr_err bootstrap_check_alone(const struct broker_shard *broker,
-                                              struct pyr_error *reterr);
+enum pyr_err bootstrap_check_alone(const struct broker_shard *broker, struct pyr_error *reterr);
 
 /** Return the PYR_ERR_BUSY error that names the nodes an unformed cluster is waiting for. */
 struct pyr_error bootstrap_pending_error(const struct broker_shard *shard);

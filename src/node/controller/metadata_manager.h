@@ -119,7 +119,7 @@ struct metadata_manager {
 /* -- metadata_manager.c -- */
 
 /** Create the metadata manager of shard 0. The caller must free it with manager_close. */
-MUST_CHECK enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr);
+enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr);
 
 /** Free @manager (NULL does nothing). */
 void manager_close(struct metadata_manager *manager);
@@ -180,10 +180,10 @@ void producer_ids_step(struct metadata_manager *manager);
 
 /** On the controller, build the metadata record that assigns a new block of producer ids to the
  * node that has sent @op (OP_ALLOCATE_IDS). */
-MUST_CHECK enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
-                                              const struct controller_ctx *ctx,
-                                              struct op *op,
-                                              struct pyr_error *reterr);
+enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
+                                   const struct controller_ctx *ctx,
+                                   struct op *op,
+                                   struct pyr_error *reterr);
 
 /* -- listeners.c -- */
 
@@ -197,9 +197,9 @@ void listeners_on_message(struct metadata_manager *manager, const struct wire_me
 
 /** If the Kafka listeners of node @id have changed, build the metadata record that registers them
  * in manager->change. */
-MUST_CHECK enum pyr_err listeners_register(struct metadata_manager *manager,
-                                           const struct controller_ctx *ctx,
-                                           struct node_id id);
+enum pyr_err listeners_register(struct metadata_manager *manager,
+                                const struct controller_ctx *ctx,
+                                struct node_id id);
 
 /* -- controller.c -- */
 

@@ -35,7 +35,7 @@ struct node_list {
 
 /** Load the list of the cluster's nodes from the configuration and from the file pyralog.peers.
  * Blocks. */
-MUST_CHECK enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr);
+enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr);
 
 /** Update the list of the cluster's nodes from the metadata. If it has changed, tell the transport
  * which nodes to connect to, save the list in the file pyralog.peers, and send it to the peers. */
@@ -58,9 +58,9 @@ controller_op_fn node_list_decommission;
 /** On the controller, look for a decommissioned node that no longer has replicas, and build the
  * records that remove it in manager->change. A node that is listed in node.cluster_nodes is removed
  * only after it has been stopped. */
-MUST_CHECK enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
-                                                 const struct controller_ctx *ctx,
-                                                 struct pyr_error *reterr);
+enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      struct pyr_error *reterr);
 
 /** Update the target replica set of the metadata log, if this node leads it. */
 void reassignment_update_metadata_log(struct metadata_manager *manager);

@@ -131,9 +131,9 @@ uint32_t disk_space_voters(const struct hosted_partition *hosted);
 
 /** Fail with PYR_ERR_DISK_FULL if the leader @hosted must refuse the records of @produce, because
  * its own disk is full or too many of its followers' disks are. */
-MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
-                                                 const struct produce_op *produce,
-                                                 struct pyr_error *reterr);
+enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                      const struct produce_op *produce,
+                                      struct pyr_error *reterr);
 
 /** Return whether the follower @hosted must drop the untrusted replication @message, because
  * storing its records would use up the reserve of free disk space. */

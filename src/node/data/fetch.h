@@ -33,11 +33,11 @@ enum fetch_progress {
 /** Check whether the read @op may proceed at its consistency @level. Return PYR_OK if so, or
  * PYR_ERR_BUSY if the caller must call again later. @check holds the progress, and the caller must
  * release it with read_check_end. */
-MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
-                                        const struct op *op,
-                                        enum read_level level,
-                                        struct read_check *check,
-                                        struct pyr_error *reterr);
+enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                             const struct op *op,
+                             enum read_level level,
+                             struct read_check *check,
+                             struct pyr_error *reterr);
 
 /** If the read that @check belongs to is still waiting for responses from a quorum of replicas,
  * cancel that wait. */
@@ -70,9 +70,9 @@ void fetch_budget_settle(const struct fetch_op *fetch);
 /** Check whether the consumer of @fetch has read records that this log no longer has. @end is where
  * the consumer's last leader epoch ends in this log. If the two have diverged, record that in the
  * result of @fetch and fail with PYR_ERR_OUT_OF_RANGE. */
-MUST_CHECK enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
-                                               struct epoch_end end,
-                                               struct pyr_error *reterr);
+enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
+                                    struct epoch_end end,
+                                    struct pyr_error *reterr);
 
 /** Fill in the log's offsets in the result of @fetch, and complete it with @status. It must be in
  * no queue. */

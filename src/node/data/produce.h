@@ -39,9 +39,9 @@ void produce_set_time(const struct hosted_partition *hosted,
                       struct bytes_mut copy);
 
 /** Copy the valid batch of @produce into the write cache, and append it. */
-MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
-                                       struct produce_op *produce,
-                                       struct pyr_error *reterr);
+enum pyr_err produce_append(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct pyr_error *reterr);
 
 /** Start the write @op on @hosted. It is OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a
  * feature's operation whose handler has an `append` callback. */

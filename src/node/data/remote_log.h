@@ -90,5 +90,4 @@ bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch
 
 /** Fail with PYR_ERR_BUSY if the leader @hosted is still taking over records that already exist in
  * the object store as the beginning of its log. It accepts no writes until that has finished. */
-MUST_CHECK enum pyr_err hosted_check_attached(const struct hosted_partition *hosted,
-                                              struct pyr_error *reterr);
+enum pyr_err hosted_check_attached(const struct hosted_partition *hosted, struct pyr_error *reterr);

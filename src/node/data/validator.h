@@ -38,9 +38,9 @@ struct validator {
 
 /** Validate the records of @produce, unless that is already done. It must be the first request in
  * its partition's queue. On PYR_ERR_BUSY, call again in the next event loop iteration. */
-MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
-                                        struct produce_op *produce,
-                                        struct pyr_error *reterr);
+enum pyr_err validator_check(struct broker_shard *broker,
+                             struct produce_op *produce,
+                             struct pyr_error *reterr);
 
 /** If the topic asks the node to compress the batch of @produce, add that work to the estimated
  * cost of validating the batch. */

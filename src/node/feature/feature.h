@@ -174,21 +174,21 @@ void features_poll_metadata(struct broker_shard *broker);
 
 /** On the controller, let the features propose a change to the cluster metadata. @change must be
  * empty. Stop at the first feature that fills it in. */
-MUST_CHECK enum pyr_err features_maintain_metadata(struct broker_shard *broker,
-                                                   const struct controller_ctx *ctx,
-                                                   struct controller_result *change,
-                                                   struct pyr_error *reterr);
+enum pyr_err features_maintain_metadata(struct broker_shard *broker,
+                                        const struct controller_ctx *ctx,
+                                        struct controller_result *change,
+                                        struct pyr_error *reterr);
 
 /** Call each feature's `open` hook for the new replica @hosted. After a failure, the caller must
  * still call features_close. */
-MUST_CHECK enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *reterr);
+enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Pass the settings of @topic to each feature, for the replica @hosted of its partition @number.
  * Stop at the first feature that fails. */
-MUST_CHECK enum pyr_err features_configure(struct hosted_partition *hosted,
-                                           const struct cluster_topic *topic,
-                                           int32_t number,
-                                           struct pyr_error *reterr);
+enum pyr_err features_configure(struct hosted_partition *hosted,
+                                const struct cluster_topic *topic,
+                                int32_t number,
+                                struct pyr_error *reterr);
 
 /** Call the `poll` hook of each feature that has state for @hosted. Return whether any of them is
  * waiting for a resource of the whole shard. */

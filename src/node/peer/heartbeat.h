@@ -155,5 +155,4 @@ bool heartbeats_confirm_process(struct broker_shard *broker, uint64_t since_ns);
 
 /** Fail if this process was reverted to a snapshot (BEA-4). Nothing in its memory can be trusted
  * then, such as the producer ids that it has handed out. Its next start checks each log. */
-MUST_CHECK enum pyr_err heartbeat_check_reverted(const struct broker_shard *broker,
-                                                 struct pyr_error *reterr);
+enum pyr_err heartbeat_check_reverted(const struct broker_shard *broker, struct pyr_error *reterr);

@@ -116,9 +116,9 @@ void heartbeats_out_deinit(struct heartbeats_out *out);
  * Call on becoming leader and when the high watermark moves; it is cheap if nothing changed. Fails
  * with PYR_ERR_NO_MEMORY, or PYR_ERR_TOO_LARGE if the list already has SHARD_PARTITIONS_MAX
  * logs. */
-MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
-                                            const struct wire_leadership *led,
-                                            struct pyr_error *reterr);
+enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
+                                 const struct wire_leadership *led,
+                                 struct pyr_error *reterr);
 
 /** Remove @log from the list of logs that heartbeats report, because this shard no longer leads it
  * or the peer no longer replicates it. */
@@ -225,12 +225,12 @@ void heartbeats_in_deinit(struct heartbeats_in *in);
  * @boot_id identifies the sender's process.
  * On PYR_ERR_NO_MEMORY or PYR_ERR_TOO_LARGE the list is dropped, and the peer resends it in full.
  */
-MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
-                                            const struct wire_heartbeat *heartbeat,
-                                            uint64_t boot_id,
-                                            uint64_t now_ns,
-                                            bool *ret_is_new,
-                                            struct pyr_error *reterr);
+enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
+                                 const struct wire_heartbeat *heartbeat,
+                                 uint64_t boot_id,
+                                 uint64_t now_ns,
+                                 bool *ret_is_new,
+                                 struct pyr_error *reterr);
 
 /** Expand @renewal, a short message that repeats the peer's previous heartbeat, into a full
  * heartbeat. The result has no send time. Return false if this node has not applied that previous

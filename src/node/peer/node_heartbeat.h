@@ -49,9 +49,7 @@ void node_heartbeat_close(struct broker_shard *broker);
  * @deliver with each of them and with the index of the local shard to which it is addressed. Fail
  * at the first one that is not a heartbeat or response from the sender of @frame. May be called on
  * any thread. */
-MUST_CHECK enum pyr_err node_heartbeat_split(struct bytes frame,
-                                             void (*deliver)(void *ctx,
-                                                             uint32_t shard,
-                                                             struct bytes part),
-                                             void *ctx,
-                                             struct pyr_error *reterr);
+enum pyr_err node_heartbeat_split(struct bytes frame,
+                                  void (*deliver)(void *ctx, uint32_t shard, struct bytes part),
+                                  void *ctx,
+                                  struct pyr_error *reterr);

@@ -39,6 +39,6 @@ uint64_t peer_memory_batch_bytes_max(const struct io *io);
 
 /** Fail with PYR_ERR_TOO_LARGE if a batch of @bytes is too large for the node with the least
  * memory. */
-MUST_CHECK enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,
-                                                size_t bytes,
-                                                struct pyr_error *reterr);
+enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,
+                                     size_t bytes,
+                                     struct pyr_error *reterr);

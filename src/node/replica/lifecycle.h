@@ -32,12 +32,12 @@ struct logged_events {
  * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration. The caller sets
  * *@opening to NULL before the first call. It holds the progress between calls, and the open
  * replica on success. */
-MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
-                                    const char *name,
-                                    const struct partition_options *options,
-                                    const struct quorum_config *config,
-                                    struct hosted_partition **opening,
-                                    struct pyr_error *reterr);
+enum pyr_err hosted_open(struct broker_shard *broker,
+                         const char *name,
+                         const struct partition_options *options,
+                         const struct quorum_config *config,
+                         struct hosted_partition **opening,
+                         struct pyr_error *reterr);
 
 /** Abandon an unfinished hosted_open(), and free its replica @hosted, which may be NULL. May
  * block. */
@@ -46,7 +46,7 @@ void hosted_cancel_open(struct hosted_partition *hosted);
 /** Close the local replica @hosted and fail the requests that are waiting on it. Returns
  * PYR_ERR_BUSY while a read or a background job still uses the replica, or while it is writing;
  * call again later. */
-MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
+enum pyr_err hosted_close(struct hosted_partition *hosted);
 
 /** Advance the requests that are waiting on @hosted. Return whether @hosted is blocked: it must be
  * polled again when a resource of the whole shard becomes available (shard/hosted_partition.h). */

@@ -159,9 +159,9 @@ bool session_sees_topic(const struct session *session,
 
 /** Return STATUS_OK if @session may perform @action. Otherwise record the refusal in the audit log,
  * and explain it in @reterr, which may be NULL. */
-MUST_CHECK enum status session_check(const struct session *session,
-                                     struct acl_action action,
-                                     struct pyr_error *reterr);
+enum status session_check(const struct session *session,
+                          struct acl_action action,
+                          struct pyr_error *reterr);
 
 /** Return the operations that @session may perform on the @resource called @name, as one bit for
  * each enum acl_operation that applies to such a resource. */
@@ -171,9 +171,9 @@ uint32_t session_operations(const struct session *session,
 
 /** Check whether an administrative change may begin. Return PYR_ERR_BUSY if the audit log of
  * @access has too many lines waiting to be written. Thread-safe. */
-MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
-                                           bool is_superuser,
-                                           struct pyr_error *reterr);
+enum pyr_err audit_admit_change(const struct access_control *access,
+                                bool is_superuser,
+                                struct pyr_error *reterr);
 
 /* -- Quotas -- */
 
@@ -189,15 +189,15 @@ void session_charge(struct session *session, enum quota_type type, uint64_t amou
 /** Count the new @session against the quota on the connection rate of its address. If the quota
  * would delay the connection by more than a second, count nothing and return false. The caller must
  * then close the connection. */
-MUST_CHECK bool session_admit_connection(struct session *session);
+[[nodiscard]] bool session_admit_connection(struct session *session);
 
 /** Return whether the byte quota of @type allows @session to transfer @bytes now, and if so count
  * them against it. Otherwise the caller must ask again at session->resume_ns. @shard_key identifies
  * the partition that is being read, and is 0 for a write. */
-MUST_CHECK bool session_take_turn(struct session *session,
-                                  enum quota_type type,
-                                  uint32_t bytes,
-                                  uint32_t shard_key);
+[[nodiscard]] bool session_take_turn(struct session *session,
+                                     enum quota_type type,
+                                     uint32_t bytes,
+                                     uint32_t shard_key);
 
 /** Cancel the quota reservations that @session has made with session_take_turn() but not used yet,
  * and refund their bytes. */

@@ -198,19 +198,15 @@ bool op_is_still_allowed(struct op *op);
 /* -- authorize.c -- */
 
 /** Check that the client of @op has permission to run it. All operations are authorized here. */
-MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
+enum status op_authorize(const struct op *op, struct pyr_error *reterr);
 
 /** Check that the session of @op may perform @action. If the client gave only the id of a topic
  * that it may not see, the refusal does not name that topic. */
-MUST_CHECK enum status op_check_acl(const struct op *op,
-                                    struct acl_action action,
-                                    struct pyr_error *reterr);
+enum status op_check_acl(const struct op *op, struct acl_action action, struct pyr_error *reterr);
 
 /** Check that the client of @op has permission to write with the transactional id @id. An empty @id
  * needs no permission. */
-MUST_CHECK enum status op_check_txn_id(const struct op *op,
-                                       struct bytes id,
-                                       struct pyr_error *reterr);
+enum status op_check_txn_id(const struct op *op, struct bytes id, struct pyr_error *reterr);
 
 /** Set @ret_author to the name under which the client of @op is recorded as the author of a change:
  * "user@host:port", or "superuser" if ACLs do not apply to the client. The text is stored in the

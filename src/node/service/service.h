@@ -39,7 +39,7 @@ struct op_queue;
 struct quota_turn;
 struct scram;
 
-enum status {
+enum [[nodiscard]] status {
 
 #define STATUS(name, err, kafka, text) STATUS_##name,
 #include "node/service/status.def"

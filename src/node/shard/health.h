@@ -156,8 +156,7 @@ void health_on_no_memory(struct broker_shard *broker);
 
 /** Fail with PYR_ERR_NO_MEMORY if the node must exit because its long-lived state does not fit into
  * its memory budget; see health_on_no_memory(). */
-MUST_CHECK enum pyr_err health_check_state(const struct broker_shard *broker,
-                                           struct pyr_error *reterr);
+enum pyr_err health_check_state(const struct broker_shard *broker, struct pyr_error *reterr);
 
 /** Return whether it is time for the periodic health check, which runs once a second. If so, the
  * caller must report the tasks that are failing, and then call health_end_check. */

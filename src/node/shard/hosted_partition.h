@@ -111,10 +111,10 @@ typedef void (*hosted_read_fn)(struct hosted_partition *hosted, struct log_read 
  * `wanted->view`, even on failure. @done may be called before this returns. If the segment was
  * removed or rewritten in the meantime, the read fails with PYR_ERR_BUSY: look the offset up
  * again. */
-MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
-                                    const struct log_read *wanted,
-                                    hosted_read_fn done,
-                                    struct pyr_error *reterr);
+enum pyr_err hosted_read(struct hosted_partition *hosted,
+                         const struct log_read *wanted,
+                         hosted_read_fn done,
+                         struct pyr_error *reterr);
 
 /** Make @timer fire soon after @due_ns, unless it is already set to fire earlier. */
 void broker_wake_at(struct broker_shard *broker, struct timer *timer, uint64_t due_ns);
@@ -125,19 +125,19 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns);
 
 /** Copy @batch into the write cache of @hosted, and append it if the conditions in @request hold;
  * see replica_append_if(). */
-MUST_CHECK enum pyr_err hosted_append_if(struct hosted_partition *hosted,
-                                         struct bytes_mut batch,
-                                         const struct replica_request *request,
-                                         struct replica_response *ret_response,
-                                         struct pyr_error *reterr);
+enum pyr_err hosted_append_if(struct hosted_partition *hosted,
+                              struct bytes_mut batch,
+                              const struct replica_request *request,
+                              struct replica_response *ret_response,
+                              struct pyr_error *reterr);
 
 /** Append @batch if the log ends at @expected_end (-1 for any offset). PYR_ERR_BUSY means
  * backpressure or a conflicting append: rebuild the batch and retry. */
-MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
-                                      struct bytes_mut batch,
-                                      int64_t expected_end,
-                                      struct replica_response *ret_response,
-                                      struct pyr_error *reterr);
+enum pyr_err hosted_append(struct hosted_partition *hosted,
+                           struct bytes_mut batch,
+                           int64_t expected_end,
+                           struct replica_response *ret_response,
+                           struct pyr_error *reterr);
 
 /** Return whether @hosted is a partition of the topic with the name @topic. */
 bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic);

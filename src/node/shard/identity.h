@@ -62,30 +62,30 @@ struct identity {
 /** Load the ids of this node and its cluster from the pyralog.node file in @dir. If the file is
  * missing, the node is not part of a cluster yet (IDENTITY_BLANK). Blocks. Fails with
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION or PYR_ERR_IO. */
-MUST_CHECK enum pyr_err identity_load(const struct dir *dir,
-                                      struct identity *ret_identity,
-                                      struct pyr_error *reterr);
+enum pyr_err identity_load(const struct dir *dir,
+                           struct identity *ret_identity,
+                           struct pyr_error *reterr);
 
 /** Write @identity durably to @dir. Blocks. */
-MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
-                                      const struct identity *identity,
-                                      struct pyr_error *reterr);
+enum pyr_err identity_save(const struct dir *dir,
+                           const struct identity *identity,
+                           struct pyr_error *reterr);
 
 struct file_write;
 
 /** Like identity_save(), but write the file in the background, so that the shard keeps serving
  * requests. Call this repeatedly with the same @slot, as described for file_write_poll(). */
-MUST_CHECK enum pyr_err identity_save_poll(struct file_write **slot,
-                                           struct io_loop *loop,
-                                           const struct dir *dir,
-                                           const struct identity *identity,
-                                           struct pyr_error *reterr);
+enum pyr_err identity_save_poll(struct file_write **slot,
+                                struct io_loop *loop,
+                                const struct dir *dir,
+                                const struct identity *identity,
+                                struct pyr_error *reterr);
 
 /** Load the node's identity file, increment its incarnation (the count of process starts) and save
  * it (NID-2). @nodes is the configured cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to a
  * node other than @self. Blocks. */
-MUST_CHECK enum pyr_err identity_start(struct dir *dir,
-                                       struct node_id self,
-                                       uint32_t nodes,
-                                       struct identity *ret_identity,
-                                       struct pyr_error *reterr);
+enum pyr_err identity_start(struct dir *dir,
+                            struct node_id self,
+                            uint32_t nodes,
+                            struct identity *ret_identity,
+                            struct pyr_error *reterr);

@@ -170,16 +170,16 @@ void cache_deinit(struct cache *cache);
 /** Reserve at least @bytes for a batch at the tail of @log. The caller must finish with
  * cache_commit() or cache_unreserve(). Errors: PYR_ERR_BUSY (the cache is full of unflushed data),
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err cache_reserve(struct cache *cache,
-                                      struct cache_log *log,
-                                      size_t bytes,
-                                      struct bytes_mut *ret_space);
+enum pyr_err cache_reserve(struct cache *cache,
+                           struct cache_log *log,
+                           size_t bytes,
+                           struct bytes_mut *ret_space);
 
 /** Like cache_reserve(), but the batch may exceed the size limit if the cache is within it now. */
-MUST_CHECK enum pyr_err cache_reserve_excess(struct cache *cache,
-                                             struct cache_log *log,
-                                             size_t bytes,
-                                             struct bytes_mut *ret_space);
+enum pyr_err cache_reserve_excess(struct cache *cache,
+                                  struct cache_log *log,
+                                  size_t bytes,
+                                  struct bytes_mut *ret_space);
 
 /** Return the size of the smallest chunk that holds a batch of @bytes. */
 size_t cache_chunk_needed(size_t bytes);

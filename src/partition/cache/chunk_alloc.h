@@ -15,10 +15,10 @@ size_t cache_arena_bytes_of(uint64_t bytes_max);
  *
  * Returns PYR_ERR_BUSY if unflushed data or readers hold too much memory, or PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err cache_chunk_alloc(struct cache *cache,
-                                          size_t needed,
-                                          size_t wanted,
-                                          struct cache_chunk **ret_chunk);
+enum pyr_err cache_chunk_alloc(struct cache *cache,
+                               size_t needed,
+                               size_t wanted,
+                               struct cache_chunk **ret_chunk);
 
 /** Free the unreferenced @chunk and subtract its size from the cache. */
 void cache_chunk_free(struct cache_chunk *chunk);

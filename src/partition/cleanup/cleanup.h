@@ -19,9 +19,9 @@ const char *shard_compaction_error(const struct shard *shard);
 /** Advance the log start offset to @offset. Reads below it fail at once, and whole segments below
  * it are removed after the next checkpoint. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the
  * commit offset. */
-MUST_CHECK enum pyr_err partition_delete_before(struct partition *partition,
-                                                int64_t offset,
-                                                struct pyr_error *reterr);
+enum pyr_err partition_delete_before(struct partition *partition,
+                                     int64_t offset,
+                                     struct pyr_error *reterr);
 
 /** For the next few seconds, compact every log that has new records, to free disk space. */
 void shard_hurry_compaction(struct shard *shard);

@@ -42,7 +42,7 @@ void progress_file_save(struct shard *shard);
 
 /** Durably remove the progress file (NTE-1). Blocks. Any thread may call this, but not while the
  * file is being written. */
-MUST_CHECK enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *reterr);
+enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *reterr);
 
 /** Record that progress_file_remove() has succeeded. */
 void progress_file_on_removed(struct shard *shard);

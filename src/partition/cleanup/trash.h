@@ -84,18 +84,18 @@ struct bytes_mut deleted_state_encode(const struct partition *partition);
  * @path. *@ret_state points into *@ret_body, which the caller must free with io_free(). Blocks.
  * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT, or PYR_ERR_FOREIGN if the file is not for the log
  * @id. */
-MUST_CHECK enum pyr_err deleted_state_read(struct io *io,
-                                           const char *path,
-                                           const struct log_id *id,
-                                           struct bytes_mut *ret_body,
-                                           struct log_state *ret_state,
-                                           struct pyr_error *reterr);
+enum pyr_err deleted_state_read(struct io *io,
+                                const char *path,
+                                const struct log_id *id,
+                                struct bytes_mut *ret_body,
+                                struct log_state *ret_state,
+                                struct pyr_error *reterr);
 
 /** Scan the data directory for the deleted logs of @shard. If a log directory's contents do not
  * match its name, move it into quarantine/. Blocks. */
-MUST_CHECK enum pyr_err deleted_find(struct shard *shard,
-                                     struct shard_report *report,
-                                     struct pyr_error *reterr);
+enum pyr_err deleted_find(struct shard *shard,
+                          struct shard_report *report,
+                          struct pyr_error *reterr);
 
 /** Add the log @name with @id to the shard's list of deleted logs. Returns NULL if out of
  * memory. */

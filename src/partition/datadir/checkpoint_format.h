@@ -171,16 +171,16 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state);
 
 /** Decode the header of the checkpoint @body, and store the number of per-log entries in
  * *@ret_count. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err checkpoint_header_decode(struct bytes body,
-                                                 uint32_t *ret_count,
-                                                 struct pyr_error *reterr);
+enum pyr_err checkpoint_header_decode(struct bytes body,
+                                      uint32_t *ret_count,
+                                      struct pyr_error *reterr);
 
 /** Decode one log's entry at *@position of the checkpoint @body, and advance *@position past it.
  * *@ret_state points into @body. */
-MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
-                                                size_t *position,
-                                                struct log_state *ret_state,
-                                                struct pyr_error *reterr);
+enum pyr_err checkpoint_entry_decode(struct bytes body,
+                                     size_t *position,
+                                     struct log_state *ret_state,
+                                     struct pyr_error *reterr);
 
 /** Return row @index of the leader epoch history in @state. @state must come from
  * checkpoint_entry_decode(), and have `has_boundaries` set. */

@@ -116,39 +116,35 @@ struct dir_options {
  * PYR_ERR_CORRUPT (damaged marker file), PYR_ERR_NOT_FOUND, PYR_ERR_UNSUPPORTED (more than
  * DIR_SHARDS_MAX shards), PYR_ERR_IO.
  */
-MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
-                                 const struct dir_options *options,
-                                 struct dir *ret_dir,
-                                 struct pyr_error *reterr);
+enum pyr_err dir_open(struct io_loop *loop,
+                      const struct dir_options *options,
+                      struct dir *ret_dir,
+                      struct pyr_error *reterr);
 
 /** Fail with PYR_ERR_NOT_FOUND unless @path is a store, and with PYR_ERR_UNSUPPORTED if it belongs
  * to a node. Takes no lock. Blocks. */
-MUST_CHECK enum pyr_err dir_check_embedded(struct io *io,
-                                           const char *path,
-                                           struct pyr_error *reterr);
+enum pyr_err dir_check_embedded(struct io *io, const char *path, struct pyr_error *reterr);
 
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);
 
 /** Fail with PYR_ERR_IO if the path of @dir or of its WAL directory no longer leads to this store
  * (io/dir_guard.h). An earlier check counts for @age_ns_max. Does not block. Thread-safe. */
-MUST_CHECK enum pyr_err dir_check_own(const struct dir *dir,
-                                      uint64_t age_ns_max,
-                                      struct pyr_error *reterr);
+enum pyr_err dir_check_own(const struct dir *dir, uint64_t age_ns_max, struct pyr_error *reterr);
 
 /** Atomically and durably replace pyralog.store with the values in @dir. Blocks. */
-MUST_CHECK enum pyr_err dir_write_marker(const struct dir *dir, struct pyr_error *reterr);
+enum pyr_err dir_write_marker(const struct dir *dir, struct pyr_error *reterr);
 
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
-MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
+enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
 
 /** Durably update the data directory's pyralog.store file with the shard count @shards and with
  * @wal_generation, the number that names the current set of WAL directories. If the WAL is moving,
  * a new generation switches to its new place in the same write. Blocks. */
-MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
-                                       uint32_t shards,
-                                       uint32_t wal_generation,
-                                       struct pyr_error *reterr);
+enum pyr_err dir_set_shards(struct dir *dir,
+                            uint32_t shards,
+                            uint32_t wal_generation,
+                            struct pyr_error *reterr);
 
 /** Return whether @dir was created before version 0.4.0, which introduced the expiry clock. Only an
  * embedded store can be that old. */
@@ -195,7 +191,7 @@ uint32_t dir_shard_key(const char *name);
 uint32_t dir_shard_of(const char *name, uint32_t shards);
 
 /** Move the entry @name of @dir into quarantine/ under an unused name (FLD-3). Blocks. */
-MUST_CHECK enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr);
+enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr);
 
 /* Storage ids and log ids are written as this many lowercase hex digits. */
 enum { DIR_ID_DIGITS = 2 * DIR_STORAGE_ID_BYTES };

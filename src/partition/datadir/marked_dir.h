@@ -20,24 +20,24 @@ enum dir_content {
 };
 
 /** Check that the directory @path is usable, creating it unless @must_exist is set. */
-MUST_CHECK enum pyr_err marked_dir_check(struct io *io,
-                                         const char *path,
-                                         bool must_exist,
-                                         struct pyr_error *reterr);
+enum pyr_err marked_dir_check(struct io *io,
+                              const char *path,
+                              bool must_exist,
+                              struct pyr_error *reterr);
 
 /** Find out whether the directory @path has the marker file @marker_name, or anything else. */
-MUST_CHECK enum pyr_err marked_dir_read_content(struct io *io,
-                                                const char *path,
-                                                const char *marker_name,
-                                                enum dir_content *ret_content,
-                                                struct pyr_error *reterr);
+enum pyr_err marked_dir_read_content(struct io *io,
+                                     const char *path,
+                                     const char *marker_name,
+                                     enum dir_content *ret_content,
+                                     struct pyr_error *reterr);
 
 /** Lock the directory @path. If another process holds the lock, wait for up to a second on @loop.
  * The caller must close *@ret_lock. */
-MUST_CHECK enum pyr_err marked_dir_lock(struct io_loop *loop,
-                                        const char *path,
-                                        struct io_file **ret_lock,
-                                        struct pyr_error *reterr);
+enum pyr_err marked_dir_lock(struct io_loop *loop,
+                             const char *path,
+                             struct io_file **ret_lock,
+                             struct pyr_error *reterr);
 
 /** If the line at *@cursor starts with "@key ", return the rest of it and advance *@cursor to the
  * next line. Otherwise return NULL. */

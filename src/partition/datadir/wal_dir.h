@@ -32,30 +32,28 @@
 #define WAL_DIR_MARKER_NAME "pyralog.waldir"
 
 /** Check that the new store @dir could keep its WAL in @path, without changing anything. */
-MUST_CHECK enum pyr_err wal_dir_check_new(const struct dir *dir,
-                                          const char *path,
-                                          struct pyr_error *reterr);
+enum pyr_err wal_dir_check_new(const struct dir *dir, const char *path, struct pyr_error *reterr);
 
 /** Verify and lock the WAL directory of @dir, if it has one. If options->wal_path names another
  * place, claim that too, and set dir->is_moving_wal. For dir_open(). */
-MUST_CHECK enum pyr_err wal_dir_open(struct dir *dir,
-                                     struct io_loop *loop,
-                                     const struct dir_options *options,
-                                     struct pyr_error *reterr);
+enum pyr_err wal_dir_open(struct dir *dir,
+                          struct io_loop *loop,
+                          const struct dir_options *options,
+                          struct pyr_error *reterr);
 
 /** Begin to use the place to which the WAL of @dir has just moved. */
-MUST_CHECK enum pyr_err wal_dir_start(struct dir *dir, struct pyr_error *reterr);
+enum pyr_err wal_dir_start(struct dir *dir, struct pyr_error *reterr);
 
 /** Remove the marker file of the place that the WAL of @dir has left, on a best-effort basis. */
 void wal_dir_release_old(struct dir *dir);
 
 /** Fail if a read-only open of @dir could not examine its WAL directory, for example because it is
  * in use. Otherwise, a dir->wal_dir_error means that the WAL is missing or stale. */
-MUST_CHECK enum pyr_err wal_dir_check_examined(const struct dir *dir, struct pyr_error *reterr);
+enum pyr_err wal_dir_check_examined(const struct dir *dir, struct pyr_error *reterr);
 
 /** Durably give up the WAL directory of @dir, which has dir->wal_dir_error. The next start finds
  * that the WAL's files are lost. */
-MUST_CHECK enum pyr_err wal_dir_give_up(struct dir *dir, struct pyr_error *reterr);
+enum pyr_err wal_dir_give_up(struct dir *dir, struct pyr_error *reterr);
 
 /** Release the lock of @wal_dir, if it is held. */
 void wal_dir_close(struct io *io, struct wal_dir *wal_dir);

@@ -35,10 +35,10 @@ struct partition;
  * must be in entry.parts[0], start at the log end, and end at @offset_end. Returns
  * PYR_ERR_UNSUPPORTED if the caller must write them to the WAL as usual; other errors are those of
  * wal_append(). */
-MUST_CHECK enum pyr_err bypass_append(struct partition *partition,
-                                      struct wal_entry entry,
-                                      int64_t offset_end,
-                                      struct pyr_error *reterr);
+enum pyr_err bypass_append(struct partition *partition,
+                           struct wal_entry entry,
+                           int64_t offset_end,
+                           struct pyr_error *reterr);
 
 /** Return whether batches with a total size of @bytes may be written directly to their segment
  * instead of the WAL, so that the caller should try bypass_append(). */
@@ -60,16 +60,16 @@ struct bypass_read {
 /** Read back batches that bypassed the WAL. @entry is the WAL entry that refers to them, and @dir
  * is the log's directory. Batches that start before @offset are skipped. Missing batches are not an
  * error, because a later WAL entry may truncate them. Blocks. */
-MUST_CHECK enum pyr_err bypass_read(struct io *io,
-                                    const char *dir,
-                                    const struct wal_entry *entry,
-                                    int64_t offset,
-                                    struct bypass_read *ret_read,
-                                    struct pyr_error *reterr);
+enum pyr_err bypass_read(struct io *io,
+                         const char *dir,
+                         const struct wal_entry *entry,
+                         int64_t offset,
+                         struct bypass_read *ret_read,
+                         struct pyr_error *reterr);
 
 /** Make the blocks that @entry refers to durable, as far as they exist. This writes them again,
  * because reads still see the blocks of a failed sync, but the next sync skips them. Does not read
  * the payload of @entry. Blocks. */
-MUST_CHECK enum pyr_err bypass_make_durable(const struct partition *partition,
-                                            const struct wal_entry *entry,
-                                            struct pyr_error *reterr);
+enum pyr_err bypass_make_durable(const struct partition *partition,
+                                 const struct wal_entry *entry,
+                                 struct pyr_error *reterr);

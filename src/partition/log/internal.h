@@ -30,8 +30,7 @@ bool lost_tail_is_unknown(const struct partition *partition);
 void lost_tail_forget(struct partition *partition);
 
 /** Write the first WAL entry of a new replicated log, so that recovery finds the log. */
-MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,
-                                              struct pyr_error *reterr);
+enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error *reterr);
 
 /** Return how soon the WAL must write or sync a batch of @epoch that arrived at @since_ns (0 means
  * now). This follows from the log's sync policy. As an exception, the first batch of an epoch in a
@@ -45,29 +44,29 @@ struct wal_need append_durability(const struct partition *partition,
  * end after the last one, and @since_ns is when they arrived (0 means now). Several batches can
  * share an entry only if they are written directly to the segment (bypass.h); otherwise the result
  * is PYR_ERR_UNSUPPORTED. Other errors are those of wal_append(). */
-MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
-                                      struct bytes batches,
-                                      const struct batch_header *first,
-                                      int64_t offset_end,
-                                      uint64_t since_ns,
-                                      struct pyr_error *reterr);
+enum pyr_err append_to_wal(struct partition *partition,
+                           struct bytes batches,
+                           const struct batch_header *first,
+                           int64_t offset_end,
+                           uint64_t since_ns,
+                           struct pyr_error *reterr);
 
 /** Append @entry to the WAL and to the shard's queue of unsynced entries. @entry records a new
  * epoch (Raft's currentTerm), a truncation, or the emptying of the log. @offset_end is the log end
  * after the entry. On error, nothing has changed. */
-MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
-                                           struct wal_entry *entry,
-                                           int64_t offset_end,
-                                           struct pyr_error *reterr);
+enum pyr_err append_state_entry(struct partition *partition,
+                                struct wal_entry *entry,
+                                int64_t offset_end,
+                                struct pyr_error *reterr);
 
 /** Truncate the cached part of the log at @offset. The batches from @offset on must not have been
  * flushed to a segment, and no flush of them may be in progress. */
 void truncate_cache(struct partition *partition, int64_t offset);
 
 /** Replay a WAL entry written by partition_reset(). */
-MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
-                                     const struct wal_entry *entry,
-                                     struct pyr_error *reterr);
+enum pyr_err reset_replay(struct partition *partition,
+                          const struct wal_entry *entry,
+                          struct pyr_error *reterr);
 
 /** Call while @partition is being opened. Detects whether its last segment holds nothing but a
  * clock record (see clock.c), so that retention does not keep rolling and deleting an idle log. */
@@ -80,7 +79,7 @@ bool clock_is_due(struct partition *partition);
 
 /** Record the current time in @partition by appending a clock record (see clock.c). No cache space
  * may be reserved for the log. Errors are those of partition_append(). */
-MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
+enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
 /** Record that the control batch just appended at @offset holds no user data, so that retention
  * does not start a deletion only to remove this batch. Each deletion appends a control batch

@@ -52,15 +52,13 @@ struct loss_drop {
  * @offset. This closes the segment to appends, so that its last block can be rewritten too. Returns
  * PYR_ERR_BUSY while the segment cannot be closed, and PYR_ERR_OUT_OF_RANGE if there is no such
  * segment. */
-MUST_CHECK enum pyr_err loss_scan_begin(struct partition *partition,
-                                        int64_t offset,
-                                        struct loss_scan *scan,
-                                        struct pyr_error *reterr);
+enum pyr_err loss_scan_begin(struct partition *partition,
+                             int64_t offset,
+                             struct loss_scan *scan,
+                             struct pyr_error *reterr);
 
 /** Continue @scan over about @bytes of its segment. Blocks, and may run on any thread. */
-MUST_CHECK enum pyr_err loss_scan_run(struct loss_scan *scan,
-                                      uint64_t bytes,
-                                      struct pyr_error *reterr);
+enum pyr_err loss_scan_run(struct loss_scan *scan, uint64_t bytes, struct pyr_error *reterr);
 
 /** Return whether @scan has reached its end. */
 static inline bool loss_scan_is_done(const struct loss_scan *scan)

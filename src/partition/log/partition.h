@@ -57,10 +57,10 @@ void partition_require_clock(struct partition *partition);
  * (retry after the shard makes progress), PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NO_MEMORY,
  * PYR_ERR_TOO_LARGE.
  */
-MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
-                                          size_t bytes,
-                                          struct bytes_mut *ret_space,
-                                          struct pyr_error *reterr);
+enum pyr_err partition_reserve(struct partition *partition,
+                               size_t bytes,
+                               struct bytes_mut *ret_space,
+                               struct pyr_error *reterr);
 
 /** Release the space that partition_reserve() has reserved, without appending a batch. */
 void partition_unreserve(struct partition *partition);
@@ -74,11 +74,11 @@ void partition_unreserve(struct partition *partition);
  * counts from then. On error nothing is appended and the space stays reserved. PYR_ERR_BUSY is as
  * for partition_reserve().
  */
-MUST_CHECK enum pyr_err partition_append(struct partition *partition,
-                                         size_t bytes,
-                                         uint64_t since_ns,
-                                         int64_t *ret_offset,
-                                         struct pyr_error *reterr);
+enum pyr_err partition_append(struct partition *partition,
+                              size_t bytes,
+                              uint64_t since_ns,
+                              int64_t *ret_offset,
+                              struct pyr_error *reterr);
 
 /** Submit the WAL writes that are due. Call after each group of appends. */
 void shard_kick(struct shard *shard);
@@ -96,9 +96,9 @@ void shard_sync_start(struct shard *shard);
  * Errors, which change nothing: PYR_ERR_CONDITION (below the current promise), PYR_ERR_BUSY (run
  * the event loop and retry), PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NOT_FOUND.
  */
-MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
-                                          int32_t epoch,
-                                          struct pyr_error *reterr);
+enum pyr_err partition_promise(struct partition *partition,
+                               int32_t epoch,
+                               struct pyr_error *reterr);
 
 /* An offset range written in one epoch. */
 struct partition_range {
@@ -112,10 +112,10 @@ struct partition_range {
  *
  * Returns PYR_ERR_CORRUPT for a damaged batch and PYR_ERR_INVALID for a wrong epoch or offset.
  */
-MUST_CHECK enum pyr_err partition_check_leader_batches(const struct partition *partition,
-                                                       struct bytes batches,
-                                                       const struct partition_range *range,
-                                                       struct pyr_error *reterr);
+enum pyr_err partition_check_leader_batches(const struct partition *partition,
+                                            struct bytes batches,
+                                            const struct partition_range *range,
+                                            struct pyr_error *reterr);
 
 /**
  * Append a leader's batches unchanged. They must have passed partition_check_leader_batches().
@@ -125,11 +125,11 @@ MUST_CHECK enum pyr_err partition_check_leader_batches(const struct partition *p
  * size of the batches that were appended, even on error. @since_ns is when the batches arrived
  * (0: now). Other errors are those of partition_reserve() and partition_append().
  */
-MUST_CHECK enum pyr_err partition_append_follower(struct partition *partition,
-                                                  struct bytes batches,
-                                                  uint64_t since_ns,
-                                                  size_t *ret_bytes,
-                                                  struct pyr_error *reterr);
+enum pyr_err partition_append_follower(struct partition *partition,
+                                       struct bytes batches,
+                                       uint64_t since_ns,
+                                       size_t *ret_bytes,
+                                       struct pyr_error *reterr);
 
 /**
  * Truncate @partition to @offset, which must be a batch boundary. The truncation precedes later
@@ -138,9 +138,9 @@ MUST_CHECK enum pyr_err partition_append_follower(struct partition *partition,
  * Errors, which change nothing: PYR_ERR_CONDITION (below the commit offset), PYR_ERR_OUT_OF_RANGE
  * (past the end), PYR_ERR_INVALID (inside a batch), and those of partition_promise().
  */
-MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
-                                           int64_t offset,
-                                           struct pyr_error *reterr);
+enum pyr_err partition_truncate(struct partition *partition,
+                                int64_t offset,
+                                struct pyr_error *reterr);
 
 /* The offset at which a log restarts after partition_reset() has emptied it, and a summary of the
  * batches before that offset. */
@@ -156,14 +156,13 @@ struct partition_reset_point {
 
 /** Return PYR_OK if partition_reset() can empty @partition now. Errors are those of
  * partition_truncate(). */
-MUST_CHECK enum pyr_err partition_reset_check(struct partition *partition,
-                                              struct pyr_error *reterr);
+enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error *reterr);
 
 /** Empty @partition and restart it at head->offset. That offset must be above the current commit
  * offset, and becomes the new commit offset. Fails like partition_truncate(), changing nothing. */
-MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
-                                        const struct partition_reset_point *head,
-                                        struct pyr_error *reterr);
+enum pyr_err partition_reset(struct partition *partition,
+                             const struct partition_reset_point *head,
+                             struct pyr_error *reterr);
 
 struct segment_install;
 
@@ -202,11 +201,11 @@ struct partition_view {
  * @cursor is the reader's cursor, initially zeroed, which makes sequential cache reads fast.
  * Returns PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
  */
-MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
-                                               int64_t offset,
-                                               struct cache_cursor *cursor,
-                                               struct partition_view *ret_view,
-                                               struct pyr_error *reterr);
+enum pyr_err partition_view_acquire(struct partition *partition,
+                                    int64_t offset,
+                                    struct cache_cursor *cursor,
+                                    struct partition_view *ret_view,
+                                    struct pyr_error *reterr);
 
 /** Release @view, a reader's reference to log data in the cache or in a segment. An empty view
  * (PARTITION_VIEW_NONE) is allowed. */
@@ -245,9 +244,9 @@ struct compaction_marks partition_compaction_marks(const struct partition *parti
  * has removed it (CMP-1). @marks says how far the log was compacted when the batches at @offset
  * were read. *@cleaned_to is the lowest such compaction offset among the reader's earlier reads. On
  * success, it is updated to include this read. */
-MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
-                                        int64_t offset,
-                                        int64_t *cleaned_to);
+[[nodiscard]] bool compaction_marks_accept(struct compaction_marks marks,
+                                           int64_t offset,
+                                           int64_t *cleaned_to);
 
 /** Return cached batches from @offset on, committed or not; see cache_slice(). */
 struct bytes partition_cached_batches(const struct partition *partition, int64_t offset);
@@ -271,20 +270,20 @@ void partition_count_lookup(const struct partition *partition,
  * reader has already read; the reader must then restart at the log start. To detect that,
  * *@cleaned_to tracks how far the log had been compacted at the reader's earlier reads. The reader
  * must keep that value between calls. @cursor may be NULL. */
-MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
-                                                int64_t offset,
-                                                struct cache_cursor *cursor,
-                                                int64_t *cleaned_to,
-                                                struct partition_view *ret_view,
-                                                struct pyr_error *reterr);
+enum pyr_err partition_view_continue(struct partition *partition,
+                                     int64_t offset,
+                                     struct cache_cursor *cursor,
+                                     int64_t *cleaned_to,
+                                     struct partition_view *ret_view,
+                                     struct pyr_error *reterr);
 
 /** Like compaction_marks_accept(), but return PYR_ERR_OUT_OF_RANGE with a message. @offset is a raw
  * offset, and must be exact: a lower one would refuse a reader that has just read a tombstone. */
-MUST_CHECK enum pyr_err partition_check_purged(const struct partition *partition,
-                                               struct compaction_marks marks,
-                                               int64_t offset,
-                                               int64_t *cleaned_to,
-                                               struct pyr_error *reterr);
+enum pyr_err partition_check_purged(const struct partition *partition,
+                                    struct compaction_marks marks,
+                                    int64_t offset,
+                                    int64_t *cleaned_to,
+                                    struct pyr_error *reterr);
 
 /** Allow compaction to drop transaction markers, but not tombstones, below @offset. */
 void partition_purge_markers_below(struct partition *partition, int64_t offset);

@@ -36,10 +36,10 @@ struct log_reader {
  * The reader uses its own buffer, not want.buffer, and grows it to fit a large batch. Blocks.
  * Returns PYR_ERR_NO_MEMORY, PYR_ERR_BUSY if a client must wait for memory, or the other errors of
  * segment_view_read(). */
-MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
-                                        struct segment_view *view,
-                                        struct segment_read want,
-                                        struct pyr_error *reterr);
+enum pyr_err log_reader_read(struct log_reader *reader,
+                             struct segment_view *view,
+                             struct segment_read want,
+                             struct pyr_error *reterr);
 
 /** Return how much memory @reader allocates for a buffer of @bytes. */
 size_t log_reader_memory_bytes(const struct log_reader *reader, size_t bytes);

@@ -50,17 +50,17 @@ struct live_log {
  * Errors: PYR_ERR_NOT_FOUND if there is no such store or log; PYR_ERR_CORRUPT; PYR_ERR_BUSY if the
  * files do not stop changing.
  */
-MUST_CHECK enum pyr_err live_log_open(struct live_log *live,
-                                      struct io *io,
-                                      const char *path,
-                                      const char *name,
-                                      struct pyr_error *reterr);
+enum pyr_err live_log_open(struct live_log *live,
+                           struct io *io,
+                           const char *path,
+                           const char *name,
+                           struct pyr_error *reterr);
 
 /** Return the next verified batches, which are valid until the next call, or none at the end of
  * the log. They may start below the log start offset, or repeat earlier ones. */
-MUST_CHECK enum pyr_err live_log_next(struct live_log *live,
-                                      struct bytes *ret_batches,
-                                      struct pyr_error *reterr);
+enum pyr_err live_log_next(struct live_log *live,
+                           struct bytes *ret_batches,
+                           struct pyr_error *reterr);
 
 /** Close @live and zero it. */
 void live_log_close(struct live_log *live);

@@ -134,41 +134,39 @@ struct offline {
  * Returns PYR_ERR_CORRUPT only if the directory cannot be interpreted at all. Damage within a WAL
  * is reported in that WAL's `end` field.
  */
-MUST_CHECK enum pyr_err offline_open(const char *path,
-                                     struct offline *ret_offline,
-                                     struct pyr_error *reterr);
+enum pyr_err offline_open(const char *path, struct offline *ret_offline, struct pyr_error *reterr);
 
 /** Open like offline_open_in, and also record where each batch lies in the WAL files and in the
  * checkpoint files (a shard's saved state, which can include batches), so that those batches can be
  * read later. */
-MUST_CHECK enum pyr_err offline_open_batches(struct io *io,
-                                             const char *path,
-                                             struct offline *ret_offline,
-                                             struct pyr_error *reterr);
+enum pyr_err offline_open_batches(struct io *io,
+                                  const char *path,
+                                  struct offline *ret_offline,
+                                  struct pyr_error *reterr);
 
 /** Open like offline_open, using @io, which must outlive @ret_offline, or else is NULL. */
-MUST_CHECK enum pyr_err offline_open_in(struct io *io,
-                                        const char *path,
-                                        struct offline *ret_offline,
-                                        struct pyr_error *reterr);
+enum pyr_err offline_open_in(struct io *io,
+                             const char *path,
+                             struct offline *ret_offline,
+                             struct pyr_error *reterr);
 
 /** Open like offline_open_in, but without the lock, so the result can be inconsistent (live_log.h).
  * The log @name gets all of its replayed batches in `copied_batches`. */
-MUST_CHECK enum pyr_err offline_open_live(struct io *io,
-                                          const char *path,
-                                          const char *name,
-                                          struct offline *ret_offline,
-                                          struct pyr_error *reterr);
+enum pyr_err offline_open_live(struct io *io,
+                               const char *path,
+                               const char *name,
+                               struct offline *ret_offline,
+                               struct pyr_error *reterr);
 
 /** Close @offline and unlock its data directory. A zeroed struct is accepted. */
 void offline_close(struct offline *offline);
 
 /** Reopen the WAL of shard @index to read it from the start. The caller must call
  * wal_inspect_close. */
-MUST_CHECK enum pyr_err offline_wal_open(const struct offline *offline,
-                                         uint32_t index,
-                                         struct wal_inspect **ret_inspect,
-                                         struct pyr_error *reterr);
+enum pyr_err offline_wal_open(const struct offline *offline,
+                              uint32_t index,
+                              struct wal_inspect **ret_inspect,
+                              struct pyr_error *reterr);
 
 /** Return the log called @name or, if @name is NULL, the log with @id. Returns NULL if there is
  * none. */
@@ -177,9 +175,9 @@ struct offline_log *offline_log_find(const struct offline *offline,
                                      const struct log_id *id);
 
 /** Initialize @log from its saved @state. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
-                                         const struct log_state *state,
-                                         struct pyr_error *reterr);
+enum pyr_err offline_log_init(struct offline_log *log,
+                              const struct log_state *state,
+                              struct pyr_error *reterr);
 
 /** Convert @offset from a raw offset, which also counts control entries such as leader changes, to
  * the offset that users see, which counts only records. @offset must be at or after the end of the
@@ -188,23 +186,23 @@ int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
 /** Read the batches that the WAL @entry of @log refers to, but that were written directly to a
  * segment. Batches before @offset are skipped; see bypass_read(). */
-MUST_CHECK enum pyr_err offline_bypass_read(const struct offline *offline,
-                                            const struct offline_log *log,
-                                            const struct wal_entry *entry,
-                                            int64_t offset,
-                                            struct bypass_read *ret_read,
-                                            struct pyr_error *reterr);
+enum pyr_err offline_bypass_read(const struct offline *offline,
+                                 const struct offline_log *log,
+                                 const struct wal_entry *entry,
+                                 int64_t offset,
+                                 struct bypass_read *ret_read,
+                                 struct pyr_error *reterr);
 
 /** Replay the next WAL entry of @log, @view, in memory. @sequence is the number of the WAL write
  * (flush) that holds the entry. Damage is recorded in @log, and is not an error. */
-MUST_CHECK enum pyr_err offline_log_apply(const struct offline *offline,
-                                          struct offline_log *log,
-                                          uint64_t sequence,
-                                          const struct wal_inspect_entry *view,
-                                          struct pyr_error *reterr);
+enum pyr_err offline_log_apply(const struct offline *offline,
+                               struct offline_log *log,
+                               uint64_t sequence,
+                               const struct wal_inspect_entry *view,
+                               struct pyr_error *reterr);
 
 /** Verify the segment files of @log against its checkpoint entry; see segment_verify_dir(). */
-MUST_CHECK enum pyr_err offline_log_verify(const struct offline *offline,
-                                           const struct offline_log *log,
-                                           struct segment_verify_result *ret_result,
-                                           struct pyr_error *reterr);
+enum pyr_err offline_log_verify(const struct offline *offline,
+                                const struct offline_log *log,
+                                struct segment_verify_result *ret_result,
+                                struct pyr_error *reterr);

@@ -40,33 +40,33 @@ bool holes_is_only_copy(const struct partition *partition);
 
 /** Call before each WAL @entry of @partition is replayed. If earlier entries are lost and @entry
  * says where the log ended after them, this extends the log toward that end. Blocks. */
-MUST_CHECK enum pyr_err holes_bridge(struct partition *partition,
-                                     const struct wal_entry *entry,
-                                     struct pyr_error *reterr);
+enum pyr_err holes_bridge(struct partition *partition,
+                          const struct wal_entry *entry,
+                          struct pyr_error *reterr);
 
 /** During WAL replay, record the log end that @partition had after the WAL entry @entry. */
 void holes_note_log_end(struct partition *partition, const struct wal_entry *entry);
 
 /** Extend @partition, which has no other replica, up to @end with placeholder batches that mark the
  * missing offsets as lost. */
-MUST_CHECK enum pyr_err holes_append_lost(struct partition *partition,
-                                          const struct wal_log_end *end,
-                                          struct pyr_error *reterr);
+enum pyr_err holes_append_lost(struct partition *partition,
+                               const struct wal_log_end *end,
+                               struct pyr_error *reterr);
 
 /** Check whether WAL replay stopped early, because it mistook a zeroed region for the end of the
  * WAL. If so, record in the replay results @found that an unknown number of entries is lost. The
  * check looks for a log with a single replica whose segments hold more than was replayed. That
  * cannot otherwise happen, because such a log flushes only batches that are durable in the WAL.
  * Blocks. */
-MUST_CHECK enum pyr_err holes_check_wal_end(struct shard *shard,
-                                            struct wal_replay_report *found,
-                                            struct pyr_error *reterr);
+enum pyr_err holes_check_wal_end(struct shard *shard,
+                                 struct wal_replay_report *found,
+                                 struct pyr_error *reterr);
 
 /** Call after WAL replay, whose results are @found. For each log of @shard that may have lost its
  * last WAL entries, decide where the log now ends. If the WAL is corrupt or a log had to be
  * changed, also write a checkpoint, so that the corrupt part of the WAL is never replayed again.
  * Blocks. */
-MUST_CHECK enum pyr_err holes_finish(struct shard *shard,
-                                     const struct wal_replay_report *found,
-                                     struct shard_report *report,
-                                     struct pyr_error *reterr);
+enum pyr_err holes_finish(struct shard *shard,
+                          const struct wal_replay_report *found,
+                          struct shard_report *report,
+                          struct pyr_error *reterr);

@@ -63,11 +63,11 @@ struct log_loader {
 
 /** Open the log that @state describes and add it to @shard. Blocks. @ret_partition may be NULL.
  * Returns PYR_ERR_EXISTS if the shard has a log with that id or name. */
-MUST_CHECK enum pyr_err log_load_now(struct shard *shard,
-                                     const struct log_state *state,
-                                     struct shard_report *report,
-                                     struct partition **ret_partition,
-                                     struct pyr_error *reterr);
+enum pyr_err log_load_now(struct shard *shard,
+                          const struct log_state *state,
+                          struct shard_report *report,
+                          struct partition **ret_partition,
+                          struct pyr_error *reterr);
 
 /** Open the files of the log that @load describes, and store the result in @load. Blocks. Safe on
  * any thread (PAR-7). */
@@ -82,13 +82,13 @@ void log_load_deinit(struct log_load *load);
 
 /** Add the log that @load has opened to the shard, and add its recovery statistics to @report.
  * Errors are those of log_load_now(). */
-MUST_CHECK enum pyr_err log_load_add_to_shard(struct log_load *load,
-                                              struct shard_report *report,
-                                              struct pyr_error *reterr);
+enum pyr_err log_load_add_to_shard(struct log_load *load,
+                                   struct shard_report *report,
+                                   struct pyr_error *reterr);
 
 /** Initialize @loader, whose `shard`, `report` and `on_loaded` fields must be set. Finish with
  * log_loader_finish(). */
-MUST_CHECK enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr);
+enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr);
 
 /** Return an unused struct in which the caller describes the next log to open. Only its `shard`
  * field is set. Waits if all of @loader's structs are in use. Returns NULL once any log has failed
@@ -99,7 +99,7 @@ struct log_load *log_loader_next(struct log_loader *loader);
 void log_loader_submit(struct log_loader *loader);
 
 /** Wait for all jobs and return the first error. */
-MUST_CHECK enum pyr_err log_loader_finish(struct log_loader *loader, struct pyr_error *reterr);
+enum pyr_err log_loader_finish(struct log_loader *loader, struct pyr_error *reterr);
 
 /** Close and free @partition, which is no longer in the shard, without flushing it. Blocks. */
 void log_unload(struct shard *shard, struct partition *partition);

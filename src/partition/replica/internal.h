@@ -428,13 +428,11 @@ bool config_find_skipped(const struct replica *replica, struct config_history_ro
  * instead if corruption made it unreadable and another voter could repair that, or if the log has
  * lost its end and no checkpoint records that yet. Errors are those of replica_open(), and
  * leave the configuration unknown. */
-MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Allocate memory for the configurations (voters and learners) in the received @batches. Returns
  * PYR_ERR_BUSY on failure. */
-MUST_CHECK enum pyr_err config_admit(struct replica *replica,
-                                     struct bytes batches,
-                                     struct pyr_error *reterr);
+enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct pyr_error *reterr);
 
 /** Return whether the log has a membership configuration that the consensus state machine does not
  * know yet, and can accept now. */
@@ -458,9 +456,9 @@ void config_finish_change(struct replica *replica);
 
 /** Allocate the memory that @replica needs to adopt the membership configuration @row, so that
  * adopting it cannot fail. Returns PYR_ERR_BUSY if out of memory. */
-MUST_CHECK enum pyr_err config_reserve(struct replica *replica,
-                                       const struct config_history_row *row,
-                                       struct pyr_error *reterr);
+enum pyr_err config_reserve(struct replica *replica,
+                            const struct config_history_row *row,
+                            struct pyr_error *reterr);
 
 /* -- effects.c -- */
 
@@ -558,10 +556,10 @@ void replica_read_on_response(struct replica *replica, const struct peer_msg *ms
  * records past @offset to the quarantine directory and count them; see quarantine_tail.c. On a
  * shard that is serving requests, the files are written in the background: this returns
  * PYR_ERR_BUSY meanwhile, and the caller must repeat the call. */
-MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
-                                        int64_t offset,
-                                        uint64_t *ret_records,
-                                        struct pyr_error *reterr);
+enum pyr_err quarantine_tail(struct replica *replica,
+                             int64_t offset,
+                             uint64_t *ret_records,
+                             struct pyr_error *reterr);
 
 /** Return the offset up to which this leader may acknowledge appends: the commit offset or, with
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
@@ -584,25 +582,25 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping);
 bool relaxed_ack_report(struct replica *replica);
 
 /** Return PYR_OK if this replica accepts appends. */
-MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr);
+enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr);
 
 /** Return PYR_OK if this replica accepts appends and still holds the cache space that
  * replica_reserve() set aside for its next batch. Otherwise release that space. */
-MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
 /** Encode @control as a control batch and append it like replica_append(). The caller must have
  * reserved space for one batch in the write cache, and the control batch is built there. The caller
  * may already have put a batch of its own in that space, so on error those bytes are restored. */
-MUST_CHECK enum pyr_err propose_control(struct replica *replica,
-                                        const struct control *control,
-                                        struct replica_proposal *ret_proposal,
-                                        struct pyr_error *reterr);
+enum pyr_err propose_control(struct replica *replica,
+                             const struct control *control,
+                             struct replica_proposal *ret_proposal,
+                             struct pyr_error *reterr);
 
 /** Like propose_control(), but reserve the space first. */
-MUST_CHECK enum pyr_err propose_new_control(struct replica *replica,
-                                            const struct control *control,
-                                            struct replica_proposal *ret_proposal,
-                                            struct pyr_error *reterr);
+enum pyr_err propose_new_control(struct replica *replica,
+                                 const struct control *control,
+                                 struct replica_proposal *ret_proposal,
+                                 struct pyr_error *reterr);
 
 /* -- producer_memory.c -- */
 
@@ -688,18 +686,18 @@ void install_snapshot_send(struct replica *replica,
                            const struct consensus_message *message);
 
 /** Check that the snapshot in the payload of @msg is valid and agrees with the message's fields. */
-MUST_CHECK enum pyr_err install_snapshot_check(const struct replica *replica,
-                                               const struct peer_msg *msg,
-                                               struct pyr_error *reterr);
+enum pyr_err install_snapshot_check(const struct replica *replica,
+                                    const struct peer_msg *msg,
+                                    struct pyr_error *reterr);
 
 /** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to the
  * offset and epoch in @head, the leader's INSTALL_SNAPSHOT message. Returns PYR_ERR_BUSY while
  * files are being written in the background; the caller must then repeat the call. Other errors are
  * those of partition_reset(), and PYR_ERR_IO. */
-MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
-                                               const struct consensus_install_snapshot *head,
-                                               struct bytes payload,
-                                               struct pyr_error *reterr);
+enum pyr_err install_snapshot_apply(struct replica *replica,
+                                    const struct consensus_install_snapshot *head,
+                                    struct bytes payload,
+                                    struct pyr_error *reterr);
 
 /* -- install_segments.c -- */
 
@@ -725,7 +723,7 @@ bool install_commit(struct replica *replica, struct bytes snapshot);
 
 /** Make the log use the segments that were copied from peers. Call this after install_commit().
  * Returns PYR_ERR_BUSY if the switch has not finished yet, or PYR_ERR_IO. */
-MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether @replica is copying segments from peers, and its log has not switched to them
  * yet. */
@@ -898,9 +896,9 @@ bool loss_may_return(const struct replica *replica);
 
 /** Fail with PYR_ERR_CORRUPT if the outcome of the last transaction of @producer_id is unknown,
  * because its marker may be among corrupt batches that could not be read. */
-MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,
-                                            int64_t producer_id,
-                                            struct pyr_error *reterr);
+enum pyr_err loss_check_producer(const struct replica *replica,
+                                 int64_t producer_id,
+                                 struct pyr_error *reterr);
 
 /** Return when loss_step(), which handles corruption that no replica can repair, must run next, or
  * UINT64_MAX. */
@@ -955,9 +953,9 @@ uint8_t *replica_snapshot_encode(const struct replica *replica,
 
 /** Start or continue replacing the local snapshot file with @snapshot, which came from a peer. The
  * results are those of file_write_poll(). */
-MUST_CHECK enum pyr_err replica_snapshot_write(struct replica *replica,
-                                               struct bytes snapshot,
-                                               struct pyr_error *reterr);
+enum pyr_err replica_snapshot_write(struct replica *replica,
+                                    struct bytes snapshot,
+                                    struct pyr_error *reterr);
 
 /** Rebuild the state derived from the log if it is not loaded, and save a snapshot of it if enough
  * has been appended since the last one. */

@@ -21,8 +21,8 @@ int64_t replica_extent_age_ms(const struct replica *replica, const struct segmen
  * counts the log's internal entries, and @record_offset, the offset that clients see, does not.
  * Sets *@ret_count to the number of records that this call deletes, which is 0 if their deletion
  * was proposed earlier. The errors are those of replica_delete_before(). */
-MUST_CHECK enum pyr_err replica_delete_segments(struct replica *replica,
-                                                int64_t offset,
-                                                struct record_offset record_offset,
-                                                int64_t *ret_count,
-                                                struct pyr_error *reterr);
+enum pyr_err replica_delete_segments(struct replica *replica,
+                                     int64_t offset,
+                                     struct record_offset record_offset,
+                                     int64_t *ret_count,
+                                     struct pyr_error *reterr);

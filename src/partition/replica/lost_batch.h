@@ -14,7 +14,7 @@
 /** Call before a new leader appends the first batch of its epoch. If the voters have reported lost
  * records past the log end, append a placeholder batch that takes up their offsets. Errors are
  * those of partition_append(), and the call may be repeated. */
-MUST_CHECK enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr);
 
 /** Once a placeholder batch for lost records is committed, flush it to the segments and report its
  * offsets as damaged. */

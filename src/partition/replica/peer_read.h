@@ -44,7 +44,7 @@ void peer_read_start(struct peer_read *read);
  * and also its epochs if the consensus state machine no longer knew them. *@ret_batches receives
  * the batches to send; it is empty if the message only probes where the logs match. Returns false
  * if nothing can be sent. */
-MUST_CHECK bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches);
+[[nodiscard]] bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches);
 
 /** Free @read and its data, and release its reference to the segment. */
 void peer_read_free(struct peer_read *read);

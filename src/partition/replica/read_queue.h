@@ -34,7 +34,7 @@ void read_queue_add(struct queued_read *read);
 
 /** Record that @read has ended with @err. Return false if its first batch was larger than the
  * buffer: @read is then at the head of the queue, and will start again with a larger one. */
-MUST_CHECK bool read_queue_finish(struct queued_read *read, enum pyr_err err);
+[[nodiscard]] bool read_queue_finish(struct queued_read *read, enum pyr_err err);
 
 /** Return whether @read waits for memory. */
 bool read_queue_is_waiting(const struct queued_read *read);

@@ -178,17 +178,17 @@ struct replica_counts {
  * free it with replica_close(). Errors: PYR_ERR_INVALID (invalid configuration), PYR_ERR_NO_MEMORY.
  * Blocks. A shard that is serving requests must call replica_open_start(), replica_open_poll() and
  * replica_open_finish() instead. */
-MUST_CHECK enum pyr_err replica_open(struct partition *partition,
-                                     const struct replica_options *options,
-                                     struct replica **ret_replica,
-                                     struct pyr_error *reterr);
+enum pyr_err replica_open(struct partition *partition,
+                          const struct replica_options *options,
+                          struct replica **ret_replica,
+                          struct pyr_error *reterr);
 
 /** Begin to open a replica without blocking; continue with replica_open_poll(). The caller must
  * free the replica with replica_close(). */
-MUST_CHECK enum pyr_err replica_open_start(struct partition *partition,
-                                           const struct replica_options *options,
-                                           struct replica **ret_replica,
-                                           struct pyr_error *reterr);
+enum pyr_err replica_open_start(struct partition *partition,
+                                const struct replica_options *options,
+                                struct replica **ret_replica,
+                                struct pyr_error *reterr);
 
 /** If @replica is newly created, make it campaign only for epochs above @epoch. Call this before
  * replica_open_finish(). The replicas of a log need not agree on @epoch, because a candidate may
@@ -204,7 +204,7 @@ bool replica_open_poll(struct replica *replica);
 uint64_t replica_open_read_bytes(const struct replica *replica);
 
 /** Start running @replica, after replica_open_poll() has returned true. */
-MUST_CHECK enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr);
 
 /** Free @replica, which may be NULL. A replica that has finished opening must have no background
  * jobs (replica_is_idle()). Its log stays open. Without a prior replica_stop() nothing is saved, as
@@ -223,8 +223,7 @@ enum pyr_err replica_health(const struct replica *replica, struct pyr_error *ret
 
 /** Return PYR_OK if @replica is a leader that accepts writes. Otherwise return the error with which
  * a write would fail. */
-MUST_CHECK enum pyr_err replica_check_serving(const struct replica *replica,
-                                              struct pyr_error *reterr);
+enum pyr_err replica_check_serving(const struct replica *replica, struct pyr_error *reterr);
 
 /**
  * Handle the untrusted peer message @msg.
@@ -234,9 +233,9 @@ MUST_CHECK enum pyr_err replica_check_serving(const struct replica *replica,
  * damaged or disagree with its other fields. If @replica has failed, returns the error of
  * replica_health().
  */
-MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
-                                        const struct peer_msg *msg,
-                                        struct pyr_error *reterr);
+enum pyr_err replica_receive(struct replica *replica,
+                             const struct peer_msg *msg,
+                             struct pyr_error *reterr);
 
 /**
  * Run the replicas of @shard that have pending work.
@@ -257,10 +256,10 @@ void replica_step(struct replica *replica);
 
 /** Unsafe recovery: stop counting the permanently lost voters listed in @order, so that the
  * remaining voters can form a quorum. See consensus_force_reconfigure(). */
-MUST_CHECK enum pyr_err replica_force_reconfigure(struct replica *replica,
-                                                  const struct consensus_force_request *order,
-                                                  int64_t *ret_missing,
-                                                  struct pyr_error *reterr);
+enum pyr_err replica_force_reconfigure(struct replica *replica,
+                                       const struct consensus_force_request *order,
+                                       int64_t *ret_missing,
+                                       struct pyr_error *reterr);
 
 /** Report that the nodes of the voters in the bit mask @replaced are running on other disks. See
  * consensus_exclude_replaced(). */
@@ -293,21 +292,21 @@ enum replica_commit_status {
 };
 
 /** Reserve space like partition_reserve(). Returns PYR_ERR_NOT_LEADER unless @replica leads. */
-MUST_CHECK enum pyr_err replica_reserve(struct replica *replica,
-                                        size_t bytes,
-                                        struct bytes_mut *ret_space,
-                                        struct pyr_error *reterr);
+enum pyr_err replica_reserve(struct replica *replica,
+                             size_t bytes,
+                             struct bytes_mut *ret_space,
+                             struct pyr_error *reterr);
 
 /** Release the log space reserved by replica_reserve(), if it is still reserved. */
 void replica_unreserve(struct replica *replica);
 
 /** Append the batch built after replica_reserve(), like partition_append(). Returns
  * PYR_ERR_NOT_LEADER, and cancels the reservation, if leadership was lost meanwhile. */
-MUST_CHECK enum pyr_err replica_append(struct replica *replica,
-                                       size_t bytes,
-                                       uint64_t since_ns,
-                                       struct replica_proposal *ret_proposal,
-                                       struct pyr_error *reterr);
+enum pyr_err replica_append(struct replica *replica,
+                            size_t bytes,
+                            uint64_t since_ns,
+                            struct replica_proposal *ret_proposal,
+                            struct pyr_error *reterr);
 
 /** Return the commit status of @proposal, which was appended through @replica. */
 enum replica_commit_status replica_commit_status(const struct replica *replica,
@@ -323,22 +322,22 @@ int64_t replica_relaxed_ack_end(const struct replica *replica);
  * zeroed @ret_proposal. Returns PYR_ERR_OUT_OF_RANGE past the commit offset; other errors are those
  * of replica_raise_token().
  */
-MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
-                                              int64_t offset,
-                                              struct replica_proposal *ret_proposal,
-                                              struct pyr_error *reterr);
+enum pyr_err replica_delete_before(struct replica *replica,
+                                   int64_t offset,
+                                   struct replica_proposal *ret_proposal,
+                                   struct pyr_error *reterr);
 
 /** Return the error with which replica_delete_records() would refuse @record_offset. */
-MUST_CHECK enum pyr_err replica_check_trim(struct replica *replica,
-                                           struct record_offset record_offset,
-                                           struct pyr_error *reterr);
+enum pyr_err replica_check_trim(struct replica *replica,
+                                struct record_offset record_offset,
+                                struct pyr_error *reterr);
 
 /** Like replica_delete_before(), but @record_offset is an offset as users see it, which does not
  * count internal entries. */
-MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
-                                               struct record_offset record_offset,
-                                               struct replica_proposal *ret_proposal,
-                                               struct pyr_error *reterr);
+enum pyr_err replica_delete_records(struct replica *replica,
+                                    struct record_offset record_offset,
+                                    struct replica_proposal *ret_proposal,
+                                    struct pyr_error *reterr);
 
 /** On a follower, delete the segments below @start, the leader's log start offset. A follower
  * normally learns that offset from a control batch in the log, but one whose disk is full may be
@@ -366,10 +365,10 @@ void replica_await_copies(struct replica *replica, int64_t offset_end, int32_t c
 
 /** Fill *@ret_receipt with how far @proposal has been replicated. Returns PYR_ERR_NOT_LEADER on a
  * non-leader, or PYR_ERR_NOT_FOUND if the append was overwritten. */
-MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
-                                        const struct replica_proposal *proposal,
-                                        struct replica_receipt *ret_receipt,
-                                        struct pyr_error *reterr);
+enum pyr_err replica_receipt(const struct replica *replica,
+                             const struct replica_proposal *proposal,
+                             struct replica_receipt *ret_receipt,
+                             struct pyr_error *reterr);
 
 /*
  * -- Idempotent and conditional appends --
@@ -453,10 +452,10 @@ struct replica_response {
  * @id. If the producer has no account yet, its next batch assigns it to @account. @id may be
  * PRODUCER_NO_ID. Call this right before replica_reserve(); the errors are the same as that
  * function's. */
-MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
-                                                     int64_t id,
-                                                     uint64_t account,
-                                                     struct pyr_error *reterr);
+enum pyr_err replica_set_producer_account(struct replica *replica,
+                                          int64_t id,
+                                          uint64_t account,
+                                          struct pyr_error *reterr);
 
 /**
  * Append a batch if it meets the conditions in @request and passes the idempotent producer checks.
@@ -469,19 +468,19 @@ MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
  * PYR_ERR_INVALID (invalid batch or request), PYR_ERR_NO_MEMORY, or the error that prevented
  * loading the producer state.
  */
-MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
-                                          struct bytes data,
-                                          const struct replica_request *request,
-                                          struct replica_response *ret_response,
-                                          struct pyr_error *reterr);
+enum pyr_err replica_append_if(struct replica *replica,
+                               struct bytes data,
+                               const struct replica_request *request,
+                               struct replica_response *ret_response,
+                               struct pyr_error *reterr);
 
 /** Validate the producer id, epoch and sequence numbers in @batch before the caller builds the
  * batch. If they are valid, ret_response->result is REPLICA_APPENDED and the other fields are not
  * set, but nothing is appended. Errors are those of replica_append_if(). */
-MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
-                                               const struct batch_sequence *batch,
-                                               struct replica_response *ret_response,
-                                               struct pyr_error *reterr);
+enum pyr_err replica_check_producer(struct replica *replica,
+                                    const struct batch_sequence *batch,
+                                    struct replica_response *ret_response,
+                                    struct pyr_error *reterr);
 
 /** Return whether the client's batch with @header repeats a batch that is in the log. If so, store
  * the response that replica_append_if() would give. Unlike that function, this needs no reserved
@@ -497,10 +496,10 @@ bool replica_find_original(struct replica *replica,
  * @token, or REFUSED if the log's token is higher. Errors are those of replica_append_if(), plus
  * PYR_ERR_BUSY while a batch is being built.
  */
-MUST_CHECK enum pyr_err replica_raise_token(struct replica *replica,
-                                            int64_t token,
-                                            struct replica_response *ret_response,
-                                            struct pyr_error *reterr);
+enum pyr_err replica_raise_token(struct replica *replica,
+                                 int64_t token,
+                                 struct replica_response *ret_response,
+                                 struct pyr_error *reterr);
 
 /** Return whether @response may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait
  * (PENDING), or is no longer valid, so that the request must be retried (LOST). The result is
@@ -615,10 +614,10 @@ bool replica_has_lagging_learner(const struct replica *replica);
  * gives the reason. Other errors: PYR_ERR_NOT_LEADER, PYR_ERR_CONDITION (@expected_end does not
  * match), PYR_ERR_INVALID (invalid configuration).
  */
-MUST_CHECK enum pyr_err replica_reconfigure(struct replica *replica,
-                                            const struct quorum_config *wanted,
-                                            int64_t expected_end,
-                                            struct pyr_error *reterr);
+enum pyr_err replica_reconfigure(struct replica *replica,
+                                 const struct quorum_config *wanted,
+                                 int64_t expected_end,
+                                 struct pyr_error *reterr);
 
 /*
  * -- Linearizable reads --
@@ -651,9 +650,9 @@ struct replica_read {
  * must finish with replica_read_end(). Errors: PYR_ERR_UNSUPPORTED (quorum sizes are configurable,
  * and this log's read and write quorums are too small to overlap), PYR_ERR_NOT_LEADER (this replica
  * is not a member), PYR_ERR_FAILED. */
-MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
-                                           struct replica_read *read,
-                                           struct pyr_error *reterr);
+enum pyr_err replica_read_start(struct replica *replica,
+                                struct replica_read *read,
+                                struct pyr_error *reterr);
 
 /** Return the state of the quorum read @read, and resend its requests if the responses are overdue.
  * Once the state is QUORUM_READ_DONE, reading the local log up to its commit offset is
@@ -721,12 +720,12 @@ bool replica_may_drop_loss(const struct replica *replica);
  * if no damage is known, PYR_ERR_BUSY while the damage is being examined, PYR_ERR_UNSUPPORTED if
  * another replica may still have the records, and PYR_ERR_CORRUPT if the last attempt to count or
  * drop them has failed. */
-MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
+enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
 
 /** Give up the lost records that replica_loss() describes, and start to rewrite their segment
  * without them. Does nothing if that has already begun. Errors are those of
  * replica_check_loss(), and PYR_ERR_BUSY if the replicas must first make their gaps final. */
-MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
+enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether the transactions of @replica cannot end until its lost records are repaired or
  * given up, because those may hold a transaction's first batch or its marker. */
@@ -772,9 +771,9 @@ struct fill_part {
 /** Restore unrepairable records (see replica_loss()) from a backup. The backup's batches arrive in
  * parts. This stores @part and, if it is the last one, starts to rewrite the corrupt segment.
  * Errors: those of replica_check_loss(), PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err replica_fill_loss(struct replica *replica,
-                                          const struct fill_part *part,
-                                          struct pyr_error *reterr);
+enum pyr_err replica_fill_loss(struct replica *replica,
+                               const struct fill_part *part,
+                               struct pyr_error *reterr);
 
 /** Forget the corruption that the background scan has found in @partition, because it has been
  * repaired. */

@@ -20,18 +20,18 @@ bool replica_tier_is_settled(const struct replica *replica);
 /** Append the tier mark @mark, which records upload progress. The caller must have derived it from
  * replica_tier_mark() without letting the replica run in between. Returns PYR_ERR_BUSY unless
  * replica_tier_is_settled(), or an error of replica_delete_records(). */
-MUST_CHECK enum pyr_err replica_tier_propose(struct replica *replica,
-                                             const struct tier_mark *mark,
-                                             struct replica_proposal *ret_proposal,
-                                             struct pyr_error *reterr);
+enum pyr_err replica_tier_propose(struct replica *replica,
+                                  const struct tier_mark *mark,
+                                  struct replica_proposal *ret_proposal,
+                                  struct pyr_error *reterr);
 
 /** Call before proposing to delete the local records below @start. In a tiered log, those records
  * will then exist only in the object store. The log keeps an upper bound on the timestamps of such
  * records (tier_mark.evicted_ms), and this appends a control batch that raises the bound if
  * necessary. Errors are those of replica_tier_propose(). */
-MUST_CHECK enum pyr_err replica_tier_note_eviction(struct replica *replica,
-                                                   struct record_offset start,
-                                                   struct pyr_error *reterr);
+enum pyr_err replica_tier_note_eviction(struct replica *replica,
+                                        struct record_offset start,
+                                        struct pyr_error *reterr);
 
 /** Return whether the log up to @offset may be published in the object store. @offset must be
  * committed, and counts internal entries too. The local log must never end before the published
@@ -51,14 +51,14 @@ bool replica_has_pending_trim(const struct replica *replica);
 /** Record that tiered storage was turned on or off, by appending a control batch
  * (record/tier_mark.h) that lists no uploaded data. @phase counts how often the setting has
  * changed. Errors are those of replica_tier_propose(). */
-MUST_CHECK enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase);
+enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase);
 
 /** Delete the records before @offset, both locally and in the object store. Otherwise this works
  * like replica_delete_records(). */
-MUST_CHECK enum pyr_err replica_trim(struct replica *replica,
-                                     struct record_offset offset,
-                                     struct replica_proposal *ret_proposal,
-                                     struct pyr_error *reterr);
+enum pyr_err replica_trim(struct replica *replica,
+                          struct record_offset offset,
+                          struct replica_proposal *ret_proposal,
+                          struct pyr_error *reterr);
 
 /** Return the offset up to which retention may delete local data. In a tiered log this is the end
  * of the uploaded data (TIR-1), and otherwise the commit offset. Unlike the offsets that clients
@@ -69,7 +69,7 @@ int64_t replica_deletion_limit(const struct replica *replica);
  * committed for the log as a whole, including the object store. If @is_space_low, they also delete
  * the local segments that are already uploaded, regardless of the retention limits. Call this only
  * while replica_tier_is_settled(). */
-MUST_CHECK enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_low);
+enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_low);
 
 /** Estimate the size and age of the local data from @offset to the log end. @offset is an offset as
  * clients see it, which does not count internal entries. */

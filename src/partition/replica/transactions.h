@@ -16,8 +16,8 @@
  * Returns false while the offset is unknown: the producer state is being loaded, it awaits a
  * repair, or it cannot be rolled back to the commit offset, as may happen just after a restart.
  */
-MUST_CHECK bool replica_stable_offset(const struct replica *replica,
-                                      struct offset_pair *ret_stable);
+[[nodiscard]] bool replica_stable_offset(const struct replica *replica,
+                                         struct offset_pair *ret_stable);
 
 /** Return the last stable offset that clients are told, or -1 while it is unknown. In a log that
  * shows no transactions, it is always the high watermark. */
@@ -51,8 +51,8 @@ struct open_transactions replica_open_transactions(const struct replica *replica
  * or REPLICA_OLD, if its producer or coordinator epoch is out of date. Errors are those of
  * replica_raise_token().
  */
-MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
-                                              const struct marker *marker,
-                                              uint64_t account,
-                                              struct replica_response *ret_response,
-                                              struct pyr_error *reterr);
+enum pyr_err replica_append_marker(struct replica *replica,
+                                   const struct marker *marker,
+                                   uint64_t account,
+                                   struct replica_response *ret_response,
+                                   struct pyr_error *reterr);

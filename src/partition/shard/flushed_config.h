@@ -24,7 +24,7 @@ struct partition;
 /** Copy any membership configuration batches among @batches, so that checkpoints can store the
  * newest one. @batches are about to be written to the segments of @partition, or come from its
  * checkpoint entry. Batches that were copied before are ignored. Returns false if out of memory. */
-MUST_CHECK bool flushed_config_add(struct partition *partition, struct bytes batches);
+[[nodiscard]] bool flushed_config_add(struct partition *partition, struct bytes batches);
 
 /** Return the newest configuration batch in the synced segments of @partition. It is empty if there
  * is none, and valid until the next flush or reset. */

@@ -37,15 +37,14 @@ bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_st
 
 /** Durably create the directory of the log that @state names. If @may_exist, accept a directory
  * that already holds this log. Blocks; any thread. */
-MUST_CHECK enum pyr_err log_create_dir(const struct shard *shard,
-                                       const struct log_state *state,
-                                       bool may_exist,
-                                       struct pyr_error *reterr);
+enum pyr_err log_create_dir(const struct shard *shard,
+                            const struct log_state *state,
+                            bool may_exist,
+                            struct pyr_error *reterr);
 
 /** Create the directory of @partition, which has none yet. This does not change the partition's
  * state in memory, so is_inline stays set. Blocks; safe on any thread. */
-MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
-                                          struct pyr_error *reterr);
+enum pyr_err inline_create_dir(const struct partition *partition, struct pyr_error *reterr);
 
 /** Call when records are appended to @partition, which has no directory yet. Requests a checkpoint
  * if no checkpoint lists the log yet. Until one does, only the WAL shows that the log exists. If
@@ -56,11 +55,10 @@ void inline_on_records(struct partition *partition);
 void inline_request_dir(struct partition *partition);
 
 /** Create the directory of @partition now, if one was requested. For recovery. Blocks. */
-MUST_CHECK enum pyr_err inline_create_now(struct partition *partition, struct pyr_error *reterr);
+enum pyr_err inline_create_now(struct partition *partition, struct pyr_error *reterr);
 
 /** Return PYR_OK if @partition has a directory. Otherwise request one and return PYR_ERR_BUSY. */
-MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
-                                              struct pyr_error *reterr);
+enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr);
 
 /** Return the time by which a directory must be created for @partition, which has none yet.
  * Retention and compaction need one, because they work only on segment files. The result is a time

@@ -381,13 +381,13 @@ struct shard {
 
 /** Fill in the log id and number of @entry, and add it to the WAL. Errors are those of
  * wal_append(), and change nothing. */
-MUST_CHECK enum pyr_err partition_wal_append(struct partition *partition,
-                                             struct wal_entry *entry,
-                                             struct wal_need need,
-                                             struct pyr_error *reterr);
+enum pyr_err partition_wal_append(struct partition *partition,
+                                  struct wal_entry *entry,
+                                  struct wal_need need,
+                                  struct pyr_error *reterr);
 
 /** Return PYR_ERR_BUSY if the shard's queue of WAL entries that are not yet durable is full. */
-MUST_CHECK enum pyr_err pending_check(const struct shard *shard, struct pyr_error *reterr);
+enum pyr_err pending_check(const struct shard *shard, struct pyr_error *reterr);
 
 /** Add the WAL entry that was just written for @partition to the shard's queue of entries that are
  * not yet durable. Once it is synced, the log is durable up to @offset_end. */
@@ -454,22 +454,21 @@ int64_t flush_end(const struct partition *partition);
 /** Return PYR_ERR_BUSY if @bytes more would exceed the limits on replicated data not yet in
  * segments. @slack scales those limits: it is 1 for a leader and higher for a follower, which must
  * be able to accept everything its leader holds. */
-MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
-                                          size_t bytes,
-                                          uint64_t slack,
-                                          struct pyr_error *reterr);
+enum pyr_err uncommitted_check(struct partition *partition,
+                               size_t bytes,
+                               uint64_t slack,
+                               struct pyr_error *reterr);
 
 /** Reserve @bytes at the end of @partition, as cache_reserve() does. Also returns PYR_ERR_BUSY if
  * the space must be left to a log that has waited longer. */
-MUST_CHECK enum pyr_err backpressure_reserve(struct partition *partition,
-                                             size_t bytes,
-                                             bool is_follower,
-                                             struct bytes_mut *ret_space);
+enum pyr_err backpressure_reserve(struct partition *partition,
+                                  size_t bytes,
+                                  bool is_follower,
+                                  struct bytes_mut *ret_space);
 
 /** Return PYR_ERR_BUSY if a large batch of @partition must leave the WAL to a log that has waited
  * longer. Pass the final result of the batch's WAL append to backpressure_on_wal_result(). */
-MUST_CHECK enum pyr_err backpressure_check_wal(const struct partition *partition,
-                                               struct pyr_error *reterr);
+enum pyr_err backpressure_check_wal(const struct partition *partition, struct pyr_error *reterr);
 
 /** Record that the WAL append of a large batch of @partition has returned @err. After PYR_ERR_BUSY,
  * the log keeps its place among the waiting ones. That place depends on @since_ns, the time at
@@ -584,7 +583,7 @@ void shard_fail(struct shard *shard, const struct pyr_error *error);
 
 /** Like shard_health(), but first check the data directory. Writes to the WAL's open files would
  * succeed without it. */
-MUST_CHECK enum pyr_err shard_admit_write(struct shard *shard, struct pyr_error *reterr);
+enum pyr_err shard_admit_write(struct shard *shard, struct pyr_error *reterr);
 
 /** Enter the disk-full state because of @error: reject appends to unreplicated logs, keep the
  * cached data, and retry the writes later. */
@@ -626,19 +625,19 @@ bool flush_is_paused(const struct shard *shard, uint64_t now_ns);
 
 /** Return PYR_ERR_NO_MEMORY if so many flushes in a row have failed for lack of memory or file
  * descriptors that a blocking caller should stop waiting. The shard itself keeps retrying. */
-MUST_CHECK enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr);
+enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr);
 
 /** Drop the cached batches of @partition, which must all be flushed. */
 void partition_drop_cache(struct partition *partition);
 
 /** Sync the segments of @partition now, without running the event loop. */
-MUST_CHECK enum pyr_err flush_sync_now(struct shard *shard,
-                                       struct partition *partition,
-                                       struct pyr_error *reterr);
+enum pyr_err flush_sync_now(struct shard *shard,
+                            struct partition *partition,
+                            struct pyr_error *reterr);
 
 /** During recovery, flush and sync all logs, and start the WAL over with a checkpoint of them
  * (wal_renew()). Blocks. */
-MUST_CHECK enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr);
+enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr);
 
 /** Fill in the fields of the WAL @entry that describe @partition, such as the log id and the log
  * end. This does not set the entry's number. */
@@ -665,9 +664,7 @@ bool flush_advance(struct partition *partition, int64_t offset);
 bool flush_hasten_sync(struct partition *partition, int64_t offset);
 
 /** Write the cached batches of @partition to segments now, without running the event loop. */
-MUST_CHECK enum pyr_err flush_now(struct shard *shard,
-                                  struct partition *partition,
-                                  struct pyr_error *reterr);
+enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct pyr_error *reterr);
 
 /** Advance the current checkpoint, or start one if it is due. */
 void shard_checkpoint_step(struct shard *shard);

@@ -76,8 +76,8 @@ struct partition_options {
 };
 
 /** Return PYR_ERR_INVALID if @settings are out of range or contradict each other. */
-MUST_CHECK enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
-                                                  struct pyr_error *reterr);
+enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
+                                       struct pyr_error *reterr);
 
 /* A WAL entry that is not durable yet. The entry records a batch, a truncation, a reset of the
  * whole log, or a new epoch (Raft's term). */

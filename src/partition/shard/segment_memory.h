@@ -33,9 +33,9 @@ void segment_memory_update(struct partition *partition);
 /** Check that the memory budget of the user who owns the topic allows appending a batch that is
  * restored from a backup. The batch ends at @offset_end. It may skip so many offsets that the log
  * must start new segments, which take memory. Fails with PYR_ERR_TOO_LARGE. */
-MUST_CHECK enum pyr_err segment_memory_admit_gaps(const struct partition *partition,
-                                                  int64_t offset_end,
-                                                  struct pyr_error *reterr);
+enum pyr_err segment_memory_admit_gaps(const struct partition *partition,
+                                       int64_t offset_end,
+                                       struct pyr_error *reterr);
 
 /** Give the memory that was charged for the segments of @partition back to the budget. */
 void segment_memory_release(struct partition *partition);

@@ -163,7 +163,7 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr);
 
 /** Return whether the data directory is still the shard's own, as of at most DIR_CHECK_NS ago. If
  * not, the shard has failed, and the caller must acknowledge no write (FLD-5). */
-MUST_CHECK bool shard_confirm_dir(struct shard *shard);
+[[nodiscard]] bool shard_confirm_dir(struct shard *shard);
 
 /** Return the number of logs. */
 uint32_t shard_partitions(const struct shard *shard);
@@ -210,9 +210,9 @@ enum pyr_err partition_check(const struct partition *partition, struct pyr_error
 
 /** Advance the commit offset of the replicated @partition to @offset; it never moves back. Returns
  * PYR_ERR_OUT_OF_RANGE past the log end. */
-MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
-                                            int64_t offset,
-                                            struct pyr_error *reterr);
+enum pyr_err partition_commit_to(struct partition *partition,
+                                 int64_t offset,
+                                 struct pyr_error *reterr);
 
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);

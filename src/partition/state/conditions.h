@@ -143,4 +143,4 @@ void conditions_commit(struct conditions *conditions, int64_t offset_end);
 /** Roll back @conditions, the state that conditional appends are checked against, after the log is
  * truncated to @offset_end. If its undo history is too short, change nothing and return false; the
  * caller must then rebuild @conditions from the log. */
-MUST_CHECK bool conditions_truncate(struct conditions *conditions, int64_t offset_end);
+[[nodiscard]] bool conditions_truncate(struct conditions *conditions, int64_t offset_end);

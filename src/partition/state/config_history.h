@@ -67,10 +67,10 @@ void config_history_deinit(struct config_history *membership);
 /** Forget all recorded membership configurations, and start tracking them from log offset @offset.
  * @row is the configuration in effect there, or NULL. The log will never be truncated below
  * @committed. Can fail, with PYR_ERR_NO_MEMORY, only if @row is not NULL. */
-MUST_CHECK enum pyr_err config_history_start(struct config_history *membership,
-                                             const struct config_history_row *row,
-                                             int64_t offset,
-                                             int64_t committed);
+enum pyr_err config_history_start(struct config_history *membership,
+                                  const struct config_history_row *row,
+                                  int64_t offset,
+                                  int64_t committed);
 
 /** Call when the log has been emptied to continue at @offset. Replace all recorded membership
  * configurations with @row (may be NULL), the one committed at @offset. Call
@@ -87,13 +87,13 @@ const struct config_history_row *config_history_at(const struct config_history *
                                                    int64_t offset);
 
 /** Reserve space for @count more configurations. Returns PYR_ERR_NO_MEMORY on failure. */
-MUST_CHECK enum pyr_err config_history_reserve(struct config_history *membership, uint32_t count);
+enum pyr_err config_history_reserve(struct config_history *membership, uint32_t count);
 
 /** Apply the log's next @batch, ignoring one that was already applied. Can fail with
  * PYR_ERR_NO_MEMORY for a configuration batch, unless space was reserved. */
-MUST_CHECK enum pyr_err config_history_append(struct config_history *membership,
-                                              struct bytes batch,
-                                              const struct batch_header *header);
+enum pyr_err config_history_append(struct config_history *membership,
+                                   struct bytes batch,
+                                   const struct batch_header *header);
 
 /** Drop the configurations from batches at or past @offset. */
 void config_history_truncate(struct config_history *membership, int64_t offset);

@@ -149,11 +149,11 @@ void producer_table_sort(struct producer_table *table);
  *
  * Returns false if out of memory. The caller must then clear the table.
  */
-MUST_CHECK bool producer_table_put(struct producer_table *table,
-                                   const struct producer_row *row,
-                                   const struct producer_entry *entry,
-                                   uint8_t slot,
-                                   int64_t older_id);
+[[nodiscard]] bool producer_table_put(struct producer_table *table,
+                                      const struct producer_row *row,
+                                      const struct producer_entry *entry,
+                                      uint8_t slot,
+                                      int64_t older_id);
 
 /** Remove the producer at @index. */
 void producer_table_remove(struct producer_table *table, uint32_t index);

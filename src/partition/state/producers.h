@@ -256,7 +256,8 @@ struct producer_response producers_check(const struct producers *producers,
 
 /** Apply @batch, which is now in the log, without validating it. Returns false if out of memory.
  * The caller must then rebuild the state. */
-MUST_CHECK bool producers_append(struct producers *producers, const struct batch_sequence *batch);
+[[nodiscard]] bool producers_append(struct producers *producers,
+                                    const struct batch_sequence *batch);
 
 /** Return the state of producer @id. If the log does not know that producer, the result has the id
  * PRODUCER_NO_ID. */
@@ -283,9 +284,9 @@ void producers_fill_marker(const struct producers *producers,
 
 /** Apply the transaction @marker, which is now in the log and ends at @offset_end. Returns false if
  * out of memory; the caller must then rebuild the state. */
-MUST_CHECK bool producers_apply_marker(struct producers *producers,
-                                       const struct marker *marker,
-                                       int64_t offset_end);
+[[nodiscard]] bool producers_apply_marker(struct producers *producers,
+                                          const struct marker *marker,
+                                          int64_t offset_end);
 
 /** Return the summary of the open transactions as it was at the commit offset, or NULL if the undo
  * records do not reach back to that offset. */
@@ -317,7 +318,7 @@ void producers_commit(struct producers *producers, int64_t offset_end);
  * Returns false if they cannot be undone, or if memory runs out. The caller must then rebuild the
  * state.
  */
-MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_end);
+[[nodiscard]] bool producers_truncate(struct producers *producers, int64_t offset_end);
 
 /* -- Encoding for snapshots; see docs/reference/formats/snapshot.md -- */
 
@@ -339,8 +340,8 @@ struct producers_plan {
  * fits in plan->bytes_max. Returns false if the state cannot be rolled back to plan->offset, or if
  * the open transactions alone do not fit. Expiry cannot be rolled back, so the encoding also lacks
  * producers that have expired after plan->offset. */
-MUST_CHECK bool producers_plan_encoding(const struct producers *producers,
-                                        struct producers_plan *plan);
+[[nodiscard]] bool producers_plan_encoding(const struct producers *producers,
+                                           struct producers_plan *plan);
 
 /** Encode the producer state at @data, which must hold plan->bytes. @plan must come from
  * producers_plan_encoding(). */
@@ -355,4 +356,4 @@ void producers_encode(const struct producers *producers,
  * On failure the state is empty. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION (newer format),
  * PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err producers_decode(struct producers *producers, struct bytes data);
+enum pyr_err producers_decode(struct producers *producers, struct bytes data);

@@ -107,7 +107,7 @@ bool partition_state_parse_producer(const struct batch_header *header,
 
 /** Allocate the memory that @state needs to undo one more batch on a truncation. On
  * PYR_ERR_NO_MEMORY the state is unchanged. */
-MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state);
+enum pyr_err partition_state_reserve(struct partition_state *state);
 
 /** Update @state with @batch, whose @header has its final offsets. If memory runs out, @state is
  * marked invalid (is_known = false) until it is rebuilt from the log. */
@@ -176,9 +176,9 @@ struct snapshot_info {
 
 /** Validate the untrusted @data as a snapshot of @log and describe it in @ret_info. Errors:
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION, PYR_ERR_FOREIGN (another log's). */
-MUST_CHECK enum pyr_err partition_state_inspect(struct bytes data,
-                                                const struct log_id *log,
-                                                struct snapshot_info *ret_info);
+enum pyr_err partition_state_inspect(struct bytes data,
+                                     const struct log_id *log,
+                                     struct snapshot_info *ret_info);
 
 /**
  * Initialize @state from the untrusted snapshot @data. The caller then applies the log's batches
@@ -188,8 +188,8 @@ MUST_CHECK enum pyr_err partition_state_inspect(struct bytes data,
  * PYR_ERR_NO_MEMORY, and PYR_ERR_OUT_OF_RANGE if the snapshot's offset and epoch do not match the
  * log's epoch history @epochs (FOL-2).
  */
-MUST_CHECK enum pyr_err partition_state_decode(struct partition_state *state,
-                                               struct bytes data,
-                                               const struct log_id *log,
-                                               const struct epoch_table *epochs,
-                                               int64_t committed);
+enum pyr_err partition_state_decode(struct partition_state *state,
+                                    struct bytes data,
+                                    const struct log_id *log,
+                                    const struct epoch_table *epochs,
+                                    int64_t committed);

@@ -55,13 +55,13 @@ extern const struct http_route http_node_routes[];
 void http_api_init(struct http_api *api);
 
 /** Open a client for handlers that logs in with @login. The caller must close it. */
-MUST_CHECK enum pyr_err http_api_open_client(const struct http_api *api,
-                                             const struct client_login *login,
-                                             struct pyr_client **ret_client,
-                                             struct pyr_error *reterr);
+enum pyr_err http_api_open_client(const struct http_api *api,
+                                  const struct client_login *login,
+                                  struct pyr_client **ret_client,
+                                  struct pyr_error *reterr);
 
 /** Prepare @request for a handler: set its client, and parse its body into `state` (see body.h). */
-MUST_CHECK enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr);
 
 /** Log @text as the warning @event, which must be a string constant. */
 void http_api_warn(const struct http_api *api, const char *event, const char *text);

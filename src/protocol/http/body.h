@@ -17,22 +17,22 @@
 
 /** Fail if the untrusted @json has more values than a request may have. The message calls it
  * @subject. */
-MUST_CHECK enum pyr_err body_check_value_count(const char *subject,
-                                               struct bytes json,
-                                               struct pyr_error *reterr);
+enum pyr_err body_check_value_count(const char *subject,
+                                    struct bytes json,
+                                    struct pyr_error *reterr);
 
 /** Return about how much memory a handler needs for the values of @json, without their strings. */
 size_t body_tree_bytes(struct bytes json);
 
 /** Parse the untrusted @json, which must be one object. The caller must free it with cJSON_Delete.
  * Error messages call the text @subject. */
-MUST_CHECK enum pyr_err body_parse_text(const char *subject,
-                                        struct bytes json,
-                                        cJSON **ret_object,
-                                        struct pyr_error *reterr);
+enum pyr_err body_parse_text(const char *subject,
+                             struct bytes json,
+                             cJSON **ret_object,
+                             struct pyr_error *reterr);
 
 /** Parse the body of @request, a JSON object, into its `state`, and set its `release`. */
-MUST_CHECK enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr);
 
 /** Remove the field @name from @object and return it, or NULL if it is absent or null. It stays
  * valid as long as @object. @type is a cJSON type that the field must have. */

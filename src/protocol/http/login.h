@@ -32,9 +32,9 @@ struct http_logins_options {
 extern const struct http_route http_session_routes[];
 
 /** Create an empty cache. The caller must call http_logins_close. */
-MUST_CHECK enum pyr_err http_logins_open(const struct http_logins_options *options,
-                                         struct http_logins **ret_logins,
-                                         struct pyr_error *reterr);
+enum pyr_err http_logins_open(const struct http_logins_options *options,
+                              struct http_logins **ret_logins,
+                              struct pyr_error *reterr);
 
 /** Make the running and future requests of @logins, which may be NULL, fail soon. */
 void http_logins_stop(struct http_logins *logins);
@@ -44,16 +44,16 @@ void http_logins_close(struct http_logins *logins);
 
 /** Set the login and the client of @request from its headers. This blocks if the credentials are
  * not in the cache. The caller must call http_login_end, even after an error. */
-MUST_CHECK enum pyr_err http_login_begin(struct http_logins *logins,
-                                         struct http_request *request,
-                                         struct pyr_error *reterr);
+enum pyr_err http_login_begin(struct http_logins *logins,
+                              struct http_request *request,
+                              struct pyr_error *reterr);
 
 /** Ask the cluster whether the login of @request is still valid, and what it may do. Return
  * PYR_ERR_DENIED unless @needed is 0, or its user may perform that operation on the cluster. */
-MUST_CHECK enum pyr_err http_login_check(struct http_logins *logins,
-                                         struct http_request *request,
-                                         enum acl_operation needed,
-                                         struct pyr_error *reterr);
+enum pyr_err http_login_check(struct http_logins *logins,
+                              struct http_request *request,
+                              enum acl_operation needed,
+                              struct pyr_error *reterr);
 
 /** If the status of @request, which has failed with @error, is a refusal, audit it. */
 void http_login_audit(const struct http_logins *logins,

@@ -39,9 +39,9 @@ struct http_ticket {
 
 /** Wait until @ticket is admitted; the caller must then call http_queue_leave. Return false after
  * @timeout_ms, or once the client has gone. */
-MUST_CHECK bool http_queue_enter(struct http_queue *queue,
-                                 struct http_ticket *ticket,
-                                 uint64_t timeout_ms);
+[[nodiscard]] bool http_queue_enter(struct http_queue *queue,
+                                    struct http_ticket *ticket,
+                                    uint64_t timeout_ms);
 
 /** Give up the place of @ticket, if it has one. The ticket can then be used again. */
 void http_queue_leave(struct http_queue *queue, struct http_ticket *ticket);

@@ -11,7 +11,7 @@
 
 /** Find out whether @record matches all filters of @request. Fails if that depends on a schema,
  * and the registry does not respond. */
-MUST_CHECK enum pyr_err record_filter_apply(const struct http_request *request,
-                                            const struct pyr_record *record,
-                                            bool *ret_matches,
-                                            struct pyr_error *reterr);
+enum pyr_err record_filter_apply(const struct http_request *request,
+                                 const struct pyr_record *record,
+                                 bool *ret_matches,
+                                 struct pyr_error *reterr);

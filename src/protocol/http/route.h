@@ -107,12 +107,12 @@ const char *http_query(const struct http_request *request, const char *name);
 
 /** Parse the query parameter @name into *@value, which keeps its default if @name is absent.
  * PYR_ERR_INVALID: the parameter is not an integer from @min to @max. */
-MUST_CHECK enum pyr_err http_query_int(const struct http_request *request,
-                                       const char *name,
-                                       int64_t min,
-                                       int64_t max,
-                                       int64_t *value,
-                                       struct pyr_error *reterr);
+enum pyr_err http_query_int(const struct http_request *request,
+                            const char *name,
+                            int64_t min,
+                            int64_t max,
+                            int64_t *value,
+                            struct pyr_error *reterr);
 
 /** Wait for @ms, which may be 0. Return false as soon as the node stops or the client has gone. */
 bool http_sleep(const struct http_request *request, uint32_t ms);
@@ -148,7 +148,7 @@ struct route_headers {
 const char *route_choose_type(const char *type, const char *accept);
 
 /** Set the path and query of @request from its target. PYR_ERR_INVALID: it is malformed. */
-MUST_CHECK enum pyr_err route_parse(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err route_parse(struct http_request *request, struct pyr_error *reterr);
 
 /** Return the row of @routes for @request and set its args, or return NULL. If only the method is
  * wrong, also set the status to 405. */
@@ -156,10 +156,10 @@ const struct http_route *route_find(const struct http_route *routes, struct http
 
 /** Reject @request, and set its status, if a web page of another origin may have sent it. @hosts
  * lists the node's host names, separated by commas; a port after a name is ignored. */
-MUST_CHECK enum pyr_err route_check_access(struct http_request *request,
-                                           const struct route_headers *headers,
-                                           const char *hosts,
-                                           struct pyr_error *reterr);
+enum pyr_err route_check_access(struct http_request *request,
+                                const struct route_headers *headers,
+                                const char *hosts,
+                                struct pyr_error *reterr);
 
 /** Return the HTTP status for @err. */
 unsigned route_status_of(enum pyr_err err);

@@ -26,14 +26,14 @@ struct layout_response {
 
 /** Make @api use the external registry at @url, unless that is empty. The arguments must outlive
  * it. Fails with PYR_ERR_INVALID if @login_file or @ca_file, which may be empty, cannot be used. */
-MUST_CHECK enum pyr_err http_use_registry(struct http_api *api,
-                                          const char *url,
-                                          const char *login_file,
-                                          const char *ca_file,
-                                          struct pyr_error *reterr);
+enum pyr_err http_use_registry(struct http_api *api,
+                               const char *url,
+                               const char *login_file,
+                               const char *ca_file,
+                               struct pyr_error *reterr);
 
 /** Give @request a decoder, unless it has one or its query has raw=true. */
-MUST_CHECK enum pyr_err http_schemas_open(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err http_schemas_open(struct http_request *request, struct pyr_error *reterr);
 
 /** Return the decoder of @request, or NULL. */
 struct decoder *http_decoder(const struct http_request *request);
@@ -49,8 +49,7 @@ struct decoder *http_take_schemas(struct http_request *request,
 bool http_serve_layout(struct http_request *request, int socket);
 
 /** Fail with PYR_ERR_BUSY if a field of @request was left undecoded for lack of memory. */
-MUST_CHECK enum pyr_err http_schemas_check(const struct http_request *request,
-                                           struct pyr_error *reterr);
+enum pyr_err http_schemas_check(const struct http_request *request, struct pyr_error *reterr);
 
 /** Free the decoder of @request, if it has one. */
 void http_schemas_close(struct http_request *request);

@@ -13,12 +13,12 @@
 extern const struct http_route http_table_routes[];
 
 /** Like http_api_prepare, and also connect to the table that the path of @request names. */
-MUST_CHECK enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *reterr);
 
 /** Open a watch of @range in @kv at @position, which is "start", "end", or a comma-separated list
  * with one version for each partition. `pyralog kv watch` takes the same positions. */
-MUST_CHECK enum pyr_err http_table_watch_open(struct pyr_kv *kv,
-                                              const struct pyr_kv_range *range,
-                                              const char *position,
-                                              struct pyr_kv_watch **ret_watch,
-                                              struct pyr_error *reterr);
+enum pyr_err http_table_watch_open(struct pyr_kv *kv,
+                                   const struct pyr_kv_range *range,
+                                   const char *position,
+                                   struct pyr_kv_watch **ret_watch,
+                                   struct pyr_error *reterr);

@@ -56,10 +56,10 @@ struct worker_call {
 
 /** Run @call for @request, and return the worker's outcome. The other errors are PYR_ERR_BUSY,
  * which also sets the status, PYR_ERR_TIMEOUT, and PYR_ERR_FAILED if the worker crashed. */
-MUST_CHECK enum pyr_err worker_call_run(struct http_api *api,
-                                        struct http_request *request,
-                                        struct worker_call *call,
-                                        struct pyr_error *reterr);
+enum pyr_err worker_call_run(struct http_api *api,
+                             struct http_request *request,
+                             struct worker_call *call,
+                             struct pyr_error *reterr);
 
 /** Send all of @data to a worker's @socket, and return whether that succeeded. */
 bool worker_send(int socket, struct bytes data);

@@ -39,9 +39,9 @@ struct kafka_frame {
 
 /** Decode the header of the untrusted request @frame, whatever its API is. The client id points
  * into @frame. Fails with PYR_ERR_CORRUPT. */
-MUST_CHECK enum pyr_err kafka_decode_header(struct bytes frame,
-                                            struct kafka_header *ret_header,
-                                            struct pyr_error *reterr);
+enum pyr_err kafka_decode_header(struct bytes frame,
+                                 struct kafka_header *ret_header,
+                                 struct pyr_error *reterr);
 
 /**
  * Decode the untrusted @frame into @request, which then points into @frame and @region. As in
@@ -50,37 +50,37 @@ MUST_CHECK enum pyr_err kafka_decode_header(struct bytes frame,
  * Fails with PYR_ERR_UNSUPPORTED for an unknown API or version, PYR_ERR_CORRUPT (naming the field
  * and position), PYR_ERR_TOO_LARGE or PYR_ERR_NO_MEMORY. @request is then undefined.
  */
-MUST_CHECK enum pyr_err kafka_decode_request(struct bytes frame,
-                                             struct region *region,
-                                             union kafka_request *request,
-                                             struct pyr_error *reterr);
+enum pyr_err kafka_decode_request(struct bytes frame,
+                                  struct region *region,
+                                  union kafka_request *request,
+                                  struct pyr_error *reterr);
 
 /** Like kafka_decode_request, for the response to the request that had @header. Also fails if the
  * correlation id differs or bytes are left over. */
-MUST_CHECK enum pyr_err kafka_decode_response(struct bytes frame,
-                                              const struct kafka_header *header,
-                                              struct region *region,
-                                              union kafka_response *response,
-                                              struct pyr_error *reterr);
+enum pyr_err kafka_decode_response(struct bytes frame,
+                                   const struct kafka_header *header,
+                                   struct region *region,
+                                   union kafka_response *response,
+                                   struct pyr_error *reterr);
 
 /** Encode @request, whose API and version must be known. Fails with PYR_ERR_TOO_LARGE if a string
  * or the frame is too long for the protocol, or with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kafka_encode_request(const struct kafka_header *header,
-                                             const union kafka_request *request,
-                                             struct region *region,
-                                             struct kafka_frame *ret_frame,
-                                             struct pyr_error *reterr);
+enum pyr_err kafka_encode_request(const struct kafka_header *header,
+                                  const union kafka_request *request,
+                                  struct region *region,
+                                  struct kafka_frame *ret_frame,
+                                  struct pyr_error *reterr);
 
 /** Like kafka_encode_request, for the response to the request that had @header. */
-MUST_CHECK enum pyr_err kafka_encode_response(const struct kafka_header *header,
-                                              const union kafka_response *response,
-                                              struct region *region,
-                                              struct kafka_frame *ret_frame,
-                                              struct pyr_error *reterr);
+enum pyr_err kafka_encode_response(const struct kafka_header *header,
+                                   const union kafka_response *response,
+                                   struct region *region,
+                                   struct kafka_frame *ret_frame,
+                                   struct pyr_error *reterr);
 
 /** Implement protocol.shorten: in *@head, the untrusted start of a Produce request that is too
  * large, cut each batch that does not fit down to its header. *@head includes the request's size
  * field, which stays as it is. */
-MUST_CHECK enum pyr_err kafka_shorten_produce(struct bytes_mut *head,
-                                              size_t *ret_skip_bytes,
-                                              struct pyr_error *reterr);
+enum pyr_err kafka_shorten_produce(struct bytes_mut *head,
+                                   size_t *ret_skip_bytes,
+                                   struct pyr_error *reterr);

@@ -18,7 +18,10 @@ bool hash_set_contains(const struct hash_set *set, uint64_t hash);
 
 /** Add @hash to @set. Return false, and change nothing, if that needs an allocation that fails or
  * exceeds @bytes_max. */
-MUST_CHECK bool hash_set_add(struct hash_set *set, struct io *io, uint64_t hash, size_t bytes_max);
+[[nodiscard]] bool hash_set_add(struct hash_set *set,
+                                struct io *io,
+                                uint64_t hash,
+                                size_t bytes_max);
 
 /** Remove @hash from @set, if it is there. */
 void hash_set_remove(struct hash_set *set, struct io *io, uint64_t hash);

@@ -61,9 +61,9 @@ struct native_request {
 
 /** Set the operation of @request from @message, whose arrays it copies. Fails with PYR_ERR_INVALID
  * or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err native_to_op(struct native_request *request,
-                                     struct wire_message *message,
-                                     struct pyr_error *reterr);
+enum pyr_err native_to_op(struct native_request *request,
+                          struct wire_message *message,
+                          struct pyr_error *reterr);
 
 /** Return whether the client expects a response to @request, whose operation has completed. */
 bool native_has_response(const struct native_request *request);

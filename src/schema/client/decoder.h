@@ -126,10 +126,10 @@ const struct decoded *decoder_decode(struct decoder *decoder,
                                      struct bytes header);
 
 /** Find the layout of the schema @id. It is valid until the next call with @decoder. */
-MUST_CHECK enum pyr_err decoder_find_layout(struct decoder *decoder,
-                                            const struct schema_id *id,
-                                            const struct layout **ret_layout,
-                                            struct pyr_error *reterr);
+enum pyr_err decoder_find_layout(struct decoder *decoder,
+                                 const struct schema_id *id,
+                                 const struct layout **ret_layout,
+                                 struct pyr_error *reterr);
 
 /** Return whether @err means that the registry could not be asked, and may answer later. */
 bool decoder_is_outage(enum pyr_err err);
@@ -143,24 +143,24 @@ static inline bool decoder_is_blocked(enum pyr_err err)
 /** Step through the schemas of all versions of @subject, including deleted ones: find the one with
  * the lowest id above *@id, which starts at 0, and store its id there. The layout is valid until
  * the next call with @decoder. PYR_ERR_NOT_FOUND: there are no more. */
-MUST_CHECK enum pyr_err decoder_next_version(struct decoder *decoder,
-                                             const char *subject,
-                                             int32_t *id,
-                                             const struct layout **ret_layout,
-                                             struct pyr_error *reterr);
+enum pyr_err decoder_next_version(struct decoder *decoder,
+                                  const char *subject,
+                                  int32_t *id,
+                                  const struct layout **ret_layout,
+                                  struct pyr_error *reterr);
 
 /** Choose the schema with which fields of @kind are encoded. @name is an id, "latest" for the
  * subject of @topic, or another subject. @message is as for codec_encode, and may be NULL. */
-MUST_CHECK enum pyr_err decoder_choose(struct decoder *decoder,
-                                       enum field_kind kind,
-                                       const char *name,
-                                       const char *topic,
-                                       const char *message,
-                                       struct pyr_error *reterr);
+enum pyr_err decoder_choose(struct decoder *decoder,
+                            enum field_kind kind,
+                            const char *name,
+                            const char *topic,
+                            const char *message,
+                            struct pyr_error *reterr);
 
 /** If a schema was chosen for @kind, replace the JSON in @field with its framed encoding, which is
  * in `encoded`. A null field stays null. */
-MUST_CHECK enum pyr_err decoder_encode(struct decoder *decoder,
-                                       enum field_kind kind,
-                                       struct bytes *field,
-                                       struct pyr_error *reterr);
+enum pyr_err decoder_encode(struct decoder *decoder,
+                            enum field_kind kind,
+                            struct bytes *field,
+                            struct pyr_error *reterr);

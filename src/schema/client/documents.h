@@ -17,8 +17,8 @@ typedef enum pyr_err documents_load_fn(void *ctx,
 
 /** Append the members "schemaType" and "documents" for @schema, which has the form of the REST
  * API. Fails with the errors of @load, or with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err documents_put(struct outbuf *out,
-                                      const struct json_node *schema,
-                                      documents_load_fn *load,
-                                      void *ctx,
-                                      struct pyr_error *reterr);
+enum pyr_err documents_put(struct outbuf *out,
+                           const struct json_node *schema,
+                           documents_load_fn *load,
+                           void *ctx,
+                           struct pyr_error *reterr);

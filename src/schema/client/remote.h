@@ -55,9 +55,9 @@ struct remote_path remote_path(const char *before, struct bytes subject, const c
 void remote_set_url(struct remote *remote, const char *url);
 
 /** Point @remote at the registry of the cluster of @client, with the login of that client. */
-MUST_CHECK enum pyr_err remote_of_cluster(struct remote *remote,
-                                          struct pyr_client *client,
-                                          struct pyr_error *reterr);
+enum pyr_err remote_of_cluster(struct remote *remote,
+                               struct pyr_client *client,
+                               struct pyr_error *reterr);
 
 /**
  * Send a request, whose @body may be null, and parse the response into the region of @remote.
@@ -65,18 +65,18 @@ MUST_CHECK enum pyr_err remote_of_cluster(struct remote *remote,
  * The message of an error is the registry's. PYR_ERR_NOT_FOUND stands for the status 404,
  * PYR_ERR_CONDITION for 409, PYR_ERR_INVALID for 422, and PYR_ERR_IO for the server's failures.
  */
-MUST_CHECK enum pyr_err remote_call(struct remote *remote,
-                                    const char *method,
-                                    const char *path,
-                                    struct bytes body,
-                                    struct json_node **ret_response,
-                                    struct pyr_error *reterr);
+enum pyr_err remote_call(struct remote *remote,
+                         const char *method,
+                         const char *path,
+                         struct bytes body,
+                         struct json_node **ret_response,
+                         struct pyr_error *reterr);
 
 /** Like remote_call, for a GET. */
-static inline MUST_CHECK enum pyr_err remote_get(struct remote *remote,
-                                                 const char *path,
-                                                 struct json_node **ret_response,
-                                                 struct pyr_error *reterr)
+static inline enum pyr_err remote_get(struct remote *remote,
+                                      const char *path,
+                                      struct json_node **ret_response,
+                                      struct pyr_error *reterr)
 {
     return remote_call(remote, "GET", path, (struct bytes){0}, ret_response, reterr);
 }

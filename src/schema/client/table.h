@@ -8,8 +8,7 @@
 #include "metadata/topics.h"
 
 /** Create the table REGISTRY_TOPIC, unless it exists. */
-static inline MUST_CHECK enum pyr_err registry_table_create(struct client *client,
-                                                            struct pyr_error *reterr)
+static inline enum pyr_err registry_table_create(struct client *client, struct pyr_error *reterr)
 {
     struct client_topic_change change = {.name = REGISTRY_TOPIC,
                                          .partition_count = 1,

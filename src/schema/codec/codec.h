@@ -30,37 +30,37 @@ static inline struct codec_steps codec_steps_for(size_t bytes)
 /** Append the untrusted @data to @out as JSON. Fails with PYR_ERR_INVALID if it does not match
  * @layout, and with PYR_ERR_TOO_LARGE if @out is full or @steps are used up. @out then has partial
  * output. */
-MUST_CHECK enum pyr_err codec_decode(const struct layout *layout,
-                                     struct bytes data,
-                                     struct codec_steps *steps,
-                                     struct outbuf *out,
-                                     struct pyr_error *reterr);
+enum pyr_err codec_decode(const struct layout *layout,
+                          struct bytes data,
+                          struct codec_steps *steps,
+                          struct outbuf *out,
+                          struct pyr_error *reterr);
 
 /** Like codec_decode, but send the value to @sink, which must limit the number of events. The
  * format of @layout is Avro or Protobuf. */
-MUST_CHECK enum pyr_err codec_read(const struct layout *layout,
-                                   struct bytes data,
-                                   struct codec_steps *steps,
-                                   struct sink *sink,
-                                   struct pyr_error *reterr);
+enum pyr_err codec_read(const struct layout *layout,
+                        struct bytes data,
+                        struct codec_steps *steps,
+                        struct sink *sink,
+                        struct pyr_error *reterr);
 
 /** Append the untrusted @json to @out in the format of @layout. @message names a Protobuf message
  * type; if it is empty, the first one is used. The errors are those of codec_decode. */
-MUST_CHECK enum pyr_err codec_encode(const struct layout *layout,
-                                     struct bytes message,
-                                     struct bytes json,
-                                     struct codec_steps *steps,
-                                     struct outbuf *out,
-                                     struct pyr_error *reterr);
+enum pyr_err codec_encode(const struct layout *layout,
+                          struct bytes message,
+                          struct bytes json,
+                          struct codec_steps *steps,
+                          struct outbuf *out,
+                          struct pyr_error *reterr);
 
 /** Skip the position at the start of the untrusted Protobuf @data, which has the layout @from, and
  * append the position of the same message type in @to. Fails with PYR_ERR_INVALID if either layout
  * lacks that type. */
-MUST_CHECK enum pyr_err codec_translate_position(const struct layout *from,
-                                                 const struct layout *to,
-                                                 struct bytes *data,
-                                                 struct outbuf *out,
-                                                 struct pyr_error *reterr);
+enum pyr_err codec_translate_position(const struct layout *from,
+                                      const struct layout *to,
+                                      struct bytes *data,
+                                      struct outbuf *out,
+                                      struct pyr_error *reterr);
 
 /** Return whether the untrusted stored layouts @left and @right give each Protobuf message type the
  * same position. Those of one schema can differ, if it was registered once as text and once as a
@@ -97,40 +97,40 @@ static inline enum pyr_err codec_check_depth(uint32_t depth, struct pyr_error *r
 }
 
 /** Append @value as a float or double of @kind, which both formats encode alike. */
-MUST_CHECK enum pyr_err codec_encode_real(struct outbuf *out,
-                                          enum layout_kind kind,
-                                          const struct json_node *value,
-                                          struct pyr_error *reterr);
+enum pyr_err codec_encode_real(struct outbuf *out,
+                               enum layout_kind kind,
+                               const struct json_node *value,
+                               struct pyr_error *reterr);
 
 /** Convert @value, a number or a string of digits, to the bits of an integer of @kind. */
-MUST_CHECK enum pyr_err codec_integer(enum layout_kind kind,
-                                      const struct json_node *value,
-                                      uint64_t *ret_bits,
-                                      struct pyr_error *reterr);
+enum pyr_err codec_integer(enum layout_kind kind,
+                           const struct json_node *value,
+                           uint64_t *ret_bits,
+                           struct pyr_error *reterr);
 
 /** Decode Avro. */
-MUST_CHECK enum pyr_err avro_decode(const struct layout_type *type,
-                                    struct bytes data,
-                                    struct sink *sink,
-                                    struct pyr_error *reterr);
+enum pyr_err avro_decode(const struct layout_type *type,
+                         struct bytes data,
+                         struct sink *sink,
+                         struct pyr_error *reterr);
 
 /** Encode Avro. */
-MUST_CHECK enum pyr_err avro_encode(const struct layout_type *type,
-                                    const struct json_node *value,
-                                    struct codec_steps *steps,
-                                    struct outbuf *out,
-                                    struct pyr_error *reterr);
+enum pyr_err avro_encode(const struct layout_type *type,
+                         const struct json_node *value,
+                         struct codec_steps *steps,
+                         struct outbuf *out,
+                         struct pyr_error *reterr);
 
 /** Decode a Protobuf message of @type, without its position. */
-MUST_CHECK enum pyr_err protobuf_decode(const struct layout_type *type,
-                                        struct bytes data,
-                                        struct codec_steps *steps,
-                                        struct sink *sink,
-                                        struct pyr_error *reterr);
+enum pyr_err protobuf_decode(const struct layout_type *type,
+                             struct bytes data,
+                             struct codec_steps *steps,
+                             struct sink *sink,
+                             struct pyr_error *reterr);
 
 /** Encode a Protobuf message of @type, without its position. */
-MUST_CHECK enum pyr_err protobuf_encode(const struct layout_type *type,
-                                        const struct json_node *value,
-                                        struct codec_steps *steps,
-                                        struct outbuf *out,
-                                        struct pyr_error *reterr);
+enum pyr_err protobuf_encode(const struct layout_type *type,
+                             const struct json_node *value,
+                             struct codec_steps *steps,
+                             struct outbuf *out,
+                             struct pyr_error *reterr);

@@ -11,10 +11,10 @@
 
 /** Parse the untrusted @text into @region. The nodes also point into @text. Fails with
  * PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if @region is full. */
-MUST_CHECK enum pyr_err json_tree_parse(struct bytes text,
-                                        struct region *region,
-                                        struct json_node **ret_root,
-                                        struct pyr_error *reterr);
+enum pyr_err json_tree_parse(struct bytes text,
+                             struct region *region,
+                             struct json_node **ret_root,
+                             struct pyr_error *reterr);
 
 /** Return about the most memory that json_tree_parse takes for @text. */
 size_t json_tree_bytes(struct bytes text);

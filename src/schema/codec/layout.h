@@ -140,7 +140,7 @@ void layout_put(struct outbuf *out, const struct layout *layout);
 
 /** Load the untrusted stored form @data into @region. The layout also points into @data. Fails with
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err layout_get(struct bytes data,
-                                   struct region *region,
-                                   struct layout *ret_layout,
-                                   struct pyr_error *reterr);
+enum pyr_err layout_get(struct bytes data,
+                        struct region *region,
+                        struct layout *ret_layout,
+                        struct pyr_error *reterr);

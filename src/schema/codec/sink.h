@@ -83,14 +83,12 @@ static inline bool event_is_end(enum event_kind kind)
 }
 
 /** Send @sink the event of @kind, which ends a record, a list or a map. */
-MUST_CHECK enum pyr_err sink_put_end(struct sink *sink,
-                                     enum event_kind kind,
-                                     struct pyr_error *reterr);
+enum pyr_err sink_put_end(struct sink *sink, enum event_kind kind, struct pyr_error *reterr);
 
 /** Send the parsed JSON document @root to @sink. */
-MUST_CHECK enum pyr_err sink_put_tree(struct sink *sink,
-                                      const struct json_node *root,
-                                      struct pyr_error *reterr);
+enum pyr_err sink_put_tree(struct sink *sink,
+                           const struct json_node *root,
+                           struct pyr_error *reterr);
 
 /** Return the float or double of @kind whose bits are @bits. */
 double event_real_of(enum layout_kind kind, uint64_t bits);

@@ -69,9 +69,9 @@ struct schema_validation {
 };
 
 /** Start or stop validating the writes to @hosted, as the settings of its @topic say. */
-MUST_CHECK enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
-                                                    const struct cluster_topic *topic,
-                                                    struct pyr_error *reterr);
+enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
+                                         const struct cluster_topic *topic,
+                                         struct pyr_error *reterr);
 
 /** The feature's `check_write` hook: refuse a write that has a record without a registered schema.
  * @state is a struct schema_partition. */
@@ -101,9 +101,9 @@ bool registry_totals_update(struct hosted_partition *hosted, struct registry_tot
 void registry_totals_release(struct io *io, struct registry_totals *totals);
 
 /** The `admit_change` of the registry's table. PYR_ERR_OUT_OF_RANGE: the account is full. */
-MUST_CHECK enum pyr_err registry_admit_change(struct table_host *table,
-                                              const struct wire_table_change *change,
-                                              struct pyr_error *reterr);
+enum pyr_err registry_admit_change(struct table_host *table,
+                                   const struct wire_table_change *change,
+                                   struct pyr_error *reterr);
 
 /* The feature's state for a partition. */
 struct schema_partition {

@@ -45,10 +45,10 @@ struct check_options {
 
 /** Run the untrusted @job, and append its result to @out. Fails with PYR_ERR_INVALID if the schema
  * is invalid, with PYR_ERR_TOO_LARGE, or with PYR_ERR_UNSUPPORTED. */
-MUST_CHECK enum pyr_err schema_check(const struct check_options *options,
-                                     struct bytes job,
-                                     struct outbuf *out,
-                                     struct pyr_error *reterr);
+enum pyr_err schema_check(const struct check_options *options,
+                          struct bytes job,
+                          struct outbuf *out,
+                          struct pyr_error *reterr);
 
 /** Return the format that @name, a `schemaType`, stands for: Avro if it is missing, and
  * SCHEMA_FORMAT_COUNT if it is unknown. */

@@ -53,7 +53,7 @@ static inline void definition_blame(const struct json_node *document, struct pyr
 /* Each parser fails with PYR_ERR_INVALID or PYR_ERR_TOO_LARGE. */
 
 /** Parse an Avro schema. Its attributes and names get a fixed order and spelling. */
-MUST_CHECK enum pyr_err avro_parse(struct definition *definition, struct pyr_error *reterr);
+enum pyr_err avro_parse(struct definition *definition, struct pyr_error *reterr);
 
 /** Remove the attributes that Avro's Java parser discards from the parsed @definition, such as the
  * `name` or `doc` of an array or an int. Return whether there were any. */
@@ -61,11 +61,11 @@ bool avro_drop_ignored_attributes(struct definition *definition);
 
 /** Parse a JSON Schema, and set the `link` of each schema that has a $ref. Nothing is
  * downloaded. */
-MUST_CHECK enum pyr_err json_schema_parse(struct definition *definition, struct pyr_error *reterr);
+enum pyr_err json_schema_parse(struct definition *definition, struct pyr_error *reterr);
 
 /** Parse a Protobuf schema, whose documents may be text, or descriptors in base64. Also fails with
  * PYR_ERR_UNSUPPORTED, without libprotobuf. */
-MUST_CHECK enum pyr_err protobuf_parse(struct definition *definition, struct pyr_error *reterr);
+enum pyr_err protobuf_parse(struct definition *definition, struct pyr_error *reterr);
 
 /** Return the JSON Schema that the parsed @schema stands for: itself, or the end of its $refs. */
 const struct json_node *json_schema_resolve(const struct json_node *schema);

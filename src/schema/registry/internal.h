@@ -94,9 +94,9 @@ typedef enum pyr_err handler_fn(struct registry_call *call, struct pyr_error *re
 /* -- routes.c -- */
 
 /** Serve @call, whose request has no route and no `out`, with @handler and storage_change. */
-MUST_CHECK enum pyr_err registry_run_change(struct registry_call *call,
-                                            handler_fn *handler,
-                                            struct pyr_error *reterr);
+enum pyr_err registry_run_change(struct registry_call *call,
+                                 handler_fn *handler,
+                                 struct pyr_error *reterr);
 
 /** Fail the request with the code @number and a printf-formatted message. */
 enum pyr_err registry_refuse(struct registry_call *call,
@@ -120,43 +120,43 @@ bool registry_denies(const struct registry_call *call,
 
 /** Fail with PYR_ERR_DENIED unless the caller may perform @operation on @subject, or on the cluster
  * if that is empty. */
-MUST_CHECK enum pyr_err registry_require(const struct registry_call *call,
-                                         enum acl_operation operation,
-                                         struct bytes subject,
-                                         struct pyr_error *reterr);
+enum pyr_err registry_require(const struct registry_call *call,
+                              enum acl_operation operation,
+                              struct bytes subject,
+                              struct pyr_error *reterr);
 
 /** Fail unless @subject is a valid name. */
-MUST_CHECK enum pyr_err registry_check_subject(struct registry_call *call,
-                                               struct bytes subject,
-                                               struct pyr_error *reterr);
+enum pyr_err registry_check_subject(struct registry_call *call,
+                                    struct bytes subject,
+                                    struct pyr_error *reterr);
 
 /** Set `subject` from the path, and require @operation on it. */
-MUST_CHECK enum pyr_err registry_take_subject(struct registry_call *call,
-                                              enum acl_operation operation,
-                                              struct pyr_error *reterr);
+enum pyr_err registry_take_subject(struct registry_call *call,
+                                   enum acl_operation operation,
+                                   struct pyr_error *reterr);
 
 /** Return an empty buffer whose growth is charged to the caller. */
 struct outbuf registry_buffer(struct registry_call *call);
 
 /** Charge the caller for the memory that @call has grown by. Fails with PYR_ERR_BUSY. */
-MUST_CHECK enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reterr);
+enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reterr);
 
 /* -- storage.c -- */
 
 /** Open the table, if it exists. */
-MUST_CHECK enum pyr_err storage_open(struct registry_call *call, struct pyr_error *reterr);
+enum pyr_err storage_open(struct registry_call *call, struct pyr_error *reterr);
 
 /** Read the value of @key into the region. Its data is NULL if the key is missing. */
-MUST_CHECK enum pyr_err storage_get(struct registry_call *call,
-                                    struct registry_key key,
-                                    struct bytes *ret_value,
-                                    struct pyr_error *reterr);
+enum pyr_err storage_get(struct registry_call *call,
+                         struct registry_key key,
+                         struct bytes *ret_value,
+                         struct pyr_error *reterr);
 
 /** Like storage_get, for JSON. A missing key gives NULL. */
-MUST_CHECK enum pyr_err storage_get_json(struct registry_call *call,
-                                         struct registry_key key,
-                                         struct json_node **ret_value,
-                                         struct pyr_error *reterr);
+enum pyr_err storage_get_json(struct registry_call *call,
+                              struct registry_key key,
+                              struct json_node **ret_value,
+                              struct pyr_error *reterr);
 
 /** Start a scan of the keys with @prefix, which ends any other. Then call storage_next, and finally
  * storage_scan_error. */
@@ -166,7 +166,7 @@ void storage_scan(struct registry_call *call, struct registry_key prefix);
 bool storage_next(struct registry_call *call, struct bytes *ret_key, struct bytes *ret_value);
 
 /** Return the error that ended the scan early, or PYR_OK. */
-MUST_CHECK enum pyr_err storage_scan_error(struct registry_call *call, struct pyr_error *reterr);
+enum pyr_err storage_scan_error(struct registry_call *call, struct pyr_error *reterr);
 
 /** Add to the change that @key gets @value, or is deleted if that is null. Reads do not see it. */
 void storage_put(struct registry_call *call, struct registry_key key, struct bytes value);
@@ -178,38 +178,38 @@ bool storage_take_write(struct registry_call *call,
 
 /** Run @attempt, write its changes atomically, and send its response. If another change comes
  * between, start again. */
-MUST_CHECK enum pyr_err storage_change(struct registry_call *call,
-                                       handler_fn *attempt,
-                                       struct pyr_error *reterr);
+enum pyr_err storage_change(struct registry_call *call,
+                            handler_fn *attempt,
+                            struct pyr_error *reterr);
 
 /* -- versions.c -- */
 
 /** Read the versions of @subject. */
-MUST_CHECK enum pyr_err versions_read(struct registry_call *call,
-                                      struct bytes subject,
-                                      struct subject_versions *ret_versions,
-                                      struct pyr_error *reterr);
+enum pyr_err versions_read(struct registry_call *call,
+                           struct bytes subject,
+                           struct subject_versions *ret_versions,
+                           struct pyr_error *reterr);
 
 /** Read the versions of the request's subject, and fail if there are none that count. */
-MUST_CHECK enum pyr_err versions_require(struct registry_call *call,
-                                         bool with_deleted,
-                                         struct subject_versions *ret_versions,
-                                         struct pyr_error *reterr);
+enum pyr_err versions_require(struct registry_call *call,
+                              bool with_deleted,
+                              struct subject_versions *ret_versions,
+                              struct pyr_error *reterr);
 
 /** Return whether the version @name in a path stands for the latest one. */
 bool version_is_latest(const char *name);
 
 /** Find the version of the request's subject that the path names. */
-MUST_CHECK enum pyr_err version_of_path(struct registry_call *call,
-                                        bool with_deleted,
-                                        struct subject_version *ret_version,
-                                        struct pyr_error *reterr);
+enum pyr_err version_of_path(struct registry_call *call,
+                             bool with_deleted,
+                             struct subject_version *ret_version,
+                             struct pyr_error *reterr);
 
 /** Read the schema @id, and fail if it is missing. */
-MUST_CHECK enum pyr_err schema_read(struct registry_call *call,
-                                    int32_t id,
-                                    struct json_node **ret_schema,
-                                    struct pyr_error *reterr);
+enum pyr_err schema_read(struct registry_call *call,
+                         int32_t id,
+                         struct json_node **ret_schema,
+                         struct pyr_error *reterr);
 
 /** Add the writes that store @version, or that remove it for good. */
 void version_write(struct registry_call *call, const struct subject_version *version, bool removes);
@@ -229,64 +229,62 @@ void schema_put_members(const struct registry_call *call,
                         const struct json_node *schema);
 
 /** Append @version to @out as an object, with its schema. */
-MUST_CHECK enum pyr_err version_put_object(struct registry_call *call,
-                                           struct outbuf *out,
-                                           const struct subject_version *version,
-                                           struct pyr_error *reterr);
+enum pyr_err version_put_object(struct registry_call *call,
+                                struct outbuf *out,
+                                const struct subject_version *version,
+                                struct pyr_error *reterr);
 
 /* -- referrers.c -- */
 
 /** Set `subject` and find the version that the path names, if the caller may read that. */
-MUST_CHECK enum pyr_err readable_version_of_path(struct registry_call *call,
-                                                 struct subject_version *ret_version,
-                                                 struct pyr_error *reterr);
+enum pyr_err readable_version_of_path(struct registry_call *call,
+                                      struct subject_version *ret_version,
+                                      struct pyr_error *reterr);
 
 /* -- owners.c. Each function adds writes to the change. -- */
 
 /** Make the caller the owner of @version, which has the stored @schema, unless it has an owner. */
-MUST_CHECK enum pyr_err owners_add_version(struct registry_call *call,
-                                           const struct subject_version *version,
-                                           const struct json_node *schema,
-                                           struct pyr_error *reterr);
+enum pyr_err owners_add_version(struct registry_call *call,
+                                const struct subject_version *version,
+                                const struct json_node *schema,
+                                struct pyr_error *reterr);
 
 /** Likewise for @key, a setting of the request's subject. */
-MUST_CHECK enum pyr_err owners_add_setting(struct registry_call *call,
-                                           struct registry_key key,
-                                           struct pyr_error *reterr);
+enum pyr_err owners_add_setting(struct registry_call *call,
+                                struct registry_key key,
+                                struct pyr_error *reterr);
 
 /** Release the owner of the version or setting @key, if it has one. */
-MUST_CHECK enum pyr_err owners_remove(struct registry_call *call,
-                                      struct registry_key key,
-                                      struct pyr_error *reterr);
+enum pyr_err owners_remove(struct registry_call *call,
+                           struct registry_key key,
+                           struct pyr_error *reterr);
 
 /* -- register.c -- */
 
 /** Add the writes that replace the layout of the schema @id, unless it is current. */
-MUST_CHECK enum pyr_err schema_recompile(struct registry_call *call,
-                                         int32_t id,
-                                         struct pyr_error *reterr);
+enum pyr_err schema_recompile(struct registry_call *call, int32_t id, struct pyr_error *reterr);
 
 /* -- settings.c -- */
 
 /** Read the settings of the request's subject. */
-MUST_CHECK enum pyr_err settings_read(struct registry_call *call,
-                                      struct subject_settings *ret_settings,
-                                      struct pyr_error *reterr);
+enum pyr_err settings_read(struct registry_call *call,
+                           struct subject_settings *ret_settings,
+                           struct pyr_error *reterr);
 
 /** Like settings_read, and fail if the subject is read-only. */
-MUST_CHECK enum pyr_err settings_require_writable(struct registry_call *call,
-                                                  struct subject_settings *ret_settings,
-                                                  struct pyr_error *reterr);
+enum pyr_err settings_require_writable(struct registry_call *call,
+                                       struct subject_settings *ret_settings,
+                                       struct pyr_error *reterr);
 
 /** Add the writes that remove the setting @kind, "config" or "mode", of the request's subject. */
-MUST_CHECK enum pyr_err settings_remove(struct registry_call *call,
-                                        const char *kind,
-                                        struct pyr_error *reterr);
+enum pyr_err settings_remove(struct registry_call *call,
+                             const char *kind,
+                             struct pyr_error *reterr);
 
 /* -- The handlers. Each appends to `response`. routes.c says which request it serves. -- */
 
 #define REGISTRY_ROUTE(method, pattern, name, runner) \
-    MUST_CHECK enum pyr_err registry_##name(struct registry_call *call, struct pyr_error *reterr);
+    enum pyr_err registry_##name(struct registry_call *call, struct pyr_error *reterr);
 #define REGISTRY_ALIAS(method, pattern, name)
 #include "schema/registry/routes.def"
 #undef REGISTRY_ALIAS

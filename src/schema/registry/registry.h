@@ -37,13 +37,13 @@ extern const struct http_route registry_routes[];
 
 /** Initialize the zeroed @registry, and offer its compiler to @node. The caller must call
  * registry_close, even after an error. */
-MUST_CHECK enum pyr_err registry_open(struct registry *registry,
-                                      struct http_api *api,
-                                      struct broker_node *node,
-                                      struct pyr_error *reterr);
+enum pyr_err registry_open(struct registry *registry,
+                           struct http_api *api,
+                           struct broker_node *node,
+                           struct pyr_error *reterr);
 
 /** The `prepare` of the routes. */
-MUST_CHECK enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *reterr);
+enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *reterr);
 
 /** The `put_error` of the routes. */
 void registry_put_error(struct http_request *request, const struct pyr_error *error);

@@ -96,10 +96,10 @@ struct segment_dirty segment_compact_dirty(const struct segment_log *log,
 
 /** Start a compaction; free it with segment_compact_destroy. *@ret_compact is NULL if there is
  * nothing to do. Returns PYR_ERR_BUSY during another compaction or an install. */
-MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
-                                               const struct segment_compact_options *options,
-                                               struct segment_compact **ret_compact,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_compact_create(struct segment_log *log,
+                                    const struct segment_compact_options *options,
+                                    struct segment_compact **ret_compact,
+                                    struct pyr_error *reterr);
 
 /** Return the search for aborted transactions with which @compact begins. Before the first step,
  * the caller must add to it the part of the log that is not in the segments yet. */

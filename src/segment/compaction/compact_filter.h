@@ -54,21 +54,21 @@ struct segment_rewrite {
 /** Add the keys of the verified batch @data, from *@offset on, to the offset map, which must not be
  * full. Advances *@offset to the first record that does not fit, or to the end of the batch. Fails
  * only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
-                                                 struct bytes data,
-                                                 int64_t *offset);
+enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
+                                      struct bytes data,
+                                      int64_t *offset);
 
 /** Filter the verified batch @data. *@ret_data is the original batch, a rebuilt one valid until the
  * next call, or empty. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
-                                              struct bytes data,
-                                              struct bytes *ret_data);
+enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
+                                   struct bytes data,
+                                   struct bytes *ret_data);
 
 /** Free the key-to-offset map and the buffers of @rewrite, which may be all zeros. */
 void segment_rewrite_deinit(struct segment_rewrite *rewrite);
 
 /** Copy the transactional batch @data without that flag. *@ret_data is valid until the next call
  * with @rewrite. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_as_committed(struct segment_rewrite *rewrite,
-                                                     struct bytes data,
-                                                     struct bytes *ret_data);
+enum pyr_err segment_rewrite_as_committed(struct segment_rewrite *rewrite,
+                                          struct bytes data,
+                                          struct bytes *ret_data);

@@ -88,18 +88,17 @@ bool compact_has_accepted_gaps(const struct segment_compact *compact);
 
 /** Set *@ret_kept to the intact @batch as the output must have it. That is no bytes if its
  * transaction has lost its outcome. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err compact_settle_batch(struct segment_compact *compact,
-                                             struct bytes batch,
-                                             struct bytes *ret_kept);
+enum pyr_err compact_settle_batch(struct segment_compact *compact,
+                                  struct bytes batch,
+                                  struct bytes *ret_kept);
 
 /** Put an empty batch in the place of @batch, whose transaction has lost its outcome. */
-MUST_CHECK enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
-                                                    struct bytes batch,
-                                                    int64_t internal_count);
+enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
+                                         struct bytes batch,
+                                         int64_t internal_count);
 
 /** Replace the gap at which a read of @view has failed. */
-MUST_CHECK enum pyr_err compact_drop_gap(struct segment_compact *compact,
-                                         struct segment_view *view);
+enum pyr_err compact_drop_gap(struct segment_compact *compact, struct segment_view *view);
 
 /** Do what must be durable before a segment loses its gaps. */
-MUST_CHECK enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact);
+enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact);

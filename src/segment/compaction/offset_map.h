@@ -31,16 +31,13 @@ enum offset_map_kind {
 
 /** Allocate @map using about @bytes; free it with offset_map_deinit. May return
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offset_map_init(struct offset_map *map,
-                                        struct io *io,
-                                        uint64_t bytes,
-                                        uint64_t seed);
+enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t bytes, uint64_t seed);
 
 /** Free the table. A zeroed @map is allowed. */
 void offset_map_deinit(struct offset_map *map);
 
 /** Double the size of @map. Fails only with PYR_ERR_NO_MEMORY, and then leaves it unchanged. */
-MUST_CHECK enum pyr_err offset_map_grow(struct offset_map *map);
+enum pyr_err offset_map_grow(struct offset_map *map);
 
 /** Return how many more keys fit in @map. */
 uint64_t offset_map_space(const struct offset_map *map);

@@ -13,20 +13,20 @@
 #define SEGMENT_FILL_FILE_NAME "fill.new"
 
 /** Write @batches at @position of the file in @dir, which is created if necessary. */
-MUST_CHECK enum pyr_err fill_file_write(struct io *io,
-                                        const char *dir,
-                                        int64_t position,
-                                        struct bytes batches,
-                                        struct pyr_error *reterr);
+enum pyr_err fill_file_write(struct io *io,
+                             const char *dir,
+                             int64_t position,
+                             struct bytes batches,
+                             struct pyr_error *reterr);
 
 /** Read and verify at least one batch from @position on, but nothing from @position_end on. The
  * caller must free the result with io_free(). */
-MUST_CHECK enum pyr_err fill_file_read(struct io *io,
-                                       const char *dir,
-                                       int64_t position,
-                                       int64_t position_end,
-                                       struct bytes_mut *ret_batches,
-                                       struct pyr_error *reterr);
+enum pyr_err fill_file_read(struct io *io,
+                            const char *dir,
+                            int64_t position,
+                            int64_t position_end,
+                            struct bytes_mut *ret_batches,
+                            struct pyr_error *reterr);
 
 /** Try to remove the file from @dir. */
 void fill_file_remove(struct io *io, const char *dir);

@@ -72,25 +72,25 @@ struct segment_drop {
 
 /** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted
  * record is in a gap. A read by record offset passes a gap that holds no records. */
-MUST_CHECK enum pyr_err segment_gap_read(struct segment_view *view,
-                                         const struct segment_read *want,
-                                         struct segment_run *ret_run,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_gap_read(struct segment_view *view,
+                              const struct segment_read *want,
+                              struct segment_run *ret_run,
+                              struct pyr_error *reterr);
 
 /** Find the gap at the raw @offset, where a read has failed. A long run of damage consists of one
  * gap for each index interval. Returns PYR_ERR_BUSY if the batch is intact after all, and
  * PYR_ERR_CORRUPT if the index is damaged too. */
-MUST_CHECK enum pyr_err segment_gap_find(struct segment_view *view,
-                                         int64_t offset,
-                                         struct segment_gap *ret_gap,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_gap_find(struct segment_view *view,
+                              int64_t offset,
+                              struct segment_gap *ret_gap,
+                              struct pyr_error *reterr);
 
 /** Find the first gap that ends after the raw @offset, in the index interval that holds @offset. If
  * there is none, get an empty gap at the end of that interval. */
-MUST_CHECK enum pyr_err segment_gap_find_next(struct segment_view *view,
-                                              int64_t offset,
-                                              struct segment_gap *ret_gap,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_gap_find_next(struct segment_view *view,
+                                   int64_t offset,
+                                   struct segment_gap *ret_gap,
+                                   struct pyr_error *reterr);
 
 /* Returns another copy of the batch that starts at the raw @offset, or no bytes. The batch stays
  * valid until the next call. */
@@ -99,11 +99,11 @@ typedef struct bytes (*segment_source_fn)(void *ctx, int64_t offset);
 /** Overwrite @gap with the batches of @source, which is asked for increasing offsets. The segment
  * must be closed. Returns PYR_ERR_NOT_FOUND or PYR_ERR_INVALID, and writes nothing, unless @source
  * has exactly the original batches. Other errors are those of segment/repair/repair.h. */
-MUST_CHECK enum pyr_err segment_gap_restore(struct segment_view *view,
-                                            const struct segment_gap *gap,
-                                            segment_source_fn source,
-                                            void *ctx,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_gap_restore(struct segment_view *view,
+                                 const struct segment_gap *gap,
+                                 segment_source_fn source,
+                                 void *ctx,
+                                 struct pyr_error *reterr);
 
 /* A file in a log's quarantine directory, which keeps the bytes of a segment's gaps one after the
  * other. Its name has the record offset of the first. Zero the struct before use. */
@@ -114,22 +114,22 @@ struct segment_gap_file {
 
 /** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros and lost
  * batches is left out. */
-MUST_CHECK enum pyr_err segment_gap_save(struct segment_view *view,
-                                         const struct segment_gap *gap,
-                                         struct segment_gap_file *saved,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_gap_save(struct segment_view *view,
+                              const struct segment_gap *gap,
+                              struct segment_gap_file *saved,
+                              struct pyr_error *reterr);
 
 /** Add to @saved the intact @batch at @offset, which is dropped because its outcome is lost. */
-MUST_CHECK enum pyr_err segment_gap_save_batch(const struct segment_view *view,
-                                               struct bytes batch,
-                                               struct record_offset offset,
-                                               struct segment_gap_file *saved,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_gap_save_batch(const struct segment_view *view,
+                                    struct bytes batch,
+                                    struct record_offset offset,
+                                    struct segment_gap_file *saved,
+                                    struct pyr_error *reterr);
 
 /** Make @saved durable. @view is of the same segment. */
-MUST_CHECK enum pyr_err segment_gap_sync(const struct segment_view *view,
-                                         const struct segment_gap_file *saved,
-                                         struct pyr_error *reterr);
+enum pyr_err segment_gap_sync(const struct segment_view *view,
+                              const struct segment_gap_file *saved,
+                              struct pyr_error *reterr);
 
 /** Add @count transactions to @aborts. The earliest of them begins at @first. */
 void segment_aborts_add(struct segment_aborts *aborts, uint32_t count, struct record_offset first);

@@ -59,7 +59,8 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
 
 /** Decode a manifest (a list of segment boundaries and leader epochs) from the start of the
  * untrusted @data. Returns false if @data does not start with a valid manifest. */
-MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest);
+[[nodiscard]] bool segment_manifest_decode(struct bytes data,
+                                           struct segment_manifest *ret_manifest);
 
 /** Return the epochs that the batch which was written at @offset can have. */
 struct epoch_range segment_manifest_epochs(const struct segment_manifest *manifest, int64_t offset);
@@ -83,9 +84,9 @@ struct segment_install {
 
 /** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
  * of memory. Either way, the caller must call segment_install_deinit. */
-MUST_CHECK bool segment_install_init(struct segment_install *install,
-                                     struct segment_log *log,
-                                     const struct segment_manifest *manifest);
+[[nodiscard]] bool segment_install_init(struct segment_install *install,
+                                        struct segment_log *log,
+                                        const struct segment_manifest *manifest);
 
 /** Free the memory of @install. An all-zero @install is allowed. */
 void segment_install_deinit(struct segment_install *install);
@@ -94,24 +95,24 @@ void segment_install_deinit(struct segment_install *install);
  * @install. @internal_count is the number of control batches in the log before @batches. The other
  * replica's log must have no batch between the end of @batches and @offset_next. After an error,
  * the caller must discard @install. Blocks; may be called from any thread. */
-MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
-                                              struct bytes batches,
-                                              int64_t internal_count,
-                                              int64_t offset_next);
+enum pyr_err segment_install_write(struct segment_install *install,
+                                   struct bytes batches,
+                                   int64_t internal_count,
+                                   int64_t offset_next);
 
 /** Like segment_install_write(), for the batches from @offset to @end, which no replica has. Lost
  * batches take their place. Only the offset and the internal count of @end are used. That count may
  * be a peer's guess, so the next batch or the end of the segment corrects it. @may_have_abort says
  * that an abort marker may be among those batches. */
-MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
-                                                  int64_t offset,
-                                                  const struct digest_entry *end,
-                                                  bool may_have_abort);
+enum pyr_err segment_install_write_gap(struct segment_install *install,
+                                       int64_t offset,
+                                       const struct digest_entry *end,
+                                       bool may_have_abort);
 
 /** Split the new segment that contains the untrusted @boundary, unless it is already being written.
  * Returns false if out of memory, or if @boundary does not fit its neighbors. */
-MUST_CHECK bool segment_install_split(struct segment_install *install,
-                                      struct digest_entry boundary);
+[[nodiscard]] bool segment_install_split(struct segment_install *install,
+                                         struct digest_entry boundary);
 
 /** Abandon @install by deleting the new segment files that it has written. Crash recovery deletes
  * any that remain. Blocks; may be called from any thread. */
@@ -119,21 +120,21 @@ void segment_install_discard(struct segment_install *install);
 
 /** Durably commit to replacing the log's segments with the new ones in @install, which must be
  * fully written. May be repeated after an error. Blocks; may be called from any thread. */
-MUST_CHECK enum pyr_err segment_install_commit(struct segment_install *install);
+enum pyr_err segment_install_commit(struct segment_install *install);
 
 /** Begin to switch @log to the new segments of @install, after segment_install_commit(). No read or
  * write of its segments starts until segment_install_apply(). Returns PYR_ERR_BUSY while another
  * operation is using the log's files, or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_install_plan(const struct segment_install *install,
-                                             struct segment_log *log,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_install_plan(const struct segment_install *install,
+                                  struct segment_log *log,
+                                  struct pyr_error *reterr);
 
 /** Rename the segments of @manifest over the old ones in @dir, skipping files that were already
  * renamed. Blocks; any thread. */
-MUST_CHECK enum pyr_err segment_install_rename(struct io *io,
-                                               const char *dir,
-                                               const struct segment_manifest *manifest,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_install_rename(struct io *io,
+                                    const char *dir,
+                                    const struct segment_manifest *manifest,
+                                    struct pyr_error *reterr);
 
 /** Finish the switch. If @is_renamed is false, @log fails permanently instead (SEG-6). */
 void segment_install_apply(struct segment_install *install,
@@ -143,14 +144,12 @@ void segment_install_apply(struct segment_install *install,
 /** Finish replacing the segments in @dir with copies from another replica, if that was interrupted
  * after its commit point. *@ret_manifest receives the description of the new segments; do not use
  * its `data` field. Returns PYR_ERR_NOT_FOUND if there is nothing to finish. Blocks; any thread. */
-MUST_CHECK enum pyr_err segment_install_finish(struct io *io,
-                                               const char *dir,
-                                               struct segment_manifest *ret_manifest,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_install_finish(struct io *io,
+                                    const char *dir,
+                                    struct segment_manifest *ret_manifest,
+                                    struct pyr_error *reterr);
 
 /** Durably remove install.state from @dir. That file tells recovery to finish replacing the log's
  * segments with copies from another replica, so removing it before the copies are renamed into
  * place cancels the replacement. Blocks; any thread. */
-MUST_CHECK enum pyr_err segment_install_forget(struct io *io,
-                                               const char *dir,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr);

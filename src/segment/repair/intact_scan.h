@@ -38,9 +38,9 @@ struct intact_scan {
 };
 
 /** Get the next intact batch of @scan. Returns PYR_ERR_CORRUPT if two batches claim one offset. */
-MUST_CHECK enum pyr_err intact_scan_next(struct intact_scan *scan,
-                                         struct intact_batch *ret_batch,
-                                         struct pyr_error *reterr);
+enum pyr_err intact_scan_next(struct intact_scan *scan,
+                              struct intact_batch *ret_batch,
+                              struct pyr_error *reterr);
 
 /** Release what @scan holds, and zero it. Accepts a zeroed struct. */
 void intact_scan_close(struct intact_scan *scan);

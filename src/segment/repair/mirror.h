@@ -42,8 +42,7 @@ struct mirror_startup {
 
 /** Restore the damaged files of a closed log that have an intact copy. Other damage is left to
  * segment_log_open(). Fails if memory, descriptors or disk space are short. Blocks. */
-MUST_CHECK enum pyr_err segment_mirror_restore(struct mirror_startup *startup,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_error *reterr);
 
 /** Mirror the writes to @log, which was just opened, until segment_mirror_set() decides. */
 void segment_mirror_resume(struct segment_log *log);
@@ -92,22 +91,21 @@ void segment_mirror_run(struct segment_mirror_job *job);
 
 /** Apply the result of @job. After an error, the next job repeats the work. A segment without an
  * intact copy is not an error. */
-MUST_CHECK enum pyr_err segment_mirror_apply(struct segment_log *log,
-                                             struct segment_mirror_job *job,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_mirror_apply(struct segment_log *log,
+                                  struct segment_mirror_job *job,
+                                  struct pyr_error *reterr);
 
 /* -- For the other jobs of a mirrored log. All block. -- */
 
 /** Write the batches that @job has selected to the copy, at @position. Fails
  * only with an error that can be retried, and otherwise sets job->needs_mirror_check. */
-MUST_CHECK enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position);
+enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position);
 
 /** Sync the copy of the segment @info. Errors are as for segment_mirror_append(). */
-MUST_CHECK enum pyr_err segment_mirror_sync(struct segment_sync *job,
-                                            const struct segment_info *info);
+enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_info *info);
 
 /** Copy the synced *.cleaned files of the segment @info, for segment_swap(). */
-MUST_CHECK enum pyr_err segment_mirror_stage(struct io *io,
-                                             const char *dir,
-                                             const struct segment_info *info,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_mirror_stage(struct io *io,
+                                  const char *dir,
+                                  const struct segment_info *info,
+                                  struct pyr_error *reterr);

@@ -40,18 +40,18 @@ struct segment_remains {
 };
 
 /** Complete @remains, which has the start of its outline and the bases of all later .log files. */
-MUST_CHECK enum pyr_err segment_remains_find(const struct segment_log *log,
-                                             const struct recovery_point *point,
-                                             struct segment_remains *remains,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_remains_find(const struct segment_log *log,
+                                  const struct recovery_point *point,
+                                  struct segment_remains *remains,
+                                  struct pyr_error *reterr);
 
 /** Check that the index of the last segment @info has all its entries, although the batches from
  * @offset_damaged on could not be verified. Returns PYR_ERR_CORRUPT if it lacks any. */
-MUST_CHECK enum pyr_err segment_check_last_interval(const struct segment_log *log,
-                                                    const struct recovery_point *point,
-                                                    const struct segment_info *info,
-                                                    int64_t offset_damaged,
-                                                    struct pyr_error *reterr);
+enum pyr_err segment_check_last_interval(const struct segment_log *log,
+                                         const struct recovery_point *point,
+                                         const struct segment_info *info,
+                                         int64_t offset_damaged,
+                                         struct pyr_error *reterr);
 
 struct segment_reassembled {
     struct segment_info info;
@@ -65,6 +65,6 @@ struct segment_reassembled {
  * Returns PYR_ERR_CORRUPT, and changes nothing, if no batches are found, or if they contradict the
  * outline.
  */
-MUST_CHECK enum pyr_err segment_reassemble(const struct segment_remains *remains,
-                                           struct segment_reassembled *ret_segment,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_reassemble(const struct segment_remains *remains,
+                                struct segment_reassembled *ret_segment,
+                                struct pyr_error *reterr);

@@ -51,15 +51,15 @@ struct segment_rebuild {
  * Returns PYR_ERR_CORRUPT if the valid batches end before offset_end, or PYR_ERR_INVALID if
  * offset_end is inside a batch.
  */
-MUST_CHECK enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr);
+enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr);
 
 struct segment_writer;
 
 /** Verify the whole .log, without its index, and add each batch to rebuild->info. If @writer is not
  * NULL, it does the adding. Returns PYR_ERR_CORRUPT unless valid batches fill the file. */
-MUST_CHECK enum pyr_err segment_scan(struct segment_rebuild *rebuild,
-                                     struct segment_writer *writer,
-                                     struct pyr_error *reterr);
+enum pyr_err segment_scan(struct segment_rebuild *rebuild,
+                          struct segment_writer *writer,
+                          struct pyr_error *reterr);
 
 /* Result of a quick check of a segment's files. */
 enum segment_status {
@@ -79,30 +79,30 @@ enum segment_status {
  * compacted segment whose .log has the wrong size, *@ret_info receives the metadata recorded in the
  * segment's sparse index (the .digest file).
  */
-MUST_CHECK enum pyr_err segment_probe(struct io *io,
-                                      const char *dir,
-                                      const struct segment_identity *identity,
-                                      enum segment_status *ret_status,
-                                      struct segment_info *ret_info,
-                                      struct pyr_error *reterr);
+enum pyr_err segment_probe(struct io *io,
+                           const char *dir,
+                           const struct segment_identity *identity,
+                           enum segment_status *ret_status,
+                           struct segment_info *ret_info,
+                           struct pyr_error *reterr);
 
 /** Describe a sealed segment in @ret_info from the first and last entries of its .digest file with
  * @suffix. Returns PYR_ERR_NOT_FOUND if it is missing, and PYR_ERR_CORRUPT if it is damaged. */
-MUST_CHECK enum pyr_err segment_probe_digest(struct io *io,
-                                             const char *dir,
-                                             const struct segment_identity *identity,
-                                             enum segment_suffix suffix,
-                                             struct segment_info *ret_info,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_probe_digest(struct io *io,
+                                  const char *dir,
+                                  const struct segment_identity *identity,
+                                  enum segment_suffix suffix,
+                                  struct segment_info *ret_info,
+                                  struct pyr_error *reterr);
 
 /** Rebuild a sealed segment's .index and .timeindex from its checksum index (.digest file). With
  * @is_dry_run, only check them. *@ret_rebuilt is the number of files that were wrong. */
-MUST_CHECK enum pyr_err segment_rebuild_index(struct io *io,
-                                              const char *dir,
-                                              const struct segment_info *info,
-                                              bool is_dry_run,
-                                              uint32_t *ret_rebuilt,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_rebuild_index(struct io *io,
+                                   const char *dir,
+                                   const struct segment_info *info,
+                                   bool is_dry_run,
+                                   uint32_t *ret_rebuilt,
+                                   struct pyr_error *reterr);
 
 /* Identifies one file of a segment. */
 struct segment_file_name {
@@ -113,8 +113,8 @@ struct segment_file_name {
 
 /** Open a segment file. If it is missing and @flags do not create it, succeeds with *@ret_file set
  * to NULL. */
-MUST_CHECK enum pyr_err segment_file_open(struct io *io,
-                                          const struct segment_file_name *name,
-                                          uint32_t flags,
-                                          struct io_file **ret_file,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_file_open(struct io *io,
+                               const struct segment_file_name *name,
+                               uint32_t flags,
+                               struct io_file **ret_file,
+                               struct pyr_error *reterr);

@@ -55,27 +55,27 @@ void segment_outline_reserve_history(const struct segment_outline *outline,
                                      struct segment_info *info);
 
 /** Write the index entries that segment_outline_reserve_history() has reserved. */
-MUST_CHECK enum pyr_err segment_outline_write_history(const struct segment_outline *outline,
-                                                      struct segment_writer *writer,
-                                                      struct pyr_error *reterr);
+enum pyr_err segment_outline_write_history(const struct segment_outline *outline,
+                                           struct segment_writer *writer,
+                                           struct pyr_error *reterr);
 
 /** Durably rebuild the index files of a compacted segment, and describe it in @ret_info. Returns
  * PYR_ERR_CORRUPT, and changes nothing, if its .log is damaged or does not fit @outline. */
-MUST_CHECK enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
-                                                  struct segment_info *ret_info,
-                                                  struct pyr_error *reterr);
+enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
+                                       struct segment_info *ret_info,
+                                       struct pyr_error *reterr);
 
 /** Durably create a lost segment, and describe it in @ret_info. It ends before outline->end if one
  * segment cannot have that many offsets. A .log in its place is moved to quarantine/. */
-MUST_CHECK enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
-                                                 struct segment_info *ret_info,
-                                                 struct pyr_error *reterr);
+enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
+                                      struct segment_info *ret_info,
+                                      struct pyr_error *reterr);
 
 /** Move the .log of the segment at @offset_base to quarantine/, and remove its index files. */
-MUST_CHECK enum pyr_err segment_set_aside(struct io *io,
-                                          const char *dir,
-                                          int64_t offset_base,
-                                          struct pyr_error *reterr);
+enum pyr_err segment_set_aside(struct io *io,
+                               const char *dir,
+                               int64_t offset_base,
+                               struct pyr_error *reterr);
 
 /** Return whether @info describes a lost segment. */
 static inline bool segment_is_lost(const struct segment_info *info)
@@ -111,17 +111,17 @@ int64_t segment_compacted_end(const struct segment_log *log);
 
 /** Find the state of @log at the segment boundary @offset, in the index of the segment that starts
  * there or in @point. Returns PYR_ERR_NOT_FOUND if neither has it. */
-MUST_CHECK enum pyr_err segment_find_boundary(const struct segment_log *log,
-                                              const struct recovery_point *point,
-                                              int64_t offset,
-                                              struct digest_entry *ret_boundary,
-                                              struct pyr_error *reterr);
+enum pyr_err segment_find_boundary(const struct segment_log *log,
+                                   const struct recovery_point *point,
+                                   int64_t offset,
+                                   struct digest_entry *ret_boundary,
+                                   struct pyr_error *reterr);
 
 /** If the .log of the reconstructed segment at @offset_base has been replaced with an intact one,
  * remove the indexes, which describe the reconstruction. */
-MUST_CHECK enum pyr_err segment_accept_original(const struct segment_log *log,
-                                                int64_t offset_base,
-                                                struct pyr_error *reterr);
+enum pyr_err segment_accept_original(const struct segment_log *log,
+                                     int64_t offset_base,
+                                     struct pyr_error *reterr);
 
 /**
  * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is
@@ -130,8 +130,8 @@ MUST_CHECK enum pyr_err segment_accept_original(const struct segment_log *log,
  * *@offset_end is the base of the next segment that exists, and receives the end of this one. Any
  * other damage is left to the caller, which meets it when it opens the segment.
  */
-MUST_CHECK enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
-                                                   const struct recovery_point *point,
-                                                   const struct digest_entry *start,
-                                                   int64_t *offset_end,
-                                                   struct pyr_error *reterr);
+enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
+                                        const struct recovery_point *point,
+                                        const struct digest_entry *start,
+                                        int64_t *offset_end,
+                                        struct pyr_error *reterr);

@@ -46,11 +46,11 @@ struct segment_recreate {
 
 /** Return PYR_ERR_NOT_FOUND if the .log or the .digest of the segment @info in @dir is missing or
  * short. The .log must also reach @pinned_end. Blocks. */
-MUST_CHECK enum pyr_err segment_check_files(struct io *io,
-                                            const char *dir,
-                                            const struct segment_info *info,
-                                            uint32_t pinned_end,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_check_files(struct io *io,
+                                 const char *dir,
+                                 const struct segment_info *info,
+                                 uint32_t pinned_end,
+                                 struct pyr_error *reterr);
 
 /** Request a pass over @log, unless one is in progress. */
 void segment_recreate_request(struct segment_log *log);
@@ -70,6 +70,6 @@ void segment_recreate_run(struct segment_recreate *job);
 
 /** Apply the result of @job. After PYR_ERR_BUSY or a lack of space, memory or descriptors, the next
  * job repeats the work. Other errors are permanent (SEG-6). */
-MUST_CHECK enum pyr_err segment_recreate_apply(struct segment_log *log,
-                                               struct segment_recreate *job,
-                                               struct pyr_error *reterr);
+enum pyr_err segment_recreate_apply(struct segment_log *log,
+                                    struct segment_recreate *job,
+                                    struct pyr_error *reterr);

@@ -45,25 +45,25 @@ enum segment_repair_end {
 
 /** Find the range to repair around @offset. Returns
  * PYR_ERR_UNSUPPORTED if it cannot be repaired; other errors as for segment_view_read. */
-MUST_CHECK enum pyr_err segment_repair_find(struct segment_view *view,
-                                            int64_t offset,
-                                            enum segment_repair_end end,
-                                            struct segment_repair *ret_repair,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_repair_find(struct segment_view *view,
+                                 int64_t offset,
+                                 enum segment_repair_end end,
+                                 struct segment_repair *ret_repair,
+                                 struct pyr_error *reterr);
 
 /** Durably overwrite the corrupt range @repair with @batches. Returns PYR_ERR_INVALID, and writes
  * nothing, if @batches do not match the hash stored when the range was first written. */
-MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
-                                             const struct segment_repair *repair,
-                                             struct bytes batches,
-                                             struct pyr_error *reterr);
+enum pyr_err segment_repair_write(struct segment_view *view,
+                                  const struct segment_repair *repair,
+                                  struct bytes batches,
+                                  struct pyr_error *reterr);
 
 /** Return PYR_OK if a segment's last disk block before @end matches its checksum. Opens the
  * segment's files itself. Recovery calls this before it undoes a torn write by restoring the block
  * from a copy in the checkpoint. It leaves an intact block alone, because the block may have been
  * repaired after the checkpoint copied it, and the copy would then be corrupt. */
-MUST_CHECK enum pyr_err segment_tail_verify(struct io *io,
-                                            const char *dir,
-                                            const struct segment_identity *identity,
-                                            const struct digest_entry *end,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_tail_verify(struct io *io,
+                                 const char *dir,
+                                 const struct segment_identity *identity,
+                                 const struct digest_entry *end,
+                                 struct pyr_error *reterr);

@@ -22,15 +22,15 @@
 /** Look for bad sectors in the closed log @dir, whose last segment starts at @active_base, and
  * report whether a file was replaced. Fails only if memory or descriptors are short, and otherwise
  * leaves @reterr unchanged. Blocks. */
-MUST_CHECK enum pyr_err segment_salvage(struct io *io,
-                                        const char *dir,
-                                        int64_t active_base,
-                                        bool *ret_is_replaced,
-                                        struct pyr_error *reterr);
+enum pyr_err segment_salvage(struct io *io,
+                             const char *dir,
+                             int64_t active_base,
+                             bool *ret_is_replaced,
+                             struct pyr_error *reterr);
 
 /** Write up to @bytes_max of @file to the new file @path and sync that, with zeros in place of
  * unreadable blocks. Returns 0, or an errno value after removing @path. Blocks. */
-MUST_CHECK int segment_salvage_copy(struct io *io,
-                                    struct io_file *file,
-                                    int64_t bytes_max,
-                                    const char *path);
+[[nodiscard]] int segment_salvage_copy(struct io *io,
+                                       struct io_file *file,
+                                       int64_t bytes_max,
+                                       const char *path);

@@ -42,9 +42,7 @@ struct segment_scrub {
 
 /** Initialize @scrub with a read size of @read_bytes, a multiple of BLOCK_BYTES. Free it with
  * segment_scrub_deinit. May return PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_scrub_init(struct segment_scrub *scrub,
-                                           struct io *io,
-                                           size_t read_bytes);
+enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes);
 
 /** Free the buffers of @scrub. An all-zero @scrub is allowed. No step may be in progress. */
 void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io);
@@ -64,6 +62,6 @@ void segment_scrub_run(struct segment_scrub *scrub);
 
 /** Process the result of segment_scrub_run(). After PYR_ERR_CORRUPT or PYR_ERR_IO, the rest of the
  * segment is skipped. After PYR_ERR_NO_MEMORY, call segment_scrub_plan() again later. */
-MUST_CHECK enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
-                                            struct segment_log *log,
-                                            struct pyr_error *reterr);
+enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
+                                 struct segment_log *log,
+                                 struct pyr_error *reterr);

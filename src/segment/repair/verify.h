@@ -44,8 +44,8 @@ struct segment_verify_result {
  * that must exist, or are negative if unknown. Segments outside that range are ignored, because
  * recovery deletes them.
  */
-MUST_CHECK enum pyr_err segment_verify_dir(struct io *io,
-                                           const char *dir,
-                                           const struct recovery_point *expected,
-                                           struct segment_verify_result *ret_result,
-                                           struct pyr_error *reterr);
+enum pyr_err segment_verify_dir(struct io *io,
+                                const char *dir,
+                                const struct recovery_point *expected,
+                                struct segment_verify_result *ret_result,
+                                struct pyr_error *reterr);

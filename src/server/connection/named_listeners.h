@@ -26,15 +26,15 @@ struct named_listeners {
 
 /** Reserve the ports and load the certificates of the zeroed @listeners. The caller must call
  * named_listeners_close, even after an error. */
-MUST_CHECK enum pyr_err named_listeners_open(struct named_listeners *listeners,
-                                             const struct config_node *config,
-                                             struct pyr_error *reterr);
+enum pyr_err named_listeners_open(struct named_listeners *listeners,
+                                  const struct config_node *config,
+                                  struct pyr_error *reterr);
 
 /** Make @clients accept connections on @listeners. */
-MUST_CHECK enum pyr_err named_listeners_start(struct named_listeners *listeners,
-                                              struct socket_server *clients,
-                                              struct logger *logger,
-                                              struct pyr_error *reterr);
+enum pyr_err named_listeners_start(struct named_listeners *listeners,
+                                   struct socket_server *clients,
+                                   struct logger *logger,
+                                   struct pyr_error *reterr);
 
 /** Release the ports and certificates of @listeners, which have no connections. */
 void named_listeners_close(struct named_listeners *listeners);

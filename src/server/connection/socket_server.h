@@ -70,15 +70,15 @@ struct socket_server_counters {
 };
 
 /** Create the processors, without listeners. The caller must call socket_server_destroy. */
-MUST_CHECK enum pyr_err socket_server_create(const struct socket_server_options *options,
-                                             struct socket_server **ret_server,
-                                             struct pyr_error *reterr);
+enum pyr_err socket_server_create(const struct socket_server_options *options,
+                                  struct socket_server **ret_server,
+                                  struct pyr_error *reterr);
 
 /** Accept clients at @address, which has one of the forms of transport/address.h. */
-MUST_CHECK enum pyr_err socket_server_listen(struct socket_server *server,
-                                             const struct listen_options *options,
-                                             const char *address,
-                                             struct pyr_error *reterr);
+enum pyr_err socket_server_listen(struct socket_server *server,
+                                  const struct listen_options *options,
+                                  const char *address,
+                                  struct pyr_error *reterr);
 
 /** Make each listener of @protocol that serves 127.0.0.1 serve ::1 too, unless the machine has no
  * IPv6 or the port is taken. "localhost" often resolves to ::1 first, and kcat tries no second

@@ -44,9 +44,9 @@ struct http_options {
 
 /** Start serving. Fails with PYR_ERR_EXISTS if the port is in use, or PYR_ERR_INVALID for a bad
  * address. The caller must call http_close. */
-MUST_CHECK enum pyr_err http_open(const struct http_options *options,
-                                  struct http **ret_http,
-                                  struct pyr_error *reterr);
+enum pyr_err http_open(const struct http_options *options,
+                       struct http **ret_http,
+                       struct pyr_error *reterr);
 
 /** Disconnect the slow clients of accounts that are over their share of the memory. Call this
  * often, from one thread. Return why a limit that all users share has refused a request since the

@@ -43,7 +43,7 @@ struct pages {
 extern const struct http_route pages_routes[];
 
 /** Start the thread that samples /history. The caller must call pages_stop_history. */
-MUST_CHECK enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr);
+enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr);
 
 /** Stop that thread, if it was started. No handler may still run. */
 void pages_stop_history(struct pages *pages);

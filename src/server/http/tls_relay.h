@@ -36,8 +36,8 @@ struct tls_relay_options {
 
 /** Start the relay, which then owns the listener. Return 0 or an errno value. The caller must call
  * tls_relay_close. */
-MUST_CHECK int tls_relay_open(const struct tls_relay_options *options,
-                              struct tls_relay **ret_relay);
+[[nodiscard]] int tls_relay_open(const struct tls_relay_options *options,
+                                 struct tls_relay **ret_relay);
 
 /** Return whether the client at the other end of @fd, which `on_accept` has received and which is
  * still open, has a node's certificate. Thread-safe. */

@@ -14,11 +14,11 @@
 struct tracer;
 
 /** Create a tracer. @config must outlive it. The caller must call tracer_close. */
-MUST_CHECK enum pyr_err tracer_open(struct io *io,
-                                    const struct config_node *config,
-                                    struct logger *logger,
-                                    struct tracer **ret_tracer,
-                                    struct pyr_error *reterr);
+enum pyr_err tracer_open(struct io *io,
+                         const struct config_node *config,
+                         struct logger *logger,
+                         struct tracer **ret_tracer,
+                         struct pyr_error *reterr);
 
 /** Try once to export the queued traces, and free @tracer, which may be NULL. */
 void tracer_close(struct tracer *tracer);

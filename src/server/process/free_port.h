@@ -20,9 +20,7 @@ struct port {
 
 /** Fill *@ret_port from the "host:port" @address, reserving a free port if the port is 0. The
  * caller must call port_release. */
-MUST_CHECK enum pyr_err port_hold(const char *address,
-                                  struct port *ret_port,
-                                  struct pyr_error *reterr);
+enum pyr_err port_hold(const char *address, struct port *ret_port, struct pyr_error *reterr);
 
 /** Close the reserving socket once the listener is open. The address stays valid. */
 void port_release(struct port *port);

@@ -74,10 +74,10 @@ struct logger_options {
 };
 
 /** Open the log and start its thread. The caller must call logger_close. */
-MUST_CHECK enum pyr_err logger_open(struct io *io,
-                                    const struct logger_options *options,
-                                    struct logger **ret_logger,
-                                    struct pyr_error *reterr);
+enum pyr_err logger_open(struct io *io,
+                         const struct logger_options *options,
+                         struct logger **ret_logger,
+                         struct pyr_error *reterr);
 
 /** Flush and close @logger, which may be NULL. Waits at most a second for a stalled sink. No other
  * thread may still be logging. */

@@ -32,7 +32,7 @@ uint32_t memory_plan_fit_shards(const struct memory_plan *plan, uint32_t stored_
 
 /** Check that @plan fits @host, and that it has enough memory for @shards. The error says which
  * setting to change. */
-MUST_CHECK enum pyr_err memory_plan_check(const struct memory_plan *plan,
-                                          const struct host *host,
-                                          uint32_t shards,
-                                          struct pyr_error *reterr);
+enum pyr_err memory_plan_check(const struct memory_plan *plan,
+                               const struct host *host,
+                               uint32_t shards,
+                               struct pyr_error *reterr);

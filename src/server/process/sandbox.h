@@ -33,12 +33,10 @@ struct sandbox_support sandbox_probe(void);
 
 /** Close all descriptors from @fd_count on, lower the priority of this process, make it the first
  * victim of the OOM killer, and give up its privileges and files. It must have only one thread. */
-MUST_CHECK enum pyr_err sandbox_enter(int fd_count,
-                                      struct sandbox *ret_sandbox,
-                                      struct pyr_error *reterr);
+enum pyr_err sandbox_enter(int fd_count, struct sandbox *ret_sandbox, struct pyr_error *reterr);
 
 /** Let the process allocate at most @memory_bytes more, and filter the system calls of all its
  * threads. It must end with _exit, because the exit handlers of sanitizers need other calls. */
-MUST_CHECK enum pyr_err sandbox_seal(const struct sandbox *sandbox,
-                                     uint64_t memory_bytes,
-                                     struct pyr_error *reterr);
+enum pyr_err sandbox_seal(const struct sandbox *sandbox,
+                          uint64_t memory_bytes,
+                          struct pyr_error *reterr);

@@ -9,9 +9,7 @@
 
 /** Send @state, such as "READY=1", to @address, the value of NOTIFY_SOCKET. Does nothing for NULL
  * or "", and never blocks. Fails with PYR_ERR_INVALID for a bad address. */
-MUST_CHECK enum pyr_err notify_send(const char *address,
-                                    const char *state,
-                                    struct pyr_error *reterr);
+enum pyr_err notify_send(const char *address, const char *state, struct pyr_error *reterr);
 
 /** Return the watchdog ping interval in ms: half of WATCHDOG_USEC, or 0 if it is not set. */
 uint64_t notify_watchdog_ms(const char *watchdog_usec);

@@ -28,7 +28,7 @@ struct signals {
 };
 
 /** Block the signals and open their descriptor. The caller must call signals_close. */
-MUST_CHECK enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr);
+enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr);
 
 /** Close @signals. The signals stay blocked until the process exits. */
 void signals_close(struct signals *signals);

@@ -145,9 +145,9 @@ static inline struct table_host *table_of(const struct hosted_partition *hosted)
 }
 
 /** Start, change or stop serving @hosted as a table. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err table_configure(struct hosted_partition *hosted,
-                                        const struct table_settings *settings,
-                                        struct pyr_error *reterr);
+enum pyr_err table_configure(struct hosted_partition *hosted,
+                             const struct table_settings *settings,
+                             struct pyr_error *reterr);
 
 /** Free the engine of @table. No request may be waiting for the table. */
 void table_close(struct table_host *table);
@@ -158,12 +158,11 @@ bool table_poll(struct table_host *table);
 
 /** Apply and publish committed batches, as many as one event loop iteration allows. Returns
  * PYR_ERR_BUSY if @hosted is not a table, or else the error that keeps the table from advancing. */
-MUST_CHECK enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr);
+enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Apply the whole log on the leader, so that the engine can evaluate a write. Errors: those of
  * table_advance; PYR_ERR_NOT_LEADER; PYR_ERR_BUSY if there is more to apply. */
-MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
-                                            struct pyr_error *reterr);
+enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Append the valid batch of an ordinary producer, if it fits in the table; see append_fn. */
 enum status table_produce(struct hosted_partition *hosted,
@@ -212,9 +211,9 @@ void table_note_record(struct table_host *table,
 
 /** If @read is pinned, check the result that it has just read, and shorten a page if that avoids a
  * conflict. Returns PYR_ERR_CONDITION if the result may differ from that at the pinned version. */
-MUST_CHECK enum pyr_err table_check_pinned(const struct table_host *table,
-                                           struct table_read_op *read,
-                                           struct pyr_error *reterr);
+enum pyr_err table_check_pinned(const struct table_host *table,
+                                struct table_read_op *read,
+                                struct pyr_error *reterr);
 
 /* -- evicted_values.c -- */
 

@@ -27,7 +27,7 @@ struct tier_binding {
 void tier_binding_poll(struct broker_shard *broker);
 
 /** Build the metadata @change, if one is due, that binds the cluster to its store or ends that. */
-MUST_CHECK enum pyr_err tier_update_binding(struct broker_shard *broker,
-                                            const struct controller_ctx *ctx,
-                                            struct controller_result *change,
-                                            struct pyr_error *reterr);
+enum pyr_err tier_update_binding(struct broker_shard *broker,
+                                 const struct controller_ctx *ctx,
+                                 struct controller_result *change,
+                                 struct pyr_error *reterr);

@@ -30,7 +30,7 @@
 #include "node/shard/hosted_partition.h"
 #include "tier/index.h"
 
-enum tier_result {
+enum [[nodiscard]] tier_result {
     TIER_OK,
     TIER_NO_MATCH, /* The index has no such entry. */
     TIER_WAITING,  /* An item is not there yet. */
@@ -82,27 +82,27 @@ bool tier_reader_take_failure(struct tier_reader *reader);
 /* -- Reading -- */
 
 /** Get the manifest with @stamp. */
-MUST_CHECK enum tier_result tier_load_manifest(struct tier_reader *reader,
-                                               struct tier_stamp stamp,
-                                               struct tier_index *ret_index);
+enum tier_result tier_load_manifest(struct tier_reader *reader,
+                                    struct tier_stamp stamp,
+                                    struct tier_index *ret_index);
 
 /** Get the decoded index that @entry, which is not a block, describes. */
-MUST_CHECK enum tier_result tier_load_index(struct tier_reader *reader,
-                                            const struct tier_entry *entry,
-                                            struct tier_index *ret_index);
+enum tier_result tier_load_index(struct tier_reader *reader,
+                                 const struct tier_entry *entry,
+                                 struct tier_index *ret_index);
 
 /** Get the block that @entry describes. The wait for a block can be long, so any result other than
  * TIER_OK releases the reader's other pins. */
-MUST_CHECK enum tier_result tier_load_block(struct tier_reader *reader,
-                                            const struct tier_entry *entry,
-                                            struct bytes *ret_data);
+enum tier_result tier_load_block(struct tier_reader *reader,
+                                 const struct tier_entry *entry,
+                                 struct bytes *ret_data);
 
 /** Descend from @manifest to the entry that matches @query, ignoring entries before the manifest's
  * start. The result has a lower level if the tree is not that high there. */
-MUST_CHECK enum tier_result tier_find(struct tier_reader *reader,
-                                      struct tier_stamp manifest,
-                                      struct tier_query query,
-                                      struct tier_entry *ret_entry);
+enum tier_result tier_find(struct tier_reader *reader,
+                           struct tier_stamp manifest,
+                           struct tier_query query,
+                           struct tier_entry *ret_entry);
 
 /** Return the manifest in which to look for @offset. It is that of the committed @mark, but while
  * a follower loads that one, it may be an earlier one that is cached. */

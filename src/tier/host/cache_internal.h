@@ -159,10 +159,10 @@ void tier_cache_start_shrinker(struct broker_shard *broker);
 void tier_item_load(struct tier_item *item);
 
 /** Take over @data, and make @item loaded if that is intact. */
-MUST_CHECK enum pyr_err tier_item_accept(struct tier_item *item,
-                                         struct bytes_mut data,
-                                         uint32_t crc,
-                                         struct pyr_error *reterr);
+enum pyr_err tier_item_accept(struct tier_item *item,
+                              struct bytes_mut data,
+                              uint32_t crc,
+                              struct pyr_error *reterr);
 
 /** Return a copy of @data, which is NULL if @data is empty or memory runs out. */
 struct bytes_mut tier_copy_manifest(struct io *io, struct bytes data);

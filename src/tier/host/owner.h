@@ -58,5 +58,5 @@ enum task_result tier_owner_confirm(struct task *task, uint64_t number, uint32_t
 
 /** Succeed if the last check found all replicas of @hosted registered in this node's store,
  * and if the cluster is bound to the store or @hosted is no longer tiered. */
-MUST_CHECK enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
-                                                  struct pyr_error *reterr);
+enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
+                                       struct pyr_error *reterr);

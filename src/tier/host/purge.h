@@ -13,7 +13,7 @@
 void tier_purge_poll(struct broker_shard *broker);
 
 /** If all objects of a topic are deleted, build the metadata @change that records this. */
-MUST_CHECK enum pyr_err tier_finish_purge(struct broker_shard *broker,
-                                          const struct controller_ctx *ctx,
-                                          struct controller_result *change,
-                                          struct pyr_error *reterr);
+enum pyr_err tier_finish_purge(struct broker_shard *broker,
+                               const struct controller_ctx *ctx,
+                               struct controller_result *change,
+                               struct pyr_error *reterr);

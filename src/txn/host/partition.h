@@ -43,12 +43,12 @@ void txn_verify(struct hosted_partition *hosted,
 
 /** Like hosted_append(), but first make the plain @batch a part of the verified transaction of
  * @write, in place. On STATUS_BUSY, retry later. */
-MUST_CHECK enum status txn_append(struct hosted_partition *hosted,
-                                  const struct txn_write *write,
-                                  struct bytes_mut batch,
-                                  int64_t expected_end,
-                                  struct replica_response *ret_response,
-                                  struct pyr_error *reterr);
+enum status txn_append(struct hosted_partition *hosted,
+                       const struct txn_write *write,
+                       struct bytes_mut batch,
+                       int64_t expected_end,
+                       struct replica_response *ret_response,
+                       struct pyr_error *reterr);
 
 /** Start OP_TXN_MARKER, which succeeds once the marker is committed. */
 void txn_marker_start(struct hosted_partition *hosted, struct op *op);

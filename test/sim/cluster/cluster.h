@@ -97,9 +97,9 @@ void cluster_sim_destroy(struct cluster_sim *cluster);
 void cluster_sim_start(struct cluster_sim *cluster, int32_t number);
 
 /** Start node @number. If the node refuses its disk, it stays down and the reason is returned. */
-MUST_CHECK enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
-                                              int32_t number,
-                                              struct pyr_error *reterr);
+enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
+                                   int32_t number,
+                                   struct pyr_error *reterr);
 
 /** List only the first @count nodes in the configuration of nodes that start from now on. */
 void cluster_sim_configure(struct cluster_sim *cluster, int32_t count);

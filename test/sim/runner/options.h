@@ -74,7 +74,7 @@ const struct args_option *sim_weight_option(const struct args_command *command,
 struct sim_options sim_options_unset(void);
 
 /** Validate @options and fill in the derived fields. */
-MUST_CHECK enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr);
+enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr);
 
 /** Return the value of --simulator in @options. */
 const char *sim_options_simulator_name(const struct sim_options *options);

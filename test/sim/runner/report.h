@@ -34,6 +34,6 @@ int sim_report_status(const struct sim_report *report);
 void sim_report_print(const struct sim_report *report, FILE *out);
 
 /** Write the Markdown report to @path. */
-MUST_CHECK enum pyr_err sim_report_write(const struct sim_report *report,
-                                         const char *path,
-                                         struct pyr_error *reterr);
+enum pyr_err sim_report_write(const struct sim_report *report,
+                              const char *path,
+                              struct pyr_error *reterr);

@@ -47,11 +47,11 @@ void sim_put_build_id(struct strbuf *text);
  * Returns PYR_ERR_INVALID if the file is malformed or was written with a different build or
  * options.
  */
-MUST_CHECK enum pyr_err sim_resume_read(const struct sim_resume *resume,
-                                        struct sim_tally *tally,
-                                        struct pyr_error *reterr);
+enum pyr_err sim_resume_read(const struct sim_resume *resume,
+                             struct sim_tally *tally,
+                             struct pyr_error *reterr);
 
 /** Write @tally to the resume file atomically. */
-MUST_CHECK enum pyr_err sim_resume_write(const struct sim_resume *resume,
-                                         const struct sim_tally *tally,
-                                         struct pyr_error *reterr);
+enum pyr_err sim_resume_write(const struct sim_resume *resume,
+                              const struct sim_tally *tally,
+                              struct pyr_error *reterr);

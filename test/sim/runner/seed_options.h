@@ -19,9 +19,9 @@
  *
  * Returns PYR_ERR_INVALID, with the first problem and its line, if the file is invalid.
  */
-MUST_CHECK enum pyr_err sim_set_configure(struct sim_options *options,
-                                          const char *path,
-                                          struct pyr_error *reterr);
+enum pyr_err sim_set_configure(struct sim_options *options,
+                               const char *path,
+                               struct pyr_error *reterr);
 
 /**
  * Fill @ret_world with the full options of @seed.
@@ -29,10 +29,10 @@ MUST_CHECK enum pyr_err sim_set_configure(struct sim_options *options,
  * Returns PYR_ERR_INVALID if the user's quorum settings are invalid; that does not depend on the
  * seed.
  */
-MUST_CHECK enum pyr_err sim_set_expand(const struct sim_options *options,
-                                       uint64_t seed,
-                                       struct world_options *ret_world,
-                                       struct pyr_error *reterr);
+enum pyr_err sim_set_expand(const struct sim_options *options,
+                            uint64_t seed,
+                            struct world_options *ret_world,
+                            struct pyr_error *reterr);
 
 /** Return the value of option @number in @world. */
 uint64_t sim_set_number(const struct world_options *world, enum sim_number number);

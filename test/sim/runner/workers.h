@@ -71,10 +71,10 @@ struct sim_worker *sim_workers_idle(struct sim_workers *workers);
 bool sim_workers_is_busy(const struct sim_workers *workers);
 
 /** Assign @seed to the idle @worker, starting its process if necessary. */
-MUST_CHECK enum pyr_err sim_workers_assign(struct sim_workers *workers,
-                                           struct sim_worker *worker,
-                                           uint64_t seed,
-                                           struct pyr_error *reterr);
+enum pyr_err sim_workers_assign(struct sim_workers *workers,
+                                struct sim_worker *worker,
+                                uint64_t seed,
+                                struct pyr_error *reterr);
 
 /** Wait until a worker finishes, @signal_fd is readable, or @timeout_ms pass. Return true if
  * @ret_outcome was filled. A worker that dies or times out also produces an outcome. */
