@@ -382,8 +382,8 @@ enum pyr_err transaction_describe(struct client *client,
         call_coordinator(client, WIRE_TXN_DESCRIBE, bytes_of_text(id), &call, reterr);
     if (err == PYR_OK && found->row_count == 0) {
         err = PYR_ERR_NOT_FOUND;
-        (void)err_set(reterr, err,
-                      "the coordinator returned no state for transactional id '%.128s'", id);
+        err_fill(reterr, err, "the coordinator returned no state for transactional id '%.128s'",
+                 id);
     }
     if (err == PYR_OK) {
         err = api_fetch_metadata(client, nullptr, &metadata, reterr);

@@ -233,10 +233,11 @@ enum pyr_err user_state_purge(struct pyr_client *client,
     struct client_topic *txns = nullptr;
     struct client_topic *groups = nullptr;
 
-    /* Keep the coordinators' topics open, or each deletion would wait for their metadata. Either
-     * topic may not exist. */
-    (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, nullptr);
-    (void)!client_topic_open(client->client, OFFSETS_TOPIC, 0, &groups, nullptr);
+    /* Keep the coordinators' topics open, or each deletion would wait for their metadata. */
+    IGNORE_ERROR(client_topic_open(client->client, TXN_TOPIC, 0, &txns, nullptr),
+                 "the topic may not exist");
+    IGNORE_ERROR(client_topic_open(client->client, OFFSETS_TOPIC, 0, &groups, nullptr),
+                 "the topic may not exist");
     enum pyr_err err = delete_items(client, state, reterr);
     client_topic_close(client->client, groups);
     client_topic_close(client->client, txns);

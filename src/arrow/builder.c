@@ -95,8 +95,8 @@ static enum pyr_err enter_field(struct arrow_builder *builder,
     size_t count = builder->vectors[level->column->index].count;
 
     if (!field || builder->vectors[field->index].count == count) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "the field '%.*s' %s", TEXT_ARGS(name),
-                      field ? "occurs twice" : "has no column");
+        err_fill(reterr, PYR_ERR_INVALID, "the field '%.*s' %s", TEXT_ARGS(name),
+                 field ? "occurs twice" : "has no column");
         return PYR_ERR_INVALID;
     }
     pad_vector(builder, field, count - 1);

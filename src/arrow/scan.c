@@ -121,8 +121,8 @@ enum pyr_err arrow_field_open(struct arrow_scan *scan,
         return classify_error(open_framed(scan, &framing, ret_field, reterr), reterr);
     }
     if (!arrow_field_is_encoded(scan, record, kind)) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "it names no schema%s",
-                      kind == FIELD_VALUE ? ", and is not a JSON object" : "");
+        err_fill(reterr, PYR_ERR_INVALID, "it names no schema%s",
+                 kind == FIELD_VALUE ? ", and is not a JSON object" : "");
         return PYR_ERR_INVALID;
     }
     return classify_error(parse_field(scan, arrow_field_of(record, kind), ret_field, reterr),

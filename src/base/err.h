@@ -31,6 +31,10 @@
 /* Like TRY, where @call and the calling function return 0 or an errno value. */
 #define TRY_ERRNO(call) RETURN_IF(int try_errnum = (call), try_errnum != 0, try_errnum)
 
+/* Evaluate @call and discard its error. @reason is a string literal that says why that is safe.
+ * This is the only way to drop an error: tools/tidy.py rejects a cast to void. */
+#define IGNORE_ERROR(call, reason) ((void)sizeof("" reason), (void)!(call))
+
 /** Return the name of @err, such as "PYR_ERR_CORRUPT"; "PYR_ERR_UNKNOWN" for a number not in the
  * table. */
 const char *err_name(enum pyr_err err);
@@ -68,6 +72,10 @@ enum pyr_err err_from_errno(int errnum);
  */
 enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
     ERR_PRINTF(3, 4);
+
+/* Like err_set() and err_set_errno(), for a caller that does not return the code. */
+#define err_fill(...)       IGNORE_ERROR(err_set(__VA_ARGS__), "the message has the code")
+#define err_fill_errno(...) IGNORE_ERROR(err_set_errno(__VA_ARGS__), "the message has the code")
 
 /** Return PYR_OK if @errnum is 0, and otherwise act like err_set_errno(). */
 enum pyr_err err_check_errno(struct pyr_error *reterr, int errnum, const char *format, ...)

@@ -578,6 +578,6 @@ enum pyr_err json_refuse(struct pyr_error *reterr,
     (void)vsnprintf(problem, sizeof problem, format, arguments);
     va_end(arguments);
     json_put_path(&path, node);
-    (void)err_set(reterr, PYR_ERR_INVALID, "%s%s%s", data, path.count > 0 ? ": " : "", problem);
+    err_fill(reterr, PYR_ERR_INVALID, "%s%s%s", data, path.count > 0 ? ": " : "", problem);
     return PYR_ERR_INVALID;
 }

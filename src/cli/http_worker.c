@@ -22,7 +22,7 @@ enum pyr_err http_worker_read_job(struct worker_header *ret_header,
     }
     if (!data || fread(data, 1, ret_header->job_bytes, stdin) != ret_header->job_bytes) {
         free(data);
-        (void)err_set(reterr, PYR_ERR_IO, "the worker cannot read its job from the node");
+        err_fill(reterr, PYR_ERR_IO, "the worker cannot read its job from the node");
         return PYR_ERR_IO;
     }
     *ret_job = (struct bytes){data, ret_header->job_bytes};

@@ -200,9 +200,9 @@ static void explain_failed_send(const struct client *client,
                                 struct pyr_error *reterr)
 {
     if (client->last_error.code != PYR_OK) {
-        (void)err_set(reterr, client->last_error.code, "%s", client->last_error.message);
+        err_fill(reterr, client->last_error.code, "%s", client->last_error.message);
     } else {
-        (void)err_set(
+        err_fill(
             reterr, err,
             "the node closed the connection before the client could send its handshake or login");
     }
@@ -252,8 +252,8 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
                                       .version = WIRE_VERSION_MIN,
                                       .shard = shard};
 
-    /* A ping that cannot be sent is treated like a ping that gets no response. */
-    (void)link_send_urgent(client, (struct connection_id){link->connection}, &ping, nullptr);
+    IGNORE_ERROR(link_send_urgent(client, (struct connection_id){link->connection}, &ping, nullptr),
+                 "it is like a ping that gets no response");
     link->ping_ns = now_ns;
 }
 
@@ -405,8 +405,7 @@ static void connector_start(struct client *client,
         return;
     }
     io_free(client->io, connector);
-    (void)err_set(&error, PYR_ERR_NO_MEMORY, "connect to '%s': out of memory or threads",
-                  node->address);
+    err_fill(&error, PYR_ERR_NO_MEMORY, "connect to '%s': out of memory or threads", node->address);
     link_on_failure(client, node, link, &error);
 }
 
@@ -432,9 +431,9 @@ static void connector_watch(struct connector *connector, uint64_t now_ns, uint64
         *ret_next_ns = MIN(connector->due_ns, *ret_next_ns);
     } else if (!connector->is_overdue) {
         connector->is_overdue = true;
-        (void)err_set(&client->last_error, PYR_ERR_BUSY,
-                      "connect to '%s': still waiting; is name resolution slow?",
-                      connector->node->address);
+        err_fill(&client->last_error, PYR_ERR_BUSY,
+                 "connect to '%s': still waiting; is name resolution slow?",
+                 connector->node->address);
         logger_add(client, PYR_SEVERITY_WARNING, "%s", client->last_error.message);
     }
 }
@@ -490,8 +489,8 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
     for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
         struct client_link *link = link_at(client, index, &node);
         if (link->login && link->login_ns <= now_ns) {
-            (void)err_set(&client->last_error, PYR_ERR_BUSY,
-                          "'%s' did not answer the login in time", node->address);
+            err_fill(&client->last_error, PYR_ERR_BUSY, "'%s' did not answer the login in time",
+                     node->address);
             logger_add(client, PYR_SEVERITY_WARNING, "%s", client->last_error.message);
             link_abandon(client, link, "the login timed out");
             return true;
@@ -614,8 +613,8 @@ static void on_handshake(struct client *client,
     }
     if (response->error != PYR_OK) {
         struct pyr_error error;
-        (void)err_set(&error, response->error, "node rejected this client: %.*s",
-                      (int)response->message.count, (const char *)response->message.data);
+        err_fill(&error, response->error, "node rejected this client: %.*s",
+                 (int)response->message.count, (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
         /* The client's setup is wrong, so retrying cannot help. PYR_ERR_INVALID means, for example,

@@ -36,7 +36,7 @@ static enum pyr_err fetch_page(struct client *client,
     struct wire_topic_name name;
 
     if (!page) {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a page of a list response");
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory for a page of a list response");
         return PYR_ERR_NO_MEMORY;
     }
     if (last && request.kind == WIRE_METADATA) {

@@ -83,7 +83,7 @@ void call_end(struct client *client, struct client_call *call)
     transport_buffer_release(call->frame);
     call->frame = nullptr;
     if (call->is_outcome_unknown && !call->is_read_only && call->error.code != PYR_OK) {
-        (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
+        call->error.code = PYR_ERR_TIMEOUT; /* CLI-2 */
     }
     if (stream) {
         list_remove(&call->stream_node);
@@ -161,8 +161,7 @@ static struct client_link *call_find_connected_link(struct client *client,
         return link;
     }
     if (is_connected) { /* The node would close the connection. */
-        (void)err_set(&call->error, PYR_ERR_VERSION,
-                      "the node is too old for this request; upgrade it");
+        err_fill(&call->error, PYR_ERR_VERSION, "the node is too old for this request; upgrade it");
         call->deadline_ns = 0;
     } else if (link) {
         link->is_wanted = link->connection == 0;
@@ -245,16 +244,16 @@ static void call_expire(struct client *client, struct client_call *call)
     bool is_unanswered = call->state == CALL_SENT && !keeps_reason;
     if (is_unanswered && call->has_node_error) {
         err_wrap(&call->error, "timed out waiting for a response; the previous attempt failed");
-        (void)err_recode(&call->error, PYR_ERR_TIMEOUT);
+        call->error.code = PYR_ERR_TIMEOUT;
     } else if (is_unanswered) {
-        (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
+        err_fill(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_LEADER) {
-        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
-                      "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
-                      call->partition->topic->name, call->partition->number);
+        err_fill(&call->error, PYR_ERR_NOT_LEADER,
+                 "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
+                 call->partition->topic->name, call->partition->number);
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_CONTROLLER) {
-        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
-                      "no controller is available: are enough nodes up?");
+        err_fill(&call->error, PYR_ERR_NOT_LEADER,
+                 "no controller is available: are enough nodes up?");
     } else if (call->error.code == PYR_OK && links_last_error(client, call)->code != PYR_OK) {
         call->error = *links_last_error(client, call);
         if (call->target == CLIENT_LEADER && call->error.code == PYR_ERR_IO) {
@@ -262,7 +261,7 @@ static void call_expire(struct client *client, struct client_call *call)
                      call->partition->topic->name, call->partition->number);
         }
     } else if (call->error.code == PYR_OK) {
-        (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
+        err_fill(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
     }
     struct pyr_error wrong_port;
     if (links_check_addresses(client, &wrong_port) != PYR_OK) {
@@ -295,7 +294,7 @@ static void call_poll(struct client *client,
         return;
     }
     if (call->state == CALL_WAITING && call->stream && call->stream->is_broken) {
-        (void)err_set(&call->error, PYR_ERR_CONDITION, "an earlier batch was not appended");
+        err_fill(&call->error, PYR_ERR_CONDITION, "an earlier batch was not appended");
         call_end_later(client, call);
         return;
     }
@@ -374,7 +373,7 @@ void calls_close(struct client *client)
         if (call->state == CALL_SENT) {
             call->is_outcome_unknown = true;
         }
-        (void)err_set(&call->error, PYR_ERR_CLOSED, "the client is closing");
+        err_fill(&call->error, PYR_ERR_CLOSED, "the client is closing");
         call_end_later(client, call);
     }
 }

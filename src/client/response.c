@@ -115,8 +115,8 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_NOT_LEADER:
         apply_leader_hint(client, call, status->leader);
         if (call->target == CLIENT_LEADER && topic_is_deleted(client, call)) {
-            (void)err_set(&call->error, PYR_ERR_NOT_FOUND, "topic '%s' was deleted",
-                          call->partition->topic->name);
+            err_fill(&call->error, PYR_ERR_NOT_FOUND, "topic '%s' was deleted",
+                     call->partition->topic->name);
             return false;
         }
         return call->target != CLIENT_NODE;
@@ -215,8 +215,8 @@ static bool call_apply_status(struct client *client,
         call->is_outcome_unknown = false;
         return true;
     }
-    (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
-                  (const char *)status->message.data);
+    err_fill(&call->error, status->err, "%.*s", (int)status->message.count,
+             (const char *)status->message.data);
     call->has_node_error = status->err != PYR_ERR_NOT_LEADER;
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
         /* Make the request expire instead of failing it here. It then reports a timeout if an
@@ -252,7 +252,7 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
         links_find(client, call->partition->leader, call->lane) == call->link) {
         apply_leader_hint(client, call, (struct node_id){0});
     }
-    (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
+    err_fill(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
     call->has_node_error = false;
     call->is_outcome_unknown = true;
     if (call->is_idempotent) {
@@ -368,7 +368,7 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
 
     client_lock(client);
     if (from->tls && tls_error(from->tls)[0] != '\0') {
-        (void)err_set(&client->setup_error, PYR_ERR_IO, "%s", reason);
+        err_fill(&client->setup_error, PYR_ERR_IO, "%s", reason);
         client->last_error = client->setup_error;
     }
     links_on_closed(client, connection.value, reason);

@@ -138,6 +138,6 @@ enum pyr_err console_serve(struct http_request *request, struct pyr_error *reter
         }
     }
     request->policy = CONSOLE_POLICY;
-    (void)fputs((const char *)file->text, request->out);
+    (void)fwrite(file->text, 1, strlen((const char *)file->text), request->out);
     return PYR_OK;
 }

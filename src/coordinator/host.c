@@ -68,10 +68,10 @@ void coordinator_explain_refusal(struct op *op, const char *subject)
     if (session->is_internal) { /* The node acts for an owner whose name it does not know. */
         return;
     }
-    (void)err_set(&error, PYR_ERR_BUSY,
-                  "no memory for more %s: %s has used up its share; delete what it no longer "
-                  "needs (see 'pyralog user state'), or raise limits.memory",
-                  subject, account_describe(op->account, name.text).text);
+    err_fill(&error, PYR_ERR_BUSY,
+             "no memory for more %s: %s has used up its share; delete what it no longer "
+             "needs (see 'pyralog user state'), or raise limits.memory",
+             subject, account_describe(op->account, name.text).text);
     op_set_message(op, error.message);
 }
 
@@ -227,8 +227,8 @@ void coordinator_host_enqueue(struct hosted_partition *hosted,
     struct pyr_error error;
 
     if (!host) {
-        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store %s", hosted->name,
-                      kind->subject);
+        err_fill(&error, PYR_ERR_INVALID, "log '%s' does not store %s", hosted->name,
+                 kind->subject);
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
@@ -308,8 +308,8 @@ bool coordinator_host_poll(struct coordinator_host *host)
     }
     if (host->has_failed) {
         struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_FAILED, "cannot read the %s stored on this node",
-                      host->kind->subject);
+        err_fill(&error, PYR_ERR_FAILED, "cannot read the %s stored on this node",
+                 host->kind->subject);
         fail_requests(host, status_of(error.code), error.message);
         return false;
     }

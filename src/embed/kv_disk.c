@@ -109,7 +109,7 @@ static bool is_closing(const struct pyr_kv *kv)
 static void renew_snapshot(struct pyr_kv *kv, bool is_wanted)
 {
     if (is_wanted) {
-        (void)!kv_write_snapshot(kv, false, nullptr);
+        IGNORE_ERROR(kv_write_snapshot(kv, false, nullptr), "the log has all of the data");
     } else {
         kv_remove_snapshot(kv);
     }

@@ -105,13 +105,13 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;
     if (unlimited.index) {
-        (void)err_set(kv_txn_reterr(txn), PYR_ERR_UNSUPPORTED,
-                      "a transaction cannot scan a secondary index");
+        err_fill(kv_txn_reterr(txn), PYR_ERR_UNSUPPORTED,
+                 "a transaction cannot scan a secondary index");
     } else if (served && partition < 0) {
-        (void)err_set(kv_txn_reterr(txn), PYR_ERR_INVALID,
-                      "a transaction must stay within one partition, but its scan covers "
-                      "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
-                      served->partition_count - 1);
+        err_fill(kv_txn_reterr(txn), PYR_ERR_INVALID,
+                 "a transaction must stay within one partition, but its scan covers "
+                 "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
+                 served->partition_count - 1);
     } else if (span && kv_txn_may_read(txn, partition) &&
                pyr_kv_scan(txn->reader, &unlimited, kv_txn_reterr(txn)) == PYR_OK) {
         span->seen.version_end =
@@ -124,7 +124,8 @@ static bool read_ahead(struct pyr_kv_txn *txn)
 {
     struct pyr_kv_entry *entry = &txn->lookahead;
     if (!pyr_kv_next(txn->reader, entry)) {
-        (void)!pyr_kv_scan_error(txn->reader, kv_txn_reterr(txn));
+        IGNORE_ERROR(pyr_kv_scan_error(txn->reader, kv_txn_reterr(txn)),
+                     "the transaction keeps the error");
         return false;
     }
     if (txn->copies_entries) {

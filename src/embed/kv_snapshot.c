@@ -233,8 +233,8 @@ void kv_remove_snapshot(struct pyr_kv *kv)
     snapshot_path(kv, path);
     int error = pthread_mutex_lock(&kv->snapshot_lock);
     ASSERT(error == 0);
-    /* If the file stays, or returns after a crash, KV-15 decides whether it is still valid. */
-    (void)!io_remove(kv->log->store->io, path);
+    IGNORE_ERROR(io_remove(kv->log->store->io, path),
+                 "KV-15 decides whether a remaining file is valid");
     kv_lock(kv);
     int64_t offset = kv_table_visible_end(kv->table);
     kv->snapshot_version = 0;

@@ -17,10 +17,10 @@ bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition)
 {
     txn->partition = txn->partition < 0 ? partition : txn->partition;
     if (txn->partition != partition && txn->failed.code == PYR_OK) {
-        (void)err_set(&txn->failed, PYR_ERR_INVALID,
-                      "a transaction must stay within one partition, but it reads keys in "
-                      "partitions %" PRId32 " and %" PRId32 "; give the keys the same {tag}",
-                      txn->partition, partition);
+        err_fill(&txn->failed, PYR_ERR_INVALID,
+                 "a transaction must stay within one partition, but it reads keys in "
+                 "partitions %" PRId32 " and %" PRId32 "; give the keys the same {tag}",
+                 txn->partition, partition);
     }
     return txn->failed.code == PYR_OK;
 }
@@ -33,9 +33,9 @@ static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
     if (txn->bytes + txn->lookups.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
         return true;
     }
-    (void)err_set(kv_txn_reterr(txn), PYR_ERR_TOO_LARGE,
-                  "transaction too large: its reads and writes are limited to %" PRIu64 " bytes",
-                  KV_TXN_BYTES_MAX);
+    err_fill(kv_txn_reterr(txn), PYR_ERR_TOO_LARGE,
+             "transaction too large: its reads and writes are limited to %" PRIu64 " bytes",
+             KV_TXN_BYTES_MAX);
     return false;
 }
 
@@ -57,7 +57,7 @@ static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes valu
     }
     struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, alignof(struct kv_txn_write));
     if (!buffered) {
-        (void)err_set(kv_txn_reterr(txn), PYR_ERR_NO_MEMORY, "out of memory in a transaction");
+        err_fill(kv_txn_reterr(txn), PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         return nullptr;
     }
     buffered->bytes = value.count;
@@ -246,7 +246,7 @@ static bool look_up(struct pyr_kv_txn *txn,
         err = kv_map_put(&txn->lookups, key, value, entry->version, &error);
     }
     if (err != PYR_OK) {
-        (void)err_set(kv_txn_reterr(txn), err, "%s", error.message);
+        err_fill(kv_txn_reterr(txn), err, "%s", error.message);
     }
     return err == PYR_OK && charge(txn, 0);
 }

@@ -296,7 +296,6 @@ void store_wait_for_space(struct pyr_store *store, struct shard *shard)
     shard_kick(shard);
     struct waiter waiter = {.kind = WAITER_PROGRESS, .shard = shard};
     uint64_t deadline_ns = io_now_mono_ns(store->io) + SPACE_RETRY_NS;
-    /* Ignore the result of the wait: the caller retries in any case. */
-    (void)store_wait_unlock(store, &waiter, deadline_ns);
+    IGNORE_ERROR(store_wait_unlock(store, &waiter, deadline_ns), "the caller retries in any case");
     store_lock(store);
 }

@@ -65,8 +65,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
     }
     if (err != PYR_OK) {
         store_lock(log->store);
-        /* shard_health() is called only to fill in the error message. */
-        (void)shard_health(log->partition->shard, reterr);
+        IGNORE_ERROR(shard_health(log->partition->shard, reterr), "only its message is needed");
         store_unlock(log->store);
     }
     return err;

@@ -216,7 +216,7 @@ struct io_file *io_open_to_shrink(struct io *io, const char *path, int64_t step_
     struct io_stat stat;
     struct io_file *file = nullptr;
     if (step_bytes < INT64_MAX && io_stat(io, path, &stat) == 0 && stat.bytes > step_bytes) {
-        (void)!io_open(io, path, IO_OPEN_WRITE, &file);
+        IGNORE_ERROR(io_open(io, path, IO_OPEN_WRITE, &file), "the file is then freed in one step");
     }
     return file;
 }

@@ -48,7 +48,8 @@ static int mirror_reserve(struct io *io, struct io_file *file, int64_t bytes)
     }
     error = io_allocate(io, file, bytes);
     if (error != 0 && error != EOPNOTSUPP) {
-        (void)!io_truncate(io, file, before); /* Release the partial allocation. */
+        /* Release the partial allocation. */
+        IGNORE_ERROR(io_truncate(io, file, before), "the first error is returned");
         return error;
     }
     return 0;
@@ -76,7 +77,7 @@ static int mirror_write_new(const struct io_mirror *mirror, const char *path, st
     io_close(io, file);
     if (error != 0) {
         /* Remove the file: a failed fsync may drop dirty pages, so retrying it is not safe. */
-        (void)!io_remove(io, path);
+        IGNORE_ERROR(io_remove(io, path), "the first error is returned");
     }
     return error;
 }

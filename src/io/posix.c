@@ -406,7 +406,8 @@ static void posix_kick(struct io_loop *loop)
     uint64_t one = 1;
 
     if (wake_fd >= 0) {
-        (void)!write(wake_fd, &one, sizeof one); /* If the counter is full, a wake-up is pending. */
+        IGNORE_ERROR(write(wake_fd, &one, sizeof one),
+                     "if the counter is full, a wake-up is pending");
         return;
     }
     (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAKE_PRIVATE, INT_MAX, nullptr, nullptr, 0);

@@ -124,7 +124,8 @@ void kernel_sleep_watching(int wake_fd, struct loop_watch *watches, uint64_t unt
     }
     if (rows[0].revents) {
         /* Does not block: poll reported the eventfd as readable. */
-        (void)!read(wake_fd, &value, sizeof value);
+        IGNORE_ERROR(read(wake_fd, &value, sizeof value),
+                     "a counter that stays set only ends the next wait early");
     }
 }
 
@@ -226,7 +227,7 @@ enum pyr_err io_create(const struct io_options *options,
     }
     int refusal = options->backend == IO_BACKEND_POSIX ? 0 : uring_probe();
     if (refusal != 0 && options->backend == IO_BACKEND_URING) {
-        (void)err_set_errno(reterr, refusal, "use io_uring");
+        err_fill_errno(reterr, refusal, "use io_uring");
         /* Whatever made io_uring unavailable, report it as PYR_ERR_UNSUPPORTED. */
         return err_recode(reterr, PYR_ERR_UNSUPPORTED);
     }

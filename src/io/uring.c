@@ -539,8 +539,8 @@ static void uring_kick(struct io_loop *loop)
 {
     uint64_t one = 1;
 
-    /* This fails only if the counter is full, and then a wake-up is already pending. */
-    (void)!write(uring_of(loop)->wake_fd, &one, sizeof one);
+    IGNORE_ERROR(write(uring_of(loop)->wake_fd, &one, sizeof one),
+                 "if the counter is full, a wake-up is pending");
 }
 
 static int uring_prepare_watch(struct io_loop *)

@@ -118,7 +118,7 @@ static enum pyr_err create_rows(struct kv_engine *engine, struct pyr_error *rete
     kv_pending_free(engine);
     engine->pending_key = io_alloc_raw(engine->io, PREFIX_BYTES + KV_KEY_BYTES_MAX, 1);
     if (!engine->pending_key) {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the writes of a transaction");
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory for the writes of a transaction");
         return PYR_ERR_NO_MEMORY;
     }
     return kv_table_create(&options, &engine->pending, reterr);

@@ -62,9 +62,9 @@ enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct 
 {
     if (!writer->file) {
         /* Remove any temporary file left by a crash, since opening it would not truncate it. */
-        (void)!io_remove(writer->io, writer->temp_path);
-        int error =
-            io_open(writer->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
+        IGNORE_ERROR(io_remove(writer->io, writer->temp_path), "if the file stays, the open fails");
+        int error = io_open(writer->io, writer->temp_path,
+                            IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &writer->file);
         TRY(err_check_errno(reterr, error, "create '%s'", writer->temp_path));
     }
     if (writer->block_entries == 0) {
@@ -242,8 +242,8 @@ void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)
     io_free(writer->io, writer->block.data);
     io_close(writer->io, writer->file);
     if (writer->temp_path[0] != '\0') {
-        /* If the removal fails, the next snapshot removes the file. */
-        (void)!io_remove(writer->io, writer->temp_path);
+        IGNORE_ERROR(io_remove(writer->io, writer->temp_path),
+                     "the next snapshot removes the file");
     }
     *writer = (struct kv_snapshot_writer){0};
 }

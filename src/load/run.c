@@ -243,7 +243,8 @@ enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
     if (err == PYR_OK && run.result) {
         err = run_report(&run, true, &session->status, reterr);
     } else if (result_has_records(run.result)) {
-        (void)run_report(&run, false, &session->status, nullptr);
+        IGNORE_ERROR(run_report(&run, false, &session->status, nullptr),
+                     "the error of the run is returned");
     }
     run_close(&run);
     return err;

@@ -197,8 +197,10 @@ static enum pyr_err prepare(struct tuner *tuner, struct pyr_error *reterr)
     if (!file) {
         return err_set_errno(reterr, errno, "--config: open the file");
     }
-    (void)!fread(tuner->search.original.text, 1, CONFIG_FILE_BYTES_MAX, file);
+    size_t bytes = fread(tuner->search.original.text, 1, CONFIG_FILE_BYTES_MAX, file);
+    int errnum = bytes < CONFIG_FILE_BYTES_MAX && ferror(file) ? errno : 0;
     (void)fclose(file);
+    TRY(err_check_errno(reterr, errnum, "--config: read the file"));
     return results_prepare(tuner->options, reterr);
 }
 

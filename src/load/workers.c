@@ -235,8 +235,8 @@ void workers_start(struct load_workers *workers)
         int error = pthread_create(&worker->thread, nullptr, worker_main, worker);
         if (error) {
             struct pyr_error failure;
-            (void)err_set_errno(&failure, error, "cannot start thread %u of %u", index + 1,
-                                workers->thread_count);
+            err_fill_errno(&failure, error, "cannot start thread %u of %u", index + 1,
+                           workers->thread_count);
             load_stats_fail(workers->stats, &failure);
             /* Count the workers that never started as exited. */
             workers_exited(workers, (int)(workers->thread_count - index));

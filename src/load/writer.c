@@ -62,7 +62,7 @@ static bool log_ack(struct load_worker *worker, const struct ack *ack)
         return true;
     }
     struct pyr_error error;
-    (void)err_set_errno(&error, written < 0 ? errno : ENOSPC, "cannot write to the ack file");
+    err_fill_errno(&error, written < 0 ? errno : ENOSPC, "cannot write to the ack file");
     load_stats_fail(worker->workers->stats, &error);
     return false;
 }

@@ -189,8 +189,9 @@ struct group_config group_config_resolve(struct bytes overrides,
         } else if (row->standard != 0) {
             *number_of(&config, row) = row->standard;
         }
-        if (text) { /* A value that only a newer version understands is ignored. */
-            (void)parse_group_setting(&config, row, text, nullptr);
+        if (text) {
+            IGNORE_ERROR(parse_group_setting(&config, row, text, nullptr),
+                         "only a newer version may understand the value");
         }
         if (text && row->min_at) {
             const struct parse_range range = allowed_range(&config, row);

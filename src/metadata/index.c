@@ -210,8 +210,8 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         delete_topic(index, &record->as.topic);
         break;
     case METADATA_RECORD_PARTITION:
-        /* Cannot fail: decrementing a count allocates no memory. */
-        (void)count_copyset(index, &record->as.partition, -1, nullptr);
+        IGNORE_ERROR(count_copyset(index, &record->as.partition, -1, nullptr),
+                     "decrementing a count allocates no memory");
         for (int32_t position = 0; position < host_count(&record->as.partition); position++) {
             delete_row(index, hosted_key(&record->as.partition, position));
         }

@@ -36,12 +36,12 @@ static enum pyr_err run_request(struct store_client *client, struct object_reque
     struct pyr_error *error = &request->error;
     request->count = 0;
     if (client->is_canceled) {
-        (void)err_set(error, PYR_ERR_CLOSED, "the node is stopping");
+        err_fill(error, PYR_ERR_CLOSED, "the node is stopping");
     } else if (io_now_mono_ns(client->io) >= request->deadline_ns) {
-        (void)err_set(error, PYR_ERR_TIMEOUT, "timed out in the request queue; the store is slow");
+        err_fill(error, PYR_ERR_TIMEOUT, "timed out in the request queue; the store is slow");
     } else if (!object_key_is_valid(request->key) ||
                (!request->key[0] && request->verb != OBJECT_LIST)) {
-        (void)err_set(error, PYR_ERR_INVALID, "a part of the key is empty or starts with a dot");
+        err_fill(error, PYR_ERR_INVALID, "a part of the key is empty or starts with a dot");
     } else if ((client->is_s3 ? s3_run(client, request) : directory_run(client, request)) ==
                PYR_OK) {
         *error = (struct pyr_error){.code = PYR_OK};
@@ -69,7 +69,7 @@ static void *run_lane(void *ctx)
         }
         lane->first = request->next;
         (void)pthread_mutex_unlock(&client->lock);
-        (void)run_request(client, request);
+        IGNORE_ERROR(run_request(client, request), "the request keeps the error");
         loop_job_finished(request->loop, &request->job);
         (void)pthread_mutex_lock(&client->lock);
         lane->request_count--;
@@ -119,7 +119,7 @@ static void start(struct object_store *store, struct io_loop *loop, struct objec
     if (lane->thread_count > 0) {
         queue_request(lane, request);
     } else {
-        (void)err_set(&request->error, PYR_ERR_IO, "cannot start a thread for %s", request->key);
+        err_fill(&request->error, PYR_ERR_IO, "cannot start a thread for %s", request->key);
         loop_job_finished(loop, &request->job);
     }
     (void)pthread_mutex_unlock(&client->lock);

@@ -293,12 +293,12 @@ void shard_await_wal_shrink(struct shard *shard)
     shard_run_until(shard, shard_wal_has_shrunk);
 }
 
-/* Shrink a WAL that follows the load to its size at rest. After an error, it stays longer. */
+/* Shrink a WAL that follows the load to its size at rest. */
 static void shrink_wal_to_rest(struct shard *shard)
 {
     wal_load_stop(shard);
     for (int round = 0; round < 2 && wal_needs_checkpoint_to_shrink(shard->wal); round++) {
-        (void)!shard_save(shard, nullptr);
+        IGNORE_ERROR(shard_save(shard, nullptr), "the WAL stays longer");
     }
     shard_await_wal_shrink(shard);
 }

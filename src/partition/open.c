@@ -46,9 +46,8 @@ static void log_undo_create(struct shard *shard, const char *name)
 
     dir_path(shard->dir, name, dir);
     segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-    /* Ignore an error. The file then stays, and another attempt to create the log reports that it
-     * already exists. */
-    (void)!io_remove(shard->io, path);
+    IGNORE_ERROR(io_remove(shard->io, path),
+                 "another attempt to create the log reports that it exists");
 }
 
 static bool dir_is_absent(const struct shard *shard, const char *name)

@@ -183,11 +183,11 @@ static void remove_wal(struct dir *dir, const char *root, const char *name)
     for (size_t index = 0; index < entries.count; index++) {
         if (is_wal_file(entries.rows[index].name)) {
             (void)snprintf(file, sizeof file, "%s/%s", path, entries.rows[index].name);
-            (void)!io_remove(dir->io, file); /* The next cleanup retries the removal. */
+            IGNORE_ERROR(io_remove(dir->io, file), "the next cleanup tries again");
         }
     }
     io_entries_free(dir->io, &entries);
-    (void)!io_remove(dir->io, path); /* Fails if the directory contains unknown files (RSH-2). */
+    IGNORE_ERROR(io_remove(dir->io, path), "a directory with unknown files stays (RSH-2)");
 }
 
 /* The directories that can hold entries "<generation>.<shard>". */
@@ -233,9 +233,8 @@ static void remove_old_wals_in(struct dir *dir, const char *path)
     }
     io_entries_free(dir->io, &entries);
     if (has_removed) {
-        /* A failed sync is harmless: if a crash brings an old WAL back, the next startup removes it
-         * again. */
-        (void)!io_sync_dir(dir->io, path);
+        IGNORE_ERROR(io_sync_dir(dir->io, path),
+                     "the next start removes an old WAL that a crash brings back");
     }
 }
 

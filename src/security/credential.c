@@ -189,13 +189,13 @@ FILE *secret_open(const char *path, const char *what, struct pyr_error *reterr)
     struct stat status;
     FILE *file = fopen(path, "re");
     if (!file || fstat(fileno(file), &status) != 0) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "cannot read the %s '%s': %s", what, path,
-                      strerror(errno));
+        err_fill(reterr, PYR_ERR_INVALID, "cannot read the %s '%s': %s", what, path,
+                 strerror(errno));
     } else if (S_ISREG(status.st_mode) &&
                (status.st_mode & (status.st_uid == 0 ? 0037U : 0077U)) != 0) {
-        (void)err_set(reterr, PYR_ERR_INVALID,
-                      "other users have access to the %s '%s' (mode %04o); run chmod 600", what,
-                      path, status.st_mode & 07777U);
+        err_fill(reterr, PYR_ERR_INVALID,
+                 "other users have access to the %s '%s' (mode %04o); run chmod 600", what, path,
+                 status.st_mode & 07777U);
     } else {
         return file;
     }

@@ -191,12 +191,11 @@ static int on_verify(int is_valid, X509_STORE_CTX *check)
     if (!is_valid) {
         int cause = X509_STORE_CTX_get_error(check);
         bool is_node_expired = cause == X509_V_ERR_CERT_HAS_EXPIRED && !SSL_is_server(ssl);
-        (void)err_set(
-            &error, PYR_ERR_FOREIGN, TLS_INVALID_CERTIFICATE ": %s%s",
-            X509_verify_cert_error_string(cause),
-            is_node_expired
-                ? "; replace the node's certificate, for example with 'pyralog cluster renew'"
-                : "");
+        err_fill(&error, PYR_ERR_FOREIGN, TLS_INVALID_CERTIFICATE ": %s%s",
+                 X509_verify_cert_error_string(cause),
+                 is_node_expired
+                     ? "; replace the node's certificate, for example with 'pyralog cluster renew'"
+                     : "");
     } else if (session->options.node == 0 || X509_STORE_CTX_get_error_depth(check) > 0 ||
                tls_context_check_node(session->context, X509_STORE_CTX_get0_cert(check),
                                       session->options.node, &error) == PYR_OK) {

@@ -38,8 +38,8 @@ bool aborted_is_counted(struct bytes batch)
 static bool add_row(struct abort_search *search, const struct marker *marker, int64_t offset)
 {
     if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
-        (void)err_set(&search->error, PYR_ERR_NO_MEMORY,
-                      "out of memory for a list of %zu aborted transactions", search->count);
+        err_fill(&search->error, PYR_ERR_NO_MEMORY,
+                 "out of memory for a list of %zu aborted transactions", search->count);
         return false;
     }
     search->rows[search->count++] = (struct aborted_txn){.producer_id = marker->producer_id,
@@ -111,7 +111,7 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
 {
     if (search->error.code != PYR_OK && search->view.segment &&
         segment_view_is_stale(&search->view)) {
-        (void)err_recode(&search->error, PYR_ERR_BUSY);
+        search->error.code = PYR_ERR_BUSY;
     }
     bool is_at_gap = search->error.code == PYR_ERR_CORRUPT && search->view.passes_gaps;
     if (is_at_gap && search->has_skipped) {
@@ -122,13 +122,12 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
     }
     drop_search_view(search, log);
     if (search->offset < search->offset_end && segment_log_is_installing(log)) {
-        (void)err_set(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced",
-                      log->dir);
+        err_fill(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced", log->dir);
     }
     bool is_outdated = search->rewrite_id != 0 && search->rewrite_id != segment_log_rewrite_id(log);
     if (is_outdated && !MUTANT(abort_search_ignores_rewrite)) {
-        (void)err_set(&search->error, PYR_ERR_BUSY, "a segment of '%s' was rewritten during a read",
-                      log->dir);
+        err_fill(&search->error, PYR_ERR_BUSY, "a segment of '%s' was rewritten during a read",
+                 log->dir);
     }
     for (size_t index = segment_log_index_of(log, search->offset);
          index < log->count && search->offset < search->offset_end && search->error.code == PYR_OK;

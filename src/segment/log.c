@@ -304,7 +304,8 @@ static void write_last_block(const struct segment_log *log,
     struct io_file *file = nullptr;
     segment_path(path, log->dir, segment->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
     if (tail.count > 0 && io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file) == 0) {
-        (void)!io_write_whole(log->io, file, tail, position, false); /* Recovery also does it. */
+        IGNORE_ERROR(io_write_whole(log->io, file, tail, position, false),
+                     "recovery also writes it");
         io_close(log->io, file);
     }
 }
@@ -317,7 +318,7 @@ void segment_log_close(struct segment_log *log)
     ASSERT(log->running_jobs == 0);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
-        (void)!segment_log_trim(log, nullptr); /* Recovery also does it. */
+        IGNORE_ERROR(segment_log_trim(log, nullptr), "recovery also trims the log");
     }
     const struct segment *last = segment_log_last(log);
     if (!log->has_failed && log->indexes_dirty && last && last->tails) {

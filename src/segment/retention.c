@@ -196,8 +196,7 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
         segment_path(path, job->dir, offset_base, kind, SEGMENT_SUFFIX_DELETED);
-        /* On failure, recovery deletes the file. */
-        (void)!io_remove(job->io, path);
+        IGNORE_ERROR(io_remove(job->io, path), "recovery deletes the file");
     }
 }
 
@@ -230,8 +229,8 @@ bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
         return true;
     }
     if (job->has_deleted_state) {
-        /* A leftover file is ignored. */
-        (void)!state_file_remove(job->io, job->dir, SEGMENT_DELETED_FILE_NAME, nullptr);
+        IGNORE_ERROR(state_file_remove(job->io, job->dir, SEGMENT_DELETED_FILE_NAME, nullptr),
+                     "a leftover file is ignored");
     }
     return false;
 }

@@ -169,8 +169,8 @@ enum segment_step segment_sync_step(struct segment_sync *job,
     }
     job->is_started = true;
     if (transfer->error != 0) {
-        (void)err_set_errno(&job->error, transfer->error, "cannot sync segment %020lld of '%s'",
-                            (long long)job->infos[job->full_count].identity.offset_base, job->dir);
+        err_fill_errno(&job->error, transfer->error, "cannot sync segment %020lld of '%s'",
+                       (long long)job->infos[job->full_count].identity.offset_base, job->dir);
         job->err = err_recode(&job->error, PYR_ERR_IO);
     }
     if (job->err == PYR_OK && job->full_count < job->count && job->fsync_count < 2) {

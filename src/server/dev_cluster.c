@@ -379,7 +379,7 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     }
     err = start_dev_nodes(dev_cluster, reterr);
     if (err != PYR_OK) {
-        (void)!dev_cluster_stop(dev_cluster); /* On failure the process exits anyway. */
+        IGNORE_ERROR(dev_cluster_stop(dev_cluster), "the error of the start is returned");
         return err;
     }
     *ret_dev_cluster = dev_cluster;

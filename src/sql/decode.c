@@ -90,10 +90,10 @@ void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error 
     struct strbuf row = strbuf_of(buffer, sizeof buffer);
 
     sql_cursor_name_row(cursor, &row);
-    (void)err_set(reterr, PYR_ERR_INVALID,
-                  "cannot read the field '%s' in '%s': the value at %s %s%.200s; "
-                  "skip such rows with WHERE json_valid(value)",
-                  vtab->columns[column].name, vtab->name, buffer,
-                  has_reason ? "cannot be decoded: " : "is malformed JSON",
-                  has_reason ? last->error.message : "");
+    err_fill(reterr, PYR_ERR_INVALID,
+             "cannot read the field '%s' in '%s': the value at %s %s%.200s; "
+             "skip such rows with WHERE json_valid(value)",
+             vtab->columns[column].name, vtab->name, buffer,
+             has_reason ? "cannot be decoded: " : "is malformed JSON",
+             has_reason ? last->error.message : "");
 }

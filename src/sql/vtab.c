@@ -38,7 +38,7 @@ struct registration {
 
 enum pyr_err sql_no_memory(struct pyr_error *reterr)
 {
-    (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an SQL statement");
+    err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory for an SQL statement");
     return PYR_ERR_NO_MEMORY;
 }
 

@@ -550,12 +550,12 @@ static void connection_receive(struct connection *connection)
     }
     if (outcome == FRAME_READER_TOO_LONG) {
         struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_TOO_LARGE,
-                      "announced a frame of %llu bytes, which is too long (maximum %u)%s",
-                      (unsigned long long)bytes, bytes_max,
-                      ((bytes - FRAME_READER_PREFIX_BYTES) & 0xffffff) == TLS_HELLO_PREFIX
-                          ? "; the other end seems to use TLS, but this end does not"
-                          : "");
+        err_fill(&error, PYR_ERR_TOO_LARGE,
+                 "announced a frame of %llu bytes, which is too long (maximum %u)%s",
+                 (unsigned long long)bytes, bytes_max,
+                 ((bytes - FRAME_READER_PREFIX_BYTES) & 0xffffff) == TLS_HELLO_PREFIX
+                     ? "; the other end seems to use TLS, but this end does not"
+                     : "");
         connection_close(connection, connection->id, error.message, true);
     }
     connection_read(connection);

@@ -618,7 +618,7 @@ enum pyr_err transport_connect(struct transport *transport,
         err = connect_once(transport, &server, i, timeout_ms, ret_connection, &error);
     }
     if (err != PYR_OK) {
-        (void)err_set(reterr, err, "connect to '%s': %s", address, error.message);
+        err_fill(reterr, err, "connect to '%s': %s", address, error.message);
     }
     io_mutex_lock(&transport->lock);
     transport->connecting--;

@@ -79,9 +79,9 @@ static void on_bypass_complete(struct io_transfer *transfer)
     }
     if (transfer->error != 0) {
         struct pyr_error reason = {0};
-        (void)err_set_errno(&reason, transfer->error,
-                            "%s a batch directly to its segment, for the WAL in '%s'",
-                            is_write ? "write" : "sync", wal->dir);
+        err_fill_errno(&reason, transfer->error,
+                       "%s a batch directly to its segment, for the WAL in '%s'",
+                       is_write ? "write" : "sync", wal->dir);
         reason.code = PYR_ERR_IO;
         wal_fail(wal, &reason);
     }

@@ -18,7 +18,8 @@
 static void recreate_dir(struct io *io, const char *path)
 {
     if (io_create_dir(io, path) == 0) {
-        (void)!io_dir_sync_parent(io, path, nullptr);
+        IGNORE_ERROR(io_dir_sync_parent(io, path, nullptr),
+                     "creating a file reports a bad directory");
     }
 }
 

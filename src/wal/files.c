@@ -514,8 +514,8 @@ static void create_file(struct wal_prepare *prepare)
         prepare->err = err_set_errno(&prepare->reason, error, "preallocate '%s'", path_new);
         io_close(prepare->io, prepare->file);
         prepare->file = nullptr;
-        /* Ignore errors: the next startup also removes partly created files. */
-        (void)!io_remove(prepare->io, path_new);
+        IGNORE_ERROR(io_remove(prepare->io, path_new),
+                     "the next start removes partly created files");
     }
 }
 
@@ -631,7 +631,8 @@ static int file_extend(const struct wal_prepare *prepare)
     }
     if (error != 0) {
         /* Free the space of the failed extension. */
-        (void)!io_truncate(prepare->io, prepare->file, prepare->old_bytes);
+        IGNORE_ERROR(io_truncate(prepare->io, prepare->file, prepare->old_bytes),
+                     "the first error is returned");
     }
     return error;
 }
@@ -640,8 +641,8 @@ static int file_extend(const struct wal_prepare *prepare)
 static int file_shrink(const struct wal_prepare *prepare)
 {
     TRY_ERRNO(headers_write(prepare, true));
-    /* A file that stays too long does no harm: the next start adopts its length. */
-    (void)!io_truncate(prepare->io, prepare->file, (int64_t)prepare->header.bytes);
+    IGNORE_ERROR(io_truncate(prepare->io, prepare->file, (int64_t)prepare->header.bytes),
+                 "the next start adopts the length of a file that stays too long");
     return 0;
 }
 

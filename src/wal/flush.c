@@ -597,7 +597,7 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
     char path[PATH_BYTES_MAX];
     wal_files_path(&wal->files, file->slot, path);
     struct pyr_error reason = {0};
-    (void)err_set_errno(&reason, error, "%s '%s'", what, path);
+    err_fill_errno(&reason, error, "%s '%s'", what, path);
     reason.code = PYR_ERR_IO;
     wal_fail(wal, &reason);
 }

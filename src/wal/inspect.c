@@ -223,7 +223,7 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
 void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const char *reason)
 {
     inspect->rejected_sequence = sequence;
-    (void)err_set(&inspect->rejection, PYR_ERR_CORRUPT, "%s", reason);
+    err_fill(&inspect->rejection, PYR_ERR_CORRUPT, "%s", reason);
 }
 
 enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,

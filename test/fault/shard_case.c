@@ -373,8 +373,8 @@ static bool report_mismatch(struct shard_fixture *fixture,
                             int64_t offset,
                             const char *what)
 {
-    (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "log %zu: offset %" PRId64 ": %s", index,
-                  offset, what);
+    err_fill(&fixture->error, PYR_ERR_CORRUPT, "log %zu: offset %" PRId64 ": %s", index, offset,
+             what);
     return false;
 }
 
@@ -605,16 +605,16 @@ enum sim_crash shard_case_crash_of(uint64_t seed)
 bool shard_case_check_acked(struct shard_fixture *fixture, const int64_t *acked)
 {
     if (fixture->report.quarantined > 0) {
-        (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "a crash has left files in quarantine");
+        err_fill(&fixture->error, PYR_ERR_CORRUPT, "a crash has left files in quarantine");
         return false;
     }
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         if (fixture->logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
-                          "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
-                          "; %" PRIu64 " batches replayed; cut: %s",
-                          index, acked[index], fixture->logs[index]->offset_committed,
-                          fixture->report.batches, fixture->report.truncate_reason);
+            err_fill(&fixture->error, PYR_ERR_CORRUPT,
+                     "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
+                     "; %" PRIu64 " batches replayed; cut: %s",
+                     index, acked[index], fixture->logs[index]->offset_committed,
+                     fixture->report.batches, fixture->report.truncate_reason);
             return false;
         }
         if (!shard_case_check(fixture, index, false)) {

@@ -328,9 +328,9 @@ static bool check_image(struct sim_disk *image, uint64_t seed, size_t first, siz
         is_found = log_matches(&states[at]);
     }
     if (!is_found && fixture.error.code == PYR_OK) {
-        (void)err_set(&fixture.error, PYR_ERR_CORRUPT,
-                      "end %" PRId64 " and promise %" PRId32 " are of none of states %zu to %zu",
-                      replica->offset_end, replica->epoch, first, last);
+        err_fill(&fixture.error, PYR_ERR_CORRUPT,
+                 "end %" PRId64 " and promise %" PRId32 " are of none of states %zu to %zu",
+                 replica->offset_end, replica->epoch, first, last);
     }
     return is_found && replica->epoch <= states[last].promise;
 }
@@ -612,7 +612,8 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
         shard_partition_release(replica);
         for (int turn = 0; turn < TICKS_MAX && shard_partition_find(fixture.shard, names[log]);
              turn++) {
-            (void)!shard_partition_delete(fixture.shard, names[log], nullptr);
+            IGNORE_ERROR(shard_partition_delete(fixture.shard, names[log], nullptr),
+                         "the loop tries again");
             shard_case_tick(&fixture);
         }
     }

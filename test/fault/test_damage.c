@@ -130,13 +130,13 @@ static void check_corrupted_disk(struct victim *victim, struct sim_disk *disk, c
             report_failure(victim, what, &fixture.error);
         }
     } else if (fixture.logs[victim->log]->offset_committed < victim->acked) {
-        (void)err_set(&fixture.error, PYR_ERR_FAILED, "ends at %" PRId64 " rather than %" PRId64,
-                      fixture.logs[victim->log]->offset_committed, victim->acked);
+        err_fill(&fixture.error, PYR_ERR_FAILED, "ends at %" PRId64 " rather than %" PRId64,
+                 fixture.logs[victim->log]->offset_committed, victim->acked);
         report_failure(victim, what, &fixture.error);
     } else if (!check_reads(&fixture, victim, &is_detected)) {
         report_failure(victim, what, &fixture.error);
     } else if (fixture.report.logs_with_loss > 0 && !is_detected) {
-        (void)err_set(&fixture.error, PYR_ERR_FAILED, "no read reports the lost records");
+        err_fill(&fixture.error, PYR_ERR_FAILED, "no read reports the lost records");
         report_failure(victim, what, &fixture.error);
     } else {
         victim->tally.detected += is_detected;

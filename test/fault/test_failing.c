@@ -128,9 +128,9 @@ static bool check_reopened(const struct trial *trial,
     bool is_good = true;
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
         if (fixture.logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&fixture.error, PYR_ERR_CORRUPT,
-                          "log %zu ends at %" PRId64 ", and %" PRId64 " was acknowledged", index,
-                          fixture.logs[index]->offset_committed, acked[index]);
+            err_fill(&fixture.error, PYR_ERR_CORRUPT,
+                     "log %zu ends at %" PRId64 ", and %" PRId64 " was acknowledged", index,
+                     fixture.logs[index]->offset_committed, acked[index]);
             is_good = false;
         }
         is_good = is_good && shard_case_check(&fixture, index, false);

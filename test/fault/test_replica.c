@@ -181,7 +181,7 @@ static const char *overwrite_committed(int number, int64_t offset)
                                                          (struct bytes_mut){data, sizeof data});
 
     CHECK(offset < node->log->offset_committed);
-    (void)!replica_receive(node->replica, &msg, nullptr);
+    IGNORE_ERROR(replica_receive(node->replica, &msg, nullptr), "the replica's health is checked");
     CHECK(replica_health(node->replica, &error) != PYR_OK);
     CHECK_INT(node->log->offset_end, offset_end); /* RPL-4 */
     return error.message;
@@ -846,7 +846,7 @@ TEST(replica, fails_on_message_after_store_failure)
     trio_await_sync();
     struct test_replica *node = &trio.nodes[(leader + 1) % REPLICAS];
     struct pyr_error error = {0};
-    (void)err_set(&error, PYR_ERR_IO, "the disk is gone");
+    err_fill(&error, PYR_ERR_IO, "the disk is gone");
     struct replica_proposal proposal = {0};
     shard_fail(node->fixture.shard, &error);
 

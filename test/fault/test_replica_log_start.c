@@ -679,8 +679,10 @@ static int damage_config(void)
     int one = (begin_reconfigured() + 1) % REPLICAS;
     trio_stop_all();
     sim_damage_delete_wal(node_of(one)->disk);
-    (void)!disk_remove(node_of(one)->disk, "/data/replica-0/replica.state");
-    (void)!disk_remove(node_of(one)->disk, "/data/replica-0/replica.state.copy");
+    IGNORE_ERROR(disk_remove(node_of(one)->disk, "/data/replica-0/replica.state"),
+                 "the file may not exist");
+    IGNORE_ERROR(disk_remove(node_of(one)->disk, "/data/replica-0/replica.state.copy"),
+                 "the file may not exist");
     flip(one, "replica-0/00000000000000000000.log");
     return one;
 }

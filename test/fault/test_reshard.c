@@ -144,7 +144,7 @@ static bool check_wals(struct shard_fixture *fixture)
     }
     io_entries_free(fixture->io, &entries);
     if (!is_good) {
-        (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "wal/ has missing or unexpected WALs");
+        err_fill(&fixture->error, PYR_ERR_CORRUPT, "wal/ has missing or unexpected WALs");
     }
     return is_good;
 }
@@ -182,7 +182,7 @@ static bool check_image(struct sim_disk *image,
     uint32_t found = fixture.dir.shards;
     if (is_good && wanted == 0 && found != expected->shards_before &&
         found != expected->shards_after) {
-        (void)err_set(&fixture.error, PYR_ERR_CORRUPT, "%" PRIu32 " shards", found);
+        err_fill(&fixture.error, PYR_ERR_CORRUPT, "%" PRIu32 " shards", found);
         is_good = false;
     }
     is_good = is_good && (wanted == 0 || found == wanted);

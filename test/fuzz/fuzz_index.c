@@ -43,7 +43,8 @@ static void try_point(struct bytes data)
     struct digest_entry point;
     uint8_t again[DIGEST_ENTRY_BYTES];
     if (data.count >= SEGMENT_DIGEST_HEADER_BYTES) {
-        (void)!segment_digest_header_get(data.data, &identity, &header);
+        IGNORE_ERROR(segment_digest_header_get(data.data, &identity, &header),
+                     "any input may be invalid");
     }
     if (data.count >= DIGEST_ENTRY_BYTES &&
         digest_entry_get(data.data, &identity, 3, &point)) { /* SEG-1 */

@@ -265,8 +265,7 @@ static void deliver_message(struct world *world, const uint8_t *bytes)
     } else {
         message->as.vote_response.is_granted = bytes[6] % 4 != 0;
     }
-    enum pyr_err err = replica_receive(world->replica, &msg, nullptr);
-    (void)err;
+    IGNORE_ERROR(replica_receive(world->replica, &msg, nullptr), "any input may be invalid");
 }
 
 static void propose_append(struct world *world, const uint8_t *bytes)

@@ -171,9 +171,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         now.has_end_digest = false;
     }
     if (data[1] % 32 == 0) { /* Verification allocates a large buffer, so run it rarely. */
-        (void)!segment_verify_dir(sim_io(sim), "/log",
-                                  &(struct recovery_point){.offset_start = -1, .offset_end = -1},
-                                  &verdict, nullptr);
+        IGNORE_ERROR(
+            segment_verify_dir(sim_io(sim), "/log",
+                               &(struct recovery_point){.offset_start = -1, .offset_end = -1},
+                               &verdict, nullptr),
+            "any input may be invalid");
     }
     struct segment_log *log = open_log(sim_io(sim), &files, &now, data[0] & 0x40);
     if (log) {

@@ -490,8 +490,8 @@ static void start_node(struct script_cluster *world, int32_t node)
         return;
     }
     if (world->fuzzer.has_lying_peers) {
-        enum pyr_err err = cluster_sim_try_start(cluster, node, nullptr);
-        (void)err;
+        IGNORE_ERROR(cluster_sim_try_start(cluster, node, nullptr),
+                     "a lying peer may have left a state that is refused");
     } else {
         cluster_sim_start(cluster, node);
     }

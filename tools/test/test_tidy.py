@@ -132,6 +132,15 @@ class Planted(unittest.TestCase):
         for text in "no file's path starts with src/gone/", "belongs to no part", "a fraction of the budget":
             self.finds("R72", text)
 
+    def test_discarded_errors(self):
+        """an error that a cast to void hides"""
+        self.put("src/wal/ring.h", HEADER + "enum pyr_err ring_grow(void);\n[[nodiscard]] int ring_sync(void);\nenum pyr_err (*flush)(void);\n")
+        for call in "(void)ring_grow();", "(void)ring_sync();", "(void)ring->ops.flush();", "(void)!write(1);":
+            self.add(f"    {call}")
+            self.finds("R74", "is dropped")
+        self.add('    (void)flush();\n    (void)ring_count(ring);\n    IGNORE_ERROR(ring_grow(), "it is large enough");')
+        self.assertEqual([text for text in self.found() if "R74" in text], [])
+
     def test_good_tree(self):
         """a good tree passes"""
         self.assertEqual(self.found(), [])

@@ -141,6 +141,24 @@ def bound_calls(tree):
                     yield Problem(source.path, line, rule, f"{name}() here: {advice}")
 
 
+def checked_functions(source):
+    """Return the functions in @source whose result the compiler makes callers check. A function pointer is named "*member"."""
+    result = r"\benum (?:pyr_err|status|tier_result)|\[\[nodiscard\]\] [\w ]+?"
+    return set(re.findall(rf"(?:{result})\s+\(?(\*?\w+)\)?\(", source.code))
+
+
+def discarded_errors(tree):
+    """R74: a cast to void would hide an error from the compiler, so only IGNORE_ERROR discards one."""
+    shared = set().union(*(checked_functions(source) for source in tree.sources.values() if source.path.endswith(".h")))
+    for source in tree.under("src", "test", "bench"):
+        checked = (shared - {function.name for function in source.functions}) | checked_functions(source)
+        for match in re.finditer(r"\(void\)(?P<negation>!?)(?P<owner>(?:\w+(?:\.|->))*)(?P<name>\w+)\(", source.code):
+            name = f"*{match['name']}" if match["owner"] else match["name"]
+            if match["negation"] or name in checked:
+                message = f'the result of {match["name"]}() is dropped: handle it, or write IGNORE_ERROR(call, "why that is safe")'
+                yield Problem(source.path, source.line_of(match.start()), "R74", message)
+
+
 def labels(tree):
     """R34: a label begins with fail_, or is `done` if the successful path also reaches it."""
     for source in tree.sources.values():
@@ -241,4 +259,4 @@ def nolints(tree):
         )
 
 
-RULES = [banned_calls, bound_calls, labels, conditional_code, words, line_comments, open_work, sentences, nolints]
+RULES = [banned_calls, bound_calls, discarded_errors, labels, conditional_code, words, line_comments, open_work, sentences, nolints]

@@ -68,11 +68,10 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
         backup->is_superuser = true;
         err = save_access(backup, &call.response.as.access_response, reterr);
     } else if (err == PYR_ERR_DENIED) {
-        (void)err_set(reterr, err,
-                      "warning: users, quotas and ACLs are left out, because only a superuser may "
-                      "read them%s",
-                      backup_access_file(backup) ? "; the backup keeps its older copy of them"
-                                                 : "");
+        err_fill(reterr, err,
+                 "warning: users, quotas and ACLs are left out, because only a superuser may "
+                 "read them%s",
+                 backup_access_file(backup) ? "; the backup keeps its older copy of them" : "");
         backup_warn(backup, reterr, false);
         err = PYR_OK;
     }

@@ -218,7 +218,7 @@ static void scan_skip_deleted(struct marker_scan *scan, int64_t start)
 {
     manifest_set_number(scan->entry, "start", MIN(start, scan->copy_end));
     if (start > scan->copy_end) {
-        (void)err_set(
+        err_fill(
             &scan->search->obstacle, PYR_ERR_BUSY,
             "records of topic '%.*s' were deleted before the run could check them for transactions",
             (int)scan->topic->name.count, (const char *)scan->topic->name.data);
@@ -459,10 +459,9 @@ static void store_cut(struct commit_search *search, cJSON *topic)
 {
     for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
         if (is_compacted_past_cut(one, search->cut)) {
-            (void)err_set(
-                &search->obstacle, PYR_ERR_BUSY,
-                "topic '%s' was compacted past a transaction that the run has only in part",
-                topic->string);
+            err_fill(&search->obstacle, PYR_ERR_BUSY,
+                     "topic '%s' was compacted past a transaction that the run has only in part",
+                     topic->string);
         }
     }
     manifest_set(topic, "cut", cJSON_Duplicate(search->cut, true));
@@ -483,8 +482,8 @@ static enum pyr_err find_cut(struct commit_search *search, cJSON *open, struct p
         const cJSON *topic = search->copied[index];
         enum pyr_err err = scan_topic_end(search, topic, open, reterr);
         if (err == PYR_ERR_NOT_FOUND) {
-            (void)err_set(&search->obstacle, PYR_ERR_BUSY, "topic '%s' was deleted during the run",
-                          topic->string);
+            err_fill(&search->obstacle, PYR_ERR_BUSY, "topic '%s' was deleted during the run",
+                     topic->string);
             continue;
         }
         TRY_WRAP(err, reterr, "topic '%s'", topic->string);

@@ -77,10 +77,10 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
         manifest_set_number(copy->entry, "first", response->offset_start);
     } else {
         struct pyr_error warning;
-        (void)err_set(&warning, PYR_ERR_OUT_OF_RANGE,
-                      "%s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
-                      " were deleted before they were backed up",
-                      copy->topic, copy->row->number, offset, response->offset_start - 1);
+        err_fill(&warning, PYR_ERR_OUT_OF_RANGE,
+                 "%s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
+                 " were deleted before they were backed up",
+                 copy->topic, copy->row->number, offset, response->offset_start - 1);
         backup_warn(backup, &warning, false);
     }
     copy->fetch.offset = response->offset_start;
@@ -167,10 +167,10 @@ static enum pyr_err copy_step(struct creation *creation,
 static void warn_held_back(struct backup *backup, const struct copy *copy)
 {
     struct pyr_error warning;
-    (void)err_set(&warning, PYR_ERR_BUSY,
-                  "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64 " to %" PRId64
-                  " are not backed up yet; see pyralog txn list",
-                  copy->topic, copy->row->number, copy->fetch.offset, copy->goal - 1);
+    err_fill(&warning, PYR_ERR_BUSY,
+             "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64 " to %" PRId64
+             " are not backed up yet; see pyralog txn list",
+             copy->topic, copy->row->number, copy->fetch.offset, copy->goal - 1);
     backup_warn(backup, &warning, false);
 }
 

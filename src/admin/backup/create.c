@@ -147,19 +147,19 @@ static void topic_end(struct creation *creation, const struct topic_copy *topic)
         backup->totals = topic->totals;
         topic_complete(creation, topic->entry, topic->row);
     } else if (err == PYR_ERR_NOT_FOUND) {
-        (void)err_set(&notice, err, "skipping topic '%s', which was deleted during the backup",
-                      topic->name);
+        err_fill(&notice, err, "skipping topic '%s', which was deleted during the backup",
+                 topic->name);
         backup_warn(backup, &notice, backup->options.topics.count > 0);
     } else if (err == PYR_ERR_CONDITION) {
-        (void)err_set(
+        err_fill(
             &notice, err, "%s; %s", topic->error.message,
             may_replace
                 ? "replacing its copy"
                 : "keeping its old copy; use a new directory, or --replace to discard that copy");
         backup_warn(backup, &notice, !may_replace);
     } else if (err == PYR_ERR_CORRUPT) {
-        (void)err_set(&notice, err, "%s; keeping any old copy of topic '%s'", topic->error.message,
-                      topic->name);
+        err_fill(&notice, err, "%s; keeping any old copy of topic '%s'", topic->error.message,
+                 topic->name);
         backup_warn(backup, &notice, true);
     }
     if (err == PYR_ERR_CONDITION && may_replace) {
@@ -347,7 +347,7 @@ static void rewind_group_offsets(const struct creation *creation)
     }
     if (has_moved) {
         struct pyr_error warning;
-        (void)err_set(
+        err_fill(
             &warning, PYR_ERR_BUSY,
             "an open transaction may hold back the output of a job, so this run keeps the previous "
             "run's group offsets; a group that had none will start from the beginning");
@@ -605,8 +605,8 @@ static enum pyr_err copy_until_whole(struct creation *creation,
                 "%s; end any stuck transaction (see pyralog txn list), and run the command again",
                 search->obstacle.message);
         }
-        (void)err_set(&notice, PYR_ERR_BUSY, "%s; copying the newer records too",
-                      search->obstacle.message);
+        err_fill(&notice, PYR_ERR_BUSY, "%s; copying the newer records too",
+                 search->obstacle.message);
         backup_warn(creation->backup, &notice, false);
         creation->backup->progress_done = 0;
         TRY(copy_pass(creation, cluster, reterr));

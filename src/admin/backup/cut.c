@@ -85,7 +85,7 @@ static enum pyr_err find_split_transactions(struct backup_cut *cut,
 static void warn_of_cut(struct backup *backup, const char *text)
 {
     struct pyr_error warning;
-    (void)err_set(&warning, PYR_ERR_CONDITION, "warning: %s", text);
+    err_fill(&warning, PYR_ERR_CONDITION, "warning: %s", text);
     backup_warn(backup, &warning, false);
 }
 

@@ -437,12 +437,12 @@ static void count_copies(struct fill *fill)
     backup->totals.records += (uint64_t)fill->copied_count;
     backup->totals.bytes += (uint64_t)fill->sent_bytes;
     if (fill->lost_count > 0) {
-        (void)err_set(&warning, PYR_ERR_NOT_FOUND,
-                      "%s-%" PRId64
-                      ": dropping %s that the backup lacks; if a transaction marker may be among "
-                      "them, that transaction is aborted, and only its restored records stay",
-                      fill->topic->string, manifest_number(fill->partition, "partition"),
-                      plural((uint64_t)fill->lost_count, "damaged offset").text);
+        err_fill(&warning, PYR_ERR_NOT_FOUND,
+                 "%s-%" PRId64
+                 ": dropping %s that the backup lacks; if a transaction marker may be among "
+                 "them, that transaction is aborted, and only its restored records stay",
+                 fill->topic->string, manifest_number(fill->partition, "partition"),
+                 plural((uint64_t)fill->lost_count, "damaged offset").text);
         backup_warn(backup, &warning, false);
     }
 }

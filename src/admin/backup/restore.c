@@ -332,10 +332,10 @@ static enum pyr_err restore_attached(struct backup *backup,
         TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
         TRY(client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, reterr));
         if (end < manifest_number(entry, "end")) {
-            (void)err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                          "warning: %s-%" PRIu32 ": only the backup has offsets %" PRId64
-                          " to %" PRId64 "; restore them with --topic and --as",
-                          topic->string, number, end, manifest_number(entry, "end") - 1);
+            err_fill(reterr, PYR_ERR_OUT_OF_RANGE,
+                     "warning: %s-%" PRIu32 ": only the backup has offsets %" PRId64 " to %" PRId64
+                     "; restore them with --topic and --as",
+                     topic->string, number, end, manifest_number(entry, "end") - 1);
             backup_warn(backup, reterr, false);
         }
         manifest_set_number(entry, "start", start);
@@ -516,11 +516,10 @@ static void restore_group_configs(struct backup *backup)
             err_wrap(&error, "cannot restore the settings of group '%s'", group->string);
             backup_warn(backup, &error, true);
         } else if (may_have_acls && topic[0]) {
-            (void)err_set(&error, PYR_ERR_DENIED,
-                          "warning: with ACLs, the dead letters of group '%s' wait until you set "
-                          "its " GROUP_CONFIG_DEAD_LETTER_TOPIC
-                          " again; first check who may read '%s'",
-                          group->string, topic);
+            err_fill(&error, PYR_ERR_DENIED,
+                     "warning: with ACLs, the dead letters of group '%s' wait until you set "
+                     "its " GROUP_CONFIG_DEAD_LETTER_TOPIC " again; first check who may read '%s'",
+                     group->string, topic);
             backup_warn(backup, &error, false);
         }
     }

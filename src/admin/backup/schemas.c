@@ -408,11 +408,10 @@ static void warn_of_missing_subject(const struct backup_schemas *schemas,
     if (find_renamed_subject(schemas, key, &subject) &&
         !has_subject_version(&schemas->own, subject.new_name, false) &&
         !has_subject_version(added, subject.new_name, false)) {
-        (void)err_set(
-            &error, PYR_ERR_NOT_FOUND,
-            "warning: the topic requires a schema, and rejects new records until its "
-            "subject has one; run 'pyralog schema register %s FILE' with the schema of '%s'",
-            subject.new_name, subject.old_name);
+        err_fill(&error, PYR_ERR_NOT_FOUND,
+                 "warning: the topic requires a schema, and rejects new records until its "
+                 "subject has one; run 'pyralog schema register %s FILE' with the schema of '%s'",
+                 subject.new_name, subject.old_name);
         backup_warn(schemas->backup, &error, false);
     }
 }
@@ -448,10 +447,10 @@ static enum pyr_err merge_schemas(struct backup_schemas *schemas,
         backup_report(backup, BACKUP_RESTORED, saved_registry(backup));
     }
     if (has_unknown) {
-        (void)err_set(reterr, PYR_ERR_NOT_FOUND,
-                      "warning: records seem to have the schema id %" PRId32
-                      ", which the backup lacks; new schemas will get higher ids",
-                      schemas->unknown_id);
+        err_fill(reterr, PYR_ERR_NOT_FOUND,
+                 "warning: records seem to have the schema id %" PRId32
+                 ", which the backup lacks; new schemas will get higher ids",
+                 schemas->unknown_id);
         backup_warn(backup, reterr, false);
     }
     return PYR_OK;
@@ -508,12 +507,12 @@ void backup_schemas_reserve(struct backup_schemas *schemas)
         backup_warn(schemas->backup, &schemas->read_error, false);
     }
     if (schemas->foreign_id != 0) {
-        (void)err_set(&error, PYR_ERR_FOREIGN,
-                      "warning: this cluster will show wrong values, because records have the "
-                      "schema id %" PRId32
-                      ", and it decodes them with its own schema of that id; unless that is their "
-                      "schema, read them only with --schema-registry or --raw",
-                      schemas->foreign_id);
+        err_fill(&error, PYR_ERR_FOREIGN,
+                 "warning: this cluster will show wrong values, because records have the "
+                 "schema id %" PRId32
+                 ", and it decodes them with its own schema of that id; unless that is their "
+                 "schema, read them only with --schema-registry or --raw",
+                 schemas->foreign_id);
         backup_warn(schemas->backup, &error, false);
     }
     registry_map_init(&nothing, schemas->api->io);

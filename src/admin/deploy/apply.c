@@ -54,10 +54,10 @@ static void report_difference(const struct applier *applier,
 {
     struct pyr_error notice;
 
-    (void)err_set(&notice, PYR_ERR_EXISTS,
-                  "%s: the topic '%s' exists with %s=%s, and is left as it is; change it with "
-                  "'pyralog topic alter', or change the declaration",
-                  topic->place, topic->name, setting, actual);
+    err_fill(&notice, PYR_ERR_EXISTS,
+             "%s: the topic '%s' exists with %s=%s, and is left as it is; change it with "
+             "'pyralog topic alter', or change the declaration",
+             topic->place, topic->name, setting, actual);
     reporter_notify(applier->reporter, NOTICE_WARNING, &notice);
 }
 
@@ -151,10 +151,10 @@ static void compare_password(const struct applier *applier, const struct declare
     client_call_release(client->client, &call);
     pyr_client_close(client);
     if (err == PYR_ERR_UNAUTHENTICATED) {
-        (void)err_set(&error, PYR_ERR_EXISTS,
-                      "%s: the user '%s' exists with another password, and is left as it is; "
-                      "change it with 'pyralog user passwd'",
-                      user->place, user->name);
+        err_fill(&error, PYR_ERR_EXISTS,
+                 "%s: the user '%s' exists with another password, and is left as it is; "
+                 "change it with 'pyralog user passwd'",
+                 user->place, user->name);
         reporter_notify(applier->reporter, NOTICE_WARNING, &error);
     }
 }

@@ -300,8 +300,8 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
         deployment_free(deployment);
         deployment = nullptr;
     } else if (node->auth_enabled && !node->admin_password_file[0]) {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "a node applies its deployment as admin, so set auth.admin_password_file");
+        err_fill(&error, PYR_ERR_INVALID,
+                 "a node applies its deployment as admin, so set auth.admin_password_file");
         note_problem(&reader, &error);
     }
     *ret_deployment = deployment;

@@ -42,6 +42,16 @@ static const char *const center_requirements[][2] = {
 
 /* -- Clients -- */
 
+/* Set a property that every supported librdkafka has, to a value that is known to be valid. */
+static void set_known(const struct librdkafka *rd,
+                      rd_kafka_conf_t *conf,
+                      const char *name,
+                      const char *value)
+{
+    enum pyr_err err = librdkafka_set(rd, conf, name, value, nullptr);
+    ASSERT(err == PYR_OK);
+}
+
 /* Check the client properties by creating a test client, because librdkafka finds some mistakes,
  * such as a missing file, only then. The test client has no broker addresses, so it does not
  * connect. */
@@ -51,8 +61,8 @@ static enum pyr_err check_properties(const struct center *center, struct pyr_err
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     char problem[256];
 
-    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", nullptr);
-    (void)librdkafka_set(rd, conf, "bootstrap.servers", nullptr, nullptr);
+    set_known(rd, conf, "enable.idempotence", "true");
+    set_known(rd, conf, "bootstrap.servers", nullptr);
     rd_kafka_t *client = rd->new(RD_KAFKA_PRODUCER, conf, problem, sizeof problem);
     if (!client) {
         rd->conf_destroy(conf);
@@ -70,9 +80,9 @@ enum pyr_err center_init(struct center *center, struct pyr_error *reterr)
     TRY(librdkafka_load(&center->rd, reterr));
     center->conf = rd->conf_new();
     for (size_t index = 0; index < COUNT_OF(center_defaults); index++) {
-        /* Ignore errors: a build of librdkafka may not support a default, such as zstd. */
-        (void)librdkafka_set(rd, center->conf, center_defaults[index][0], center_defaults[index][1],
-                             nullptr);
+        IGNORE_ERROR(librdkafka_set(rd, center->conf, center_defaults[index][0],
+                                    center_defaults[index][1], nullptr),
+                     "a build of librdkafka may lack a default, such as zstd");
     }
     if (path) {
         TRY_WRAP(librdkafka_read_properties(rd, center->conf, path, reterr), reterr, "--to-config");
@@ -155,21 +165,18 @@ enum pyr_err center_open(struct center *center, struct pyr_error *reterr)
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     ASSERT(!center->producer);
 
-    /* Setting these properties cannot fail. Without transactions, they ensure that a record never
-     * times out, and that a refused batch stops the producer before a later batch can overtake it
-     * (SAF-2). */
-    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", nullptr);
-    (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, nullptr);
-    (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : nullptr,
-                         nullptr);
+    /* Without transactions, these properties ensure that a record never times out, and that a
+     * refused batch stops the producer before a later batch can overtake it (SAF-2). */
+    set_known(rd, conf, "enable.idempotence", "true");
+    set_known(rd, conf, "message.timeout.ms", timeout.text);
+    set_known(rd, conf, "transactional.id", is_transactional ? center->id : nullptr);
     if (is_transactional) {
-        (void)librdkafka_set(rd, conf, "transaction.timeout.ms", timeout.text, nullptr);
+        set_known(rd, conf, "transaction.timeout.ms", timeout.text);
     } else {
-        (void)librdkafka_set(rd, conf, "enable.gapless.guarantee", "true", nullptr);
+        set_known(rd, conf, "enable.gapless.guarantee", "true");
     }
     if (center->batch_bytes > 0) {
-        (void)librdkafka_set(rd, conf, "batch.size", format_number(center->batch_bytes).text,
-                             nullptr);
+        set_known(rd, conf, "batch.size", format_number(center->batch_bytes).text);
     }
     rd->conf_set_events(conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR | RD_KAFKA_EVENT_LOG);
     TRY(create_center_client(center, RD_KAFKA_PRODUCER, conf, &center->producer, reterr));
@@ -576,7 +583,7 @@ enum pyr_err center_read_offsets(struct center *center,
     rd_kafka_t *consumer = nullptr;
     const char *action = "read the outcome of the last transaction at the center";
 
-    (void)librdkafka_set(rd, conf, "group.id", center->id, nullptr);
+    set_known(rd, conf, "group.id", center->id);
     TRY(create_center_client(center, RD_KAFKA_CONSUMER, conf, &consumer, reterr));
     rd_kafka_resp_err_t code = rd->committed(consumer, partitions, CENTER_CALL_MS);
     rd->destroy_flags(consumer, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);

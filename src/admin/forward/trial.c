@@ -53,8 +53,8 @@ void trial_stop_partition(struct forwarder *forwarder,
         forwarder->session.trial_end = offset;
     }
 
-    (void)err_set(&notice, cause->code, "%s-%" PRIu32 " is stopped at offset %" PRId64 ": %s", name,
-                  partition->number, offset, cause->message);
+    err_fill(&notice, cause->code, "%s-%" PRIu32 " is stopped at offset %" PRId64 ": %s", name,
+             partition->number, offset, cause->message);
     if (partition->problem && strcmp(partition->problem, notice.message) == 0) {
         return;
     }
@@ -149,8 +149,8 @@ static void blame_refused_records(struct forwarder *forwarder, struct forward_pa
     struct pyr_error cause;
 
     if (flight->refused_count == 1) {
-        (void)err_set(&cause, PYR_ERR_DENIED, "the center refuses the record for '%s': %s",
-                      partition->topic->center.name, forwarder->center.rd.err2str(flight->refusal));
+        err_fill(&cause, PYR_ERR_DENIED, "the center refuses the record for '%s': %s",
+                 partition->topic->center.name, forwarder->center.rd.err2str(flight->refusal));
         trial_stop_partition(forwarder, partition, flight->refused.first, &cause);
         return;
     }
@@ -198,7 +198,7 @@ static bool blame_large_record(struct forwarder *forwarder, struct forward_parti
             (struct forward_range){flight->large_offset, flight->large_offset + 1};
         return false;
     }
-    (void)err_set(
+    err_fill(
         &cause, PYR_ERR_TIMEOUT,
         "the record has %s, and does not reach the center in time; the link may be too slow for it",
         format_bytes(flight->large_bytes).text);

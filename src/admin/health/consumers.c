@@ -377,8 +377,8 @@ void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis)
     if (!can_read_groups(diagnosis->now)) {
         return; /* Without their coordinators, requests for groups might hang. */
     }
-    /* After an error, the list has the forwarders that could be read. */
-    (void)!forwarders_read(client, &diagnosis->forwarders, &error);
+    IGNORE_ERROR(forwarders_read(client, &diagnosis->forwarders, &error),
+                 "the list has the forwarders that could be read");
     for (size_t index = 0; index < diagnosis->forwarders.count; index++) {
         check_forwarder(diagnosis, &diagnosis->forwarders.rows[index], io_now_wall_ms(client->io));
     }

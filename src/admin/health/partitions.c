@@ -48,7 +48,8 @@ static uint32_t copies_needed(const struct snapshot_partition *partition)
             char digits[24];
             struct strbuf text = strbuf_of(digits, sizeof digits);
             strbuf_put_bytes(&text, topic->configs[index].value);
-            (void)!parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, nullptr);
+            IGNORE_ERROR(parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, nullptr),
+                         "the controller has validated the setting");
         }
     }
     least = MIN(least, partition->row->replica_count);

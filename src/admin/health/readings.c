@@ -52,7 +52,7 @@ void readings_add_cluster(struct readings *readings, struct client *client, cons
         node->port.tls = tls_context_retain(node->port.tls);
         node->limit_ns = client_limit_ns(client);
         if (!seen->is_up) {
-            (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
+            err_fill(&node->error, PYR_ERR_IO, "%s", seen->trouble);
         }
     }
 }
@@ -124,7 +124,7 @@ static void read_file(struct node_readings *node, const char *path, FILE *readin
     char chunk[TEXT_BYTES];
     FILE *file = fopen(path, "re");
     if (!file) {
-        (void)err_set_errno(&node->error, errno, "cannot open '%s'", path);
+        err_fill_errno(&node->error, errno, "cannot open '%s'", path);
         return;
     }
     for (size_t bytes = 1; bytes > 0 && ftell(reading) < READING_BYTES_MAX;) {
@@ -150,7 +150,7 @@ static void read_node(struct node_readings *node, const char *path)
         node->error.code = read_pages(node, out);
     }
     if (!out || fclose(out) != 0 || !node->after) {
-        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory for the node's metrics");
+        err_fill(&node->error, PYR_ERR_NO_MEMORY, "out of memory for the node's metrics");
     }
 }
 

@@ -94,11 +94,11 @@ static enum pyr_err add_item(struct migration *migration,
         TRY(import_record(migration->importer, &part->copy, &item->at, &is_too_large, reterr));
     }
     if (is_too_large) {
-        (void)err_set(reterr, PYR_ERR_TOO_LARGE,
-                      "%s-%" PRId32 ": the record at offset %" PRId64
-                      " exceeds 16 MiB without compression; trim the source past it, or skip the "
-                      "topic with --exclude",
-                      part->topic->name, part->number, item->at.offset);
+        err_fill(reterr, PYR_ERR_TOO_LARGE,
+                 "%s-%" PRId32 ": the record at offset %" PRId64
+                 " exceeds 16 MiB without compression; trim the source past it, or skip the "
+                 "topic with --exclude",
+                 part->topic->name, part->number, item->at.offset);
         return suspend(migration, part, item->at.offset + 1, reterr);
     }
     return PYR_OK;
@@ -111,9 +111,8 @@ static void explain_append(const struct copy_partition *part, struct pyr_error *
 
     /* Replace the node's advice, which does not apply to a topic that is being migrated. */
     if (cause.code == PYR_ERR_DISK_FULL) {
-        (void)err_set(error, cause.code,
-                      "in the target, %.*s; add disk space there, or trim the source",
-                      (int)strcspn(cause.message, ";"), cause.message);
+        err_fill(error, cause.code, "in the target, %.*s; add disk space there, or trim the source",
+                 (int)strcspn(cause.message, ";"), cause.message);
     } else {
         err_wrap(error, "cannot append to %s-%" PRId32, part->topic->name, part->number);
     }

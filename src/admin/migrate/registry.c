@@ -196,9 +196,9 @@ static enum pyr_err copy_subject(struct registry_pass *pass,
         (void)json_int(version, &number);
         err = copy_version(pass, subject, number, !has_element(live, version), reterr);
         if (err == PYR_ERR_INVALID) {
-            (void)err_set(&pass->refusal, err,
-                          "cannot copy version %" PRId64 " of the subject '%.*s': %s", number,
-                          TEXT_ARGS(subject), reterr->message);
+            err_fill(&pass->refusal, err,
+                     "cannot copy version %" PRId64 " of the subject '%.*s': %s", number,
+                     TEXT_ARGS(subject), reterr->message);
         } else if (err != PYR_OK) {
             return err;
         }
@@ -367,7 +367,7 @@ static void explain_refusal(struct migration *migration, struct pyr_error *error
         migration->options.registry_url ? "leave out --from-registry"
                                         : "add --exclude=" REGISTRY_TOPIC);
     describe_leftovers(migration, &text);
-    (void)err_set(error, error->code, "%s", data);
+    err_fill(error, error->code, "%s", data);
 }
 
 enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr)

@@ -64,7 +64,8 @@ static enum pyr_err open_clients(struct source *source,
     (void)snprintf(timeout, sizeof timeout, "%d", MIN(MAX(source->timeout_ms, 2000), 300000));
     TRY(set_property(source, "socket.timeout.ms", timeout, reterr));
     for (size_t index = 0; index < COUNT_OF(defaults); index++) {
-        (void)set_property(source, defaults[index][0], defaults[index][1], nullptr);
+        IGNORE_ERROR(set_property(source, defaults[index][0], defaults[index][1], nullptr),
+                     "a build of librdkafka may lack a default");
     }
     if (path) {
         TRY_WRAP(librdkafka_read_properties(&source->rd, source->conf, path, reterr), reterr,

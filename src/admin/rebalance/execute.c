@@ -74,13 +74,14 @@ static void request_planned_transfer(struct client *client,
     row->transfer_ns = now_ns + CLIENT_TRANSFER_RETRY_NS;
     if (++row->transfers > BUSY_NS / CLIENT_TRANSFER_RETRY_NS) {
         row->is_requested = false;
-        (void)err_set(&row->error, PYR_ERR_CONDITION,
-                      "node %" PRId32 " did not take over as leader; run pyralog why",
-                      row->nodes[0].value);
+        err_fill(&row->error, PYR_ERR_CONDITION,
+                 "node %" PRId32 " did not take over as leader; run pyralog why",
+                 row->nodes[0].value);
     } else if (partition->leader.value > 0) {
-        (void)!client_transfer_leadership(client, partition->log,
-                                          dir_shard_key(row->partition->name), partition->leader,
-                                          row->nodes[0], &error);
+        IGNORE_ERROR(client_transfer_leadership(client, partition->log,
+                                                dir_shard_key(row->partition->name),
+                                                partition->leader, row->nodes[0], &error),
+                     "the transfer is retried, up to the limit above");
     }
 }
 
@@ -96,7 +97,7 @@ static bool row_step(struct client *client,
     ASSERT(!row->is_done);
     if (!partition) {
         row->is_requested = false;
-        (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "the partition's topic was deleted");
+        err_fill(&row->error, PYR_ERR_NOT_FOUND, "the partition's topic was deleted");
         return false;
     }
     if (row->is_requested) {
@@ -105,7 +106,7 @@ static bool row_step(struct client *client,
         }
         if (partition->moves > row->moves) {
             row->is_requested = false;
-            (void)err_set(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
+            err_fill(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
         } else if (row->can_lead && !node_id_equal(partition->leader, row->nodes[0])) {
             request_planned_transfer(client, row, partition);
         } else {

@@ -53,21 +53,21 @@ static void move_add(const struct view *view,
     *move = (struct leader_move){.from = partition->leader};
     (void)snprintf(move->name, sizeof move->name, "%s", partition->name);
     if (partition->leader.value == 0) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION,
-                      "the partition has no leader; see `pyralog why %s`", move->name);
+        err_fill(&move->error, PYR_ERR_CONDITION,
+                 "the partition has no leader; see `pyralog why %s`", move->name);
         return;
     }
     move->to = to.value > 0 ? to : successor_of(view, partition);
     if (move->to.value == 0) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION, "no other replica is available");
+        err_fill(&move->error, PYR_ERR_CONDITION, "no other replica is available");
     } else if (!view_replica(partition, move->to)) {
-        (void)err_set(&move->error, PYR_ERR_INVALID,
-                      "node %" PRId32 " has no replica of this partition", to.value);
+        err_fill(&move->error, PYR_ERR_INVALID, "node %" PRId32 " has no replica of this partition",
+                 to.value);
     }
     struct view_node *node = view_find_node(view, move->to);
     if (node && !node->is_up) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
-                      move->to.value);
+        err_fill(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
+                 move->to.value);
     } else if (node) {
         /* Count this planned transfer, so that later ones prefer other nodes as leader. */
         node->leads++;
@@ -142,7 +142,7 @@ static void moves_run(struct client *client, const struct view *view, struct lea
     for (uint32_t index = 0; index < moves->count; index++) {
         struct leader_move *move = &moves->rows[index];
         if (!move->is_done && move->error.code == PYR_OK) {
-            (void)err_set(&move->error, PYR_ERR_TIMEOUT, "timed out waiting for the new leader");
+            err_fill(&move->error, PYR_ERR_TIMEOUT, "timed out waiting for the new leader");
         }
     }
 }

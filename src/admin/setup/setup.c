@@ -146,7 +146,7 @@ static void pem_read(struct setup_writer *writer, const char *name, char pem[PEM
                              (struct bytes_mut){(uint8_t *)pem, PEM_BYTES - 1}, 0, &bytes);
     pem[bytes] = '\0';
     if (error != 0 && writer->error.code == PYR_OK) {
-        (void)err_set_errno(&writer->error, error, "cannot read '%s'", writer->path);
+        err_fill_errno(&writer->error, error, "cannot read '%s'", writer->path);
     }
 }
 
@@ -185,7 +185,7 @@ static void write_authority(struct setup_writer *writer)
     write_ca_certificate(writer);
     if (file_begin(writer, "admin.password")) {
         if (!secret_generate("", &writer->text)) {
-            (void)err_set(&writer->error, PYR_ERR_FAILED, "OpenSSL has no random numbers");
+            err_fill(&writer->error, PYR_ERR_FAILED, "OpenSSL has no random numbers");
         }
         strbuf_put(&writer->text, "\n");
         file_end(writer);

@@ -72,9 +72,9 @@ static const struct page *find_page(const char *kind,
         (void)snprintf(known + strlen(known), sizeof known - strlen(known), " %s", page->format);
     }
     if (!known[0]) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "unknown kind of profile '%s'; see --help", kind);
+        err_fill(reterr, PYR_ERR_INVALID, "unknown kind of profile '%s'; see --help", kind);
     } else if (!found) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "the formats of a %s profile are:%s", kind, known);
+        err_fill(reterr, PYR_ERR_INVALID, "the formats of a %s profile are:%s", kind, known);
     }
     return found;
 }

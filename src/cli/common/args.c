@@ -505,7 +505,7 @@ int args_finish(const struct args_command *command, int status)
 {
     if (fflush(stdout) != 0 || ferror(stdout)) {
         struct pyr_error error;
-        (void)err_set_errno(&error, errno ? errno : EIO, "write to standard output");
+        err_fill_errno(&error, errno ? errno : EIO, "write to standard output");
         (void)args_fail(command, &error);
         return 1;
     }

@@ -13,7 +13,7 @@ enum pyr_err config_args_report(const struct args_command *command,
 {
     size_t kept = config_problems_stored(problems);
     for (size_t index = 0; index < kept; index++) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "%s", problems->list[index].message);
+        err_fill(reterr, PYR_ERR_INVALID, "%s", problems->list[index].message);
         if (index + 1 == problems->count) {
             return PYR_ERR_INVALID;
         }

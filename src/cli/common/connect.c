@@ -103,8 +103,8 @@ enum pyr_err connect_open(const struct client_profile *profile,
         return PYR_OK;
     }
     if (err == PYR_ERR_UNAUTHENTICATED && !profile->login.user && !profile->login.token) {
-        (void)err_set(reterr, err,
-                      "the cluster requires a login; use --profile, --user or --token-file");
+        err_fill(reterr, err,
+                 "the cluster requires a login; use --profile, --user or --token-file");
     } else if (err != PYR_ERR_BUSY && !is_refusal(err)) {
         err_wrap(reterr, "no node can be reached");
     }

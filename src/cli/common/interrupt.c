@@ -20,7 +20,8 @@ static void *second_wait(void *ctx)
     (void)signals_wait(second->signals, SAME_MS);
     while (!atomic_load(&second->is_over)) {
         if (signals_wait(second->signals, -1) == SIGNALS_STOP) {
-            (void)!write(STDERR_FILENO, second->message, strlen(second->message));
+            IGNORE_ERROR(write(STDERR_FILENO, second->message, strlen(second->message)),
+                         "the process exits");
             _exit(1);
         }
     }

@@ -23,7 +23,7 @@ static enum pyr_err parse_options_file(struct options_reader *reader, struct pyr
 
     FILE *file = fopen(reader->path, "re");
     if (!file) {
-        (void)err_set_errno(reterr, errno, "--config: cannot open '%s'", reader->path);
+        err_fill_errno(reterr, errno, "--config: cannot open '%s'", reader->path);
         return err_recode(reterr, PYR_ERR_INVALID);
     }
     size_t bytes = fread(reader->text, 1, sizeof reader->text, file);
@@ -60,9 +60,8 @@ static enum pyr_err find_option_of_key(const struct args_command *command,
             return PYR_OK;
         }
     }
-    (void)err_set(reterr, PYR_ERR_INVALID,
-                  "unknown key '%.*s'; the keys are the options in %s --help",
-                  (int)MIN(key.count, sizeof name), (const char *)key.data, command->words);
+    err_fill(reterr, PYR_ERR_INVALID, "unknown key '%.*s'; the keys are the options in %s --help",
+             (int)MIN(key.count, sizeof name), (const char *)key.data, command->words);
     return PYR_ERR_INVALID;
 }
 

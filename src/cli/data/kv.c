@@ -443,12 +443,12 @@ static void import_object(struct import *import,
         return;
     }
     if (!key.data || !has_value) {
-        (void)err_set(error, PYR_ERR_INVALID, "the object has no field '%s'%s",
-                      key.data ? "value" : name,
-                      key_field ? "" : "; to import whole objects, use --key-field");
+        err_fill(error, PYR_ERR_INVALID, "the object has no field '%s'%s",
+                 key.data ? "value" : name,
+                 key_field ? "" : "; to import whole objects, use --key-field");
     } else if (key.count > KV_KEY_BYTES_MAX) {
-        (void)err_set(error, PYR_ERR_TOO_LARGE, "the key has %zu bytes, but the limit is %zu",
-                      key.count, KV_KEY_BYTES_MAX);
+        err_fill(error, PYR_ERR_TOO_LARGE, "the key has %zu bytes, but the limit is %zu", key.count,
+                 KV_KEY_BYTES_MAX);
     } else {
         error->code = pyr_producer_start(import->producer, PYR_PARTITION_ANY, &record, nullptr,
                                          nullptr, error);

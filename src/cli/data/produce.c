@@ -140,7 +140,7 @@ static bool on_delivery(void *ctx, const struct pyr_delivery *delivery)
 static enum pyr_err collect_results(struct produce *produce, bool flushes, struct pyr_error *reterr)
 {
     if (flushes) {
-        (void)!pyr_producer_flush(produce->producer, nullptr); /* on_delivery gets the errors. */
+        IGNORE_ERROR(pyr_producer_flush(produce->producer, nullptr), "on_delivery gets the errors");
     }
     (void)pthread_mutex_lock(&produce->lock);
     const struct pyr_delivery failure = produce->failure;
@@ -367,8 +367,8 @@ static enum pyr_err produce_topic(struct cli_session *session,
     if (err != PYR_OK) {
         *reterr = error;
     } else if (is_interrupted) {
-        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted after %s %" PRIu64 " of the input",
-                      produce->input.unit, produce->input.lines);
+        err_fill(&error, PYR_ERR_CLOSED, "interrupted after %s %" PRIu64 " of the input",
+                 produce->input.unit, produce->input.lines);
         (void)args_fail(session->command, &error);
         session->status = INTERRUPT_STATUS;
     }

@@ -61,7 +61,8 @@ static void load_system_files(void)
     if (pyr_sql_open(nullptr, nullptr, &sql, nullptr) == PYR_OK &&
         pyr_sql_prepare(sql, "SELECT random(), time('now', 'localtime')", &statement, nullptr) ==
             PYR_OK) {
-        (void)!pyr_sql_execute(statement, nullptr, 0, &result, nullptr);
+        IGNORE_ERROR(pyr_sql_execute(statement, nullptr, 0, &result, nullptr),
+                     "only the files that SQLite opens matter");
     }
     pyr_sql_finalize(statement);
     pyr_sql_close(sql);

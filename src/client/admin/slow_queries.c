@@ -15,8 +15,8 @@ void client_report_query(struct pyr_client *client, const struct pyr_sql_profile
     if (api_check_fork(client, nullptr) == PYR_OK) {
         struct client_call call = {.target = CLIENT_ANY,
                                    .deadline_ns = client_deadline_ns(client->client, REPORT_MS)};
-        enum pyr_err ignored = client_call_sync(client->client, &call, &report, nullptr, nullptr);
-        (void)ignored;
+        IGNORE_ERROR(client_call_sync(client->client, &call, &report, nullptr, nullptr),
+                     "the report is only for the slow log");
         client_call_release(client->client, &call);
     }
 }

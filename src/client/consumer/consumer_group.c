@@ -131,8 +131,8 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer, struct pyr_error
 
     enum pyr_err err = membership->commit_error.code;
     if (err != PYR_OK) {
-        (void)err_set(reterr, err, "cannot commit the group's offsets: %s",
-                      membership->commit_error.message);
+        err_fill(reterr, err, "cannot commit the group's offsets: %s",
+                 membership->commit_error.message);
         membership->commit_error.code = PYR_OK;
     }
     return err;

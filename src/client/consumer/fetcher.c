@@ -356,7 +356,7 @@ void client_reader_explain_timeout(struct client_reader *reader, struct pyr_erro
     }
     client_unlock(reader->client);
     if (reader->refusal.code != PYR_OK) {
-        (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out: %s", reader->refusal.message);
+        err_fill(reterr, PYR_ERR_TIMEOUT, "timed out: %s", reader->refusal.message);
     }
 }
 
@@ -364,7 +364,7 @@ static enum pyr_err timeout_error(struct client_reader *reader,
                                   uint64_t deadline_ns,
                                   struct pyr_error *reterr)
 {
-    (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    err_fill(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
     if (deadline_ns > 0) {
         client_reader_explain_timeout(reader, reterr);
     }
@@ -390,8 +390,7 @@ static enum pyr_err batches_fill(struct client_reader *reader,
          * response, so there must be one. */
         TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
         if (reader->frame && !is_past_end(reader, reader->offset_next)) {
-            /* If the prefetch cannot start, the next read starts it. */
-            (void)fetch_start(reader, nullptr);
+            IGNORE_ERROR(fetch_start(reader, nullptr), "the next read starts the fetch");
         }
     }
     return PYR_OK;

@@ -235,8 +235,9 @@ static void heartbeat_run(struct client_timer *timer)
     (void)pthread_mutex_unlock(&group->lock);
 
     if (is_due) {
-        /* If the heartbeat cannot be sent, the next one may be. */
-        (void)group_request_send(&group->heartbeat, &message, group->options.session_ms, nullptr);
+        IGNORE_ERROR(
+            group_request_send(&group->heartbeat, &message, group->options.session_ms, nullptr),
+            "the next heartbeat may succeed");
     }
     client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
 }

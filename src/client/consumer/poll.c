@@ -412,7 +412,7 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         has_time = consumer_wait(consumer, &consumer->poll_notifier, events,
                                  consumer_group_due_ns(consumer), deadline_ns);
     }
-    (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    err_fill(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
     for (uint32_t index = 0; timeout_ms > 0 && index < consumer->source_count; index++) {
         if (consumer->sources[index].reader) {
             client_reader_explain_timeout(consumer->sources[index].reader, reterr);

@@ -272,7 +272,7 @@ static void batch_on_done(struct client_append *append)
 
     bool is_rejected = append->error.code != PYR_OK && append->error.code != PYR_ERR_TIMEOUT;
     if (is_rejected && producer->is_canceled) {
-        (void)err_set(&append->error, PYR_ERR_CLOSED, "the producer was canceled");
+        err_fill(&append->error, PYR_ERR_CLOSED, "the producer was canceled");
     }
     if (!is_polled) {
         batch_report(pending);

@@ -735,8 +735,7 @@ enum pyr_err served_events_done(struct served_table *table,
     enum pyr_err err = client_call_sync(client, &call, &message, nullptr, reterr);
     client_call_release(client, &call);
     /* Also tell the other replicas that these events are processed and may be removed, because each
-     * replica compacts its own log. If one misses this request, the next such request covers the
-     * same events. */
+     * replica compacts its own log. */
     struct node_id nodes[WIRE_REPLICAS_MAX];
     uint32_t count = err == PYR_OK ? client_partition_replicas(client, call.partition, nodes) : 0;
     message.as.table_read.query.level = WIRE_LEVEL_LOCAL;
@@ -746,8 +745,8 @@ enum pyr_err served_events_done(struct served_table *table,
                                     .node = nodes[index],
                                     .is_idempotent = true,
                                     .deadline_ns = client_deadline_ns(client, RELEASE_WAIT_MS)};
-        enum pyr_err ignored = client_call_sync(client, &call, &message, nullptr, nullptr);
-        (void)ignored;
+        IGNORE_ERROR(client_call_sync(client, &call, &message, nullptr, nullptr),
+                     "the next such request covers the same events");
         client_call_release(client, &call);
     }
     return err;

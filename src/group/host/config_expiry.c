@@ -162,8 +162,8 @@ void config_expiry_restart(struct groups *groups, struct bytes name)
     const struct metadata_view *view = service_metadata(groups->hosted->broker);
 
     if (groups->config_expiry && view_group_config(view, name).overrides.count > 0) {
-        /* Without memory, the settings expire as if the group had not been deleted. */
-        (void)!kv_map_put(&groups->config_expiry->deletions, name, (struct bytes){0},
-                          partition_now_ms(groups->hosted->partition), nullptr);
+        IGNORE_ERROR(kv_map_put(&groups->config_expiry->deletions, name, (struct bytes){0},
+                                partition_now_ms(groups->hosted->partition), nullptr),
+                     "the settings expire as if the group had not been deleted");
     }
 }

@@ -378,8 +378,8 @@ static void warn_ignored(struct broker_shard *broker,
 {
     struct pyr_error warning;
 
-    (void)err_set(&warning, PYR_ERR_TOO_LARGE, "Group '%.*s': %s.", (int)MIN(group->name.count, 64),
-                  (const char *)group->name.data, reason);
+    err_fill(&warning, PYR_ERR_TOO_LARGE, "Group '%.*s': %s.", (int)MIN(group->name.count, 64),
+             (const char *)group->name.data, reason);
     health_warn(broker, "group_topics_ignored", warning.message,
                 broker->now_ns + (interval_ms * NS_PER_MS));
     if (group->logged_end != service_metadata(broker)->applied_end) {

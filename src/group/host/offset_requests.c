@@ -125,9 +125,9 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
         /* Append only if every batch in the log has been applied to the in-memory table of consumer
          * offsets. So a retry cannot append a duplicate while this batch is still waiting to be
          * applied. */
-        enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
-                                         &response, nullptr);
-        (void)err;
+        IGNORE_ERROR(hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
+                                   &response, nullptr),
+                     "the next commit tries again");
     }
     io_free(broker->io, memory.data);
     io_free(broker->io, rows);

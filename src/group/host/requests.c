@@ -102,11 +102,11 @@ void group_respond(struct groups *groups, struct group_op *op)
 {
     if (op->wait.result == GROUP_OK && op->skipped) {
         struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NOT_FOUND,
-                      "the offset for partition %" PRId32
-                      " was not committed, because the coordinator knows no such topic or "
-                      "partition; the offsets of existing partitions were committed",
-                      op->skipped->partition);
+        err_fill(&error, PYR_ERR_NOT_FOUND,
+                 "the offset for partition %" PRId32
+                 " was not committed, because the coordinator knows no such topic or "
+                 "partition; the offsets of existing partitions were committed",
+                 op->skipped->partition);
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return;
     }

@@ -205,8 +205,8 @@ static void put_sample(struct time_lags *lags,
 {
     const struct bytes value = {(const uint8_t *)sample, sizeof *sample};
 
-    /* An offset that does not fit is not measured. */
-    (void)!kv_map_put(&lags->samples, key, value, pass, nullptr);
+    IGNORE_ERROR(kv_map_put(&lags->samples, key, value, pass, nullptr),
+                 "an offset that does not fit is not measured");
 }
 
 /* Return whether the oldest unread record is still the one that was measured. */

@@ -355,8 +355,8 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
     struct strbuf missing = strbuf_of(buffer, sizeof buffer);
     uint32_t count = 0;
     if (shard->manager && shard->manager->bootstrap.awaits_peers) {
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      WIRE_NOT_FORMED ": waiting a few seconds for other nodes to connect");
+        err_fill(&error, PYR_ERR_BUSY,
+                 WIRE_NOT_FORMED ": waiting a few seconds for other nodes to connect");
         return error;
     }
     for (uint32_t index = 0; index < node->seed_count; index++) {
@@ -365,12 +365,12 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
             strbuf_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
         }
     }
-    (void)err_set(&error, PYR_ERR_BUSY,
-                  WIRE_NOT_FORMED ": waiting for %s%s (all nodes must be up for the first start)",
-                  count == 0   ? "the nodes to agree"
-                  : count == 1 ? "node "
-                               : "nodes ",
-                  missing.data);
+    err_fill(&error, PYR_ERR_BUSY,
+             WIRE_NOT_FORMED ": waiting for %s%s (all nodes must be up for the first start)",
+             count == 0   ? "the nodes to agree"
+             : count == 1 ? "node "
+                          : "nodes ",
+             missing.data);
     return error;
 }
 

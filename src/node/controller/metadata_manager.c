@@ -663,11 +663,11 @@ static struct pyr_error explain_missing_metadata(struct broker_shard *broker)
     if (log && replica_health(log->replica, &error) != PYR_OK) {
         err_wrap(&error, "the node has no usable metadata");
     } else if (failure) {
-        (void)err_set(&error, PYR_ERR_BUSY, "the node cannot load the metadata: %s", failure);
+        err_fill(&error, PYR_ERR_BUSY, "the node cannot load the metadata: %s", failure);
     } else {
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "the node has not loaded the cluster metadata yet; check that a majority of "
-                      "the nodes is up");
+        err_fill(&error, PYR_ERR_BUSY,
+                 "the node has not loaded the cluster metadata yet; check that a majority of "
+                 "the nodes is up");
     }
     return error;
 }

@@ -53,7 +53,8 @@ static void save_history_run(struct io_job *job)
     disk_history_encode(&node->disk->monitor.histories[HORIZON_WEEK], data);
     if (io_path_replace(node->dir->io, path, path_new, (struct bytes){data, sizeof data}, true,
                         nullptr) == PYR_OK) {
-        (void)!io_sync_dir(node->dir->io, node->dir->path);
+        IGNORE_ERROR(io_sync_dir(node->dir->io, node->dir->path),
+                     "after a crash, the older history is good enough");
     }
 }
 

@@ -719,10 +719,9 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
         return FETCH_RETRIES;
     }
     if (err == PYR_ERR_BUSY && fetch->check.is_allowed) {
-        (void)err_recode(&error, PYR_ERR_TIMEOUT);
+        error.code = PYR_ERR_TIMEOUT;
     } else if (err == PYR_ERR_BUSY) {
-        (void)err_set(&error, PYR_ERR_TIMEOUT,
-                      "timed out waiting for a quorum to confirm the read");
+        err_fill(&error, PYR_ERR_TIMEOUT, "timed out waiting for a quorum to confirm the read");
     }
     fetch_fail(hosted, fetch, &error);
     return FETCH_DONE;

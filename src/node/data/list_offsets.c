@@ -150,7 +150,7 @@ static void search_want_end(struct time_search *search, struct hosted_partition 
         time_search_want_end(search, hosted->lookups.time_minimums,
                              epochs_position(replica_status(hosted->replica).epochs).epoch);
     } else {
-        (void)err_set(&search->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
+        err_fill(&search->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
     }
 }
 

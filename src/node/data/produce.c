@@ -406,10 +406,10 @@ static enum status not_leader_status(const struct hosted_partition *hosted,
         2 * alive <= replica_status(hosted->replica).voters->member_count) {
         return STATUS_NOT_LEADER;
     }
-    (void)err_set(reterr, PYR_ERR_BUSY,
-                  "log '%s': only %" PRId32 " replicas are up, but the write quorum is %" PRId32
-                  "; start the other nodes",
-                  hosted->name, alive, quorum);
+    err_fill(reterr, PYR_ERR_BUSY,
+             "log '%s': only %" PRId32 " replicas are up, but the write quorum is %" PRId32
+             "; start the other nodes",
+             hosted->name, alive, quorum);
     return STATUS_NOT_ENOUGH_REPLICAS;
 }
 
@@ -579,12 +579,12 @@ static enum status check_migration(const struct hosted_partition *hosted,
 {
     bool is_copied = produce->is_restored || produce->is_migration;
     if (is_copied && hosted->limits.has_migrated) {
-        (void)err_set(reterr, PYR_ERR_INVALID,
-                      "'%s' has been cut over, and no longer follows its source", hosted->name);
+        err_fill(reterr, PYR_ERR_INVALID,
+                 "'%s' has been cut over, and no longer follows its source", hosted->name);
         return STATUS_TOPIC_MIGRATING;
     }
     if (!is_copied && hosted->limits.is_migrating) {
-        (void)err_set(
+        err_fill(
             reterr, PYR_ERR_INVALID,
             "'%s' is a copy that `pyralog migrate` is writing; %s the source until the cutover",
             hosted->name, produce->op.kind == OP_PRODUCE ? "produce to" : "trim");

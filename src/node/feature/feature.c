@@ -39,8 +39,7 @@ void *feature_create_state(struct hosted_partition *hosted,
         *state = io_alloc(hosted->broker->io, feature->partition_bytes, alignof(max_align_t));
     }
     if (!*state) {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory serving log '%s'; retry",
-                      hosted->name);
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory serving log '%s'; retry", hosted->name);
     }
     return *state;
 }

@@ -185,15 +185,15 @@ static void report_loss(struct hosted_partition *hosted,
     struct pyr_error problem;
     struct pyr_error obstacle;
 
-    (void)err_set(
-        &problem, PYR_ERR_CORRUPT, "cannot read %s%s%s%s%s", describe_loss(&damage->loss).text,
-        is_margin ? "" : ", and there is no other copy",
-        damage->check_offset >= 0 ? "; it is still checking the rest of the log" : "",
-        replica_loss_holds_transactions(hosted->replica) ? "; its transactions cannot end meanwhile"
-                                                         : "",
-        replica_loss_may_abort(hosted->replica)
-            ? "; accepting the loss also aborts any transaction whose outcome is there"
-            : "");
+    err_fill(&problem, PYR_ERR_CORRUPT, "cannot read %s%s%s%s%s", describe_loss(&damage->loss).text,
+             is_margin ? "" : ", and there is no other copy",
+             damage->check_offset >= 0 ? "; it is still checking the rest of the log" : "",
+             replica_loss_holds_transactions(hosted->replica)
+                 ? "; its transactions cannot end meanwhile"
+                 : "",
+             replica_loss_may_abort(hosted->replica)
+                 ? "; accepting the loss also aborts any transaction whose outcome is there"
+                 : "");
     if (check_topic(hosted, &obstacle) != PYR_OK) {
         err_wrap(&obstacle, "%s", problem.message);
         record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
@@ -203,9 +203,8 @@ static void report_loss(struct hosted_partition *hosted,
     /* Only an operator may give up offsets, transactions or schemas. */
     bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
     if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
-        /* Drop the unrecoverable records. If that fails, the next call of this function tries
-         * again. */
-        (void)!replica_accept_loss(hosted->replica, nullptr);
+        IGNORE_ERROR(replica_accept_loss(hosted->replica, nullptr),
+                     "the next call of this function tries again");
     }
 }
 

@@ -66,7 +66,7 @@ void leadership_on_request(struct broker_shard *broker, const struct wire_leader
 {
     struct hosted_partition *hosted = hosted_find(broker, &request->log);
     if (hosted) {
-        (void)transfer_to(hosted, request->node, nullptr);
+        IGNORE_ERROR(transfer_to(hosted, request->node, nullptr), "this request has no response");
     }
 }
 
@@ -98,7 +98,7 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
     for (uint32_t index = 0; index < lost->node_count; index++) {
         nodes[index] = lost->nodes[index].node;
         if (nodes[index].value <= 0) {
-            (void)err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
+            err_fill(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
             op_fail(hosted->broker, op, &error, (struct node_id){0});
             return;
         }

@@ -511,7 +511,7 @@ static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
         (void)io_loop_dispatch(broker->loop);
     }
     if (msg->creation) {
-        (void)finish_creation(msg, nullptr); /* Errors do not matter during shutdown. */
+        IGNORE_ERROR(finish_creation(msg, nullptr), "the node is shutting down");
     }
 }
 

@@ -157,8 +157,8 @@ static enum status deny(const struct session *session,
                         struct pyr_error *reterr)
 {
     struct pyr_error error;
-    (void)err_set(&error, PYR_ERR_DENIED, "permission denied: user '%s' needs %s",
-                  session->user ? session->user : "", needed);
+    err_fill(&error, PYR_ERR_DENIED, "permission denied: user '%s' needs %s",
+             session->user ? session->user : "", needed);
     session_audit(session, AUDIT_ACCESS_DENIED, error.message);
     if (reterr) {
         *reterr = error;
@@ -185,9 +185,9 @@ enum status session_check(const struct session *session,
     if (!service_metadata(session->broker)->is_current) {
         /* This node may not have received the ACL yet. Return BUSY, because clients do not retry a
          * denial. */
-        (void)err_set(reterr, PYR_ERR_BUSY,
-                      "this node has no ACL that allows the request, but it has not caught up "
-                      "with the controller");
+        err_fill(reterr, PYR_ERR_BUSY,
+                 "this node has no ACL that allows the request, but it has not caught up "
+                 "with the controller");
         return STATUS_BUSY;
     }
     char data[PYR_ERROR_MESSAGE_MAX];
@@ -333,9 +333,9 @@ enum status op_check_acl(const struct op *op, struct acl_action action, struct p
         is_topic_op(op) && action.name.data == ((const struct topic_op *)op)->args.name.data;
     if (status == STATUS_TOPIC_DENIED && !is_named &&
         !session_sees_topic(op->session, op->origin, action.name)) {
-        (void)err_set(reterr, PYR_ERR_DENIED,
-                      "permission denied: user '%s' needs an ACL that allows '%s' on the topic",
-                      op->session->user, acl_operation_names[action.operation]);
+        err_fill(reterr, PYR_ERR_DENIED,
+                 "permission denied: user '%s' needs an ACL that allows '%s' on the topic",
+                 op->session->user, acl_operation_names[action.operation]);
     }
     return status;
 }
@@ -508,7 +508,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
     const struct session *session = op->session;
 
     if (op->kind != OP_LOGIN && !session_is_logged_in(session)) { /* ACC-1 */
-        (void)err_set(reterr, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
+        err_fill(reterr, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
         session_refuse(session);
         return STATUS_UNAUTHENTICATED;
     }
@@ -530,7 +530,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
     if (rule->resource != ACL_CLUSTER && !action.name.data) {
         /* The log id belongs to no known topic. This also keeps clients from reading the metadata
          * log, which holds the credentials. */
-        (void)err_set(reterr, PYR_ERR_NOT_FOUND, "this node knows no topic with that id");
+        err_fill(reterr, PYR_ERR_NOT_FOUND, "this node knows no topic with that id");
         return is_topic_op(op) && !((const struct topic_op *)op)->is_direct ? STATUS_NOT_FOUND
                                                                             : STATUS_NOT_LEADER;
     }

@@ -252,8 +252,8 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     limit_results(broker, op);
     if (hosted && rule->is_write && hosted->is_internal) {
         /* A client's write would break the state machine of an internal log on all replicas. */
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "log '%s' is internal and cannot be written by clients", hosted->name);
+        err_fill(&error, PYR_ERR_INVALID, "log '%s' is internal and cannot be written by clients",
+                 hosted->name);
         op_fail_as(broker, op, STATUS_INTERNAL_TOPIC, error.message);
     } else if (broker->is_stopping && !runs_during_shutdown(broker, op)) {
         op_fail_as(broker, op, STATUS_NOT_LEADER, "the node is stopping");

@@ -262,10 +262,10 @@ static void check_memory(struct broker_shard *broker)
         budget_limit(broker->io) < BUDGET_UNLIMITED) {
         broker->health.failed_allocations = failures;
         health_on_no_memory(broker);
-        (void)err_set(&error, PYR_ERR_NO_MEMORY,
-                      "the node has used up its memory budget of %" PRIu64 " MiB, and retries the "
-                      "work that has failed; raise limits.memory or the container's limit",
-                      budget_limit(broker->io) / MIB);
+        err_fill(&error, PYR_ERR_NO_MEMORY,
+                 "the node has used up its memory budget of %" PRIu64 " MiB, and retries the "
+                 "work that has failed; raise limits.memory or the container's limit",
+                 budget_limit(broker->io) / MIB);
         broker_log_failure(broker, "memory_exhausted", "%s", error.message);
     }
 }

@@ -82,6 +82,7 @@ void shard_clock_check(struct shard *shard)
 void shard_clock_stop(struct shard *shard)
 {
     if (shard_saves_clock(shard) && expiry_clock_needs_save(shard->io, 0)) {
-        (void)!expiry_clock_save(shard->io, shard->dir->path, nullptr);
+        IGNORE_ERROR(expiry_clock_save(shard->io, shard->dir->path, nullptr),
+                     "an older clock only delays expiry");
     }
 }

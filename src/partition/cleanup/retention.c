@@ -165,7 +165,8 @@ static void propose_log_start(struct partition *partition, int64_t start)
     }
     if (start > partition->offset_start) {
         struct replica_proposal proposal;
-        (void)!replica_delete_before(partition->replica, start, &proposal, nullptr);
+        IGNORE_ERROR(replica_delete_before(partition->replica, start, &proposal, nullptr),
+                     "the next check of retention tries again");
     }
 }
 

@@ -306,7 +306,8 @@ static enum pyr_err deleted_repair_metadata(struct io *io,
         return err;
     }
     if (err == PYR_ERR_IO) {
-        (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, nullptr);
+        IGNORE_ERROR(remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, nullptr),
+                     "the repair below reports a file that stays");
     }
     const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
     return segment_log_repair_metadata(io, path, &metadata, &(bool){false}, reterr);

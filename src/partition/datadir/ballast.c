@@ -22,9 +22,11 @@ void ballast_resize(const struct dir *dir, int64_t bytes)
         return;
     }
     if (bytes > ballast_bytes(dir)) {
-        (void)!io_allocate(dir->io, file, bytes);
+        IGNORE_ERROR(io_allocate(dir->io, file, bytes),
+                     "the ballast takes only the space that is free");
     } else if (io_truncate(dir->io, file, bytes) == 0) {
-        (void)!io_sync(dir->io, file); /* ext4 reuses freed blocks only after a sync. */
+        /* ext4 reuses freed blocks only after a sync. */
+        IGNORE_ERROR(io_sync(dir->io, file), "the space then becomes free with the next sync");
     }
     io_close(dir->io, file);
 }

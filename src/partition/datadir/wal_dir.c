@@ -393,7 +393,8 @@ enum pyr_err wal_dir_open(struct dir *dir,
         return PYR_OK;
     }
     if (options->is_read_only) {
-        (void)!lock_current(dir, loop, true, &marker, &dir->wal_dir_error);
+        IGNORE_ERROR(lock_current(dir, loop, true, &marker, &dir->wal_dir_error),
+                     "the directory keeps the error");
         return PYR_OK;
     }
     if (!path) {
@@ -437,11 +438,11 @@ static void remove_marker_and_lock(struct io *io, const char *old_path)
         const char *entry = entries.rows[index].name;
         if (io_mirror_owns(WAL_DIR_MARKER_NAME, entry) || strcmp(entry, DIR_LOCK_NAME) == 0) {
             (void)snprintf(path, sizeof path, "%s/%s", old_path, entry);
-            (void)!io_remove(io, path);
+            IGNORE_ERROR(io_remove(io, path), "nothing refers to the old directory");
         }
     }
     io_entries_free(io, &entries);
-    (void)!io_sync_dir(io, old_path);
+    IGNORE_ERROR(io_sync_dir(io, old_path), "nothing refers to the old directory");
 }
 
 void wal_dir_release_old(struct dir *dir)

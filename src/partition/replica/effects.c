@@ -330,9 +330,8 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
         replica->deferred_data = io_alloc(replica->partition->shard->io, batches.count, 16);
         if (!replica->deferred_data) {
             struct pyr_error error;
-            (void)err_set(&error, PYR_ERR_NO_MEMORY,
-                          "log '%s': out of memory for a leader's batches",
-                          replica->partition->name);
+            err_fill(&error, PYR_ERR_NO_MEMORY, "log '%s': out of memory for a leader's batches",
+                     replica->partition->name);
             replica_fail(replica, &error);
             return;
         }

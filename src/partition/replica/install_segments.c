@@ -879,7 +879,7 @@ static void switching_step(struct replica_install *install, bool is_due)
             install->state = INSTALL_COMMITTED;
         }
         if (install->is_repair) {
-            (void)!install_apply(replica, &error);
+            IGNORE_ERROR(install_apply(replica, &error), "the next step tries again");
         }
     }
 }

@@ -665,7 +665,8 @@ static void append_gap_record(struct replica *replica, int64_t end)
                                                .epoch = partition->epoch_last}};
 
     if (partition->offset_end == end && replica_can_propose(replica)) {
-        (void)!propose_new_control(replica, &control, &(struct replica_proposal){0}, nullptr);
+        IGNORE_ERROR(propose_new_control(replica, &control, &(struct replica_proposal){0}, nullptr),
+                     "the next step proposes it again");
     }
 }
 

@@ -121,8 +121,8 @@ void repair_release_buffers(struct replica *replica)
     struct io *io = replica->partition->shard->io;
 
     if (repair->scrub.view.segment) {
-        /* The repair is ending, so ignore the result of its corruption scan. */
-        (void)!segment_scrub_apply(&repair->scrub, replica->partition->segments, nullptr);
+        IGNORE_ERROR(segment_scrub_apply(&repair->scrub, replica->partition->segments, nullptr),
+                     "the repair is ending");
     }
     segment_scrub_deinit(&repair->scrub, io);
     if (repair->view.segment) {

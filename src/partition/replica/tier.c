@@ -183,7 +183,8 @@ void replica_tier_evict(struct replica *replica, struct record_offset start)
     ASSERT(start.value <= replica_uploaded_end(replica).value); /* TIR-1 */
 
     if (replica_tier_is_settled(replica) && start.value > proposed_start(replica)) {
-        (void)!replica_delete_records(replica, start, &(struct replica_proposal){0}, nullptr);
+        IGNORE_ERROR(replica_delete_records(replica, start, &(struct replica_proposal){0}, nullptr),
+                     "the next round of uploads tries again");
     }
 }
 

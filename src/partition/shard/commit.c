@@ -223,8 +223,8 @@ void commit_write_entry(struct partition *partition)
          * segments, and recovery keeps only those that it knows to be committed. */
         need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
-    /* A failure does no harm: a later entry records the commit offset. */
-    (void)!partition_wal_append(partition, &entry, need, nullptr);
+    IGNORE_ERROR(partition_wal_append(partition, &entry, need, nullptr),
+                 "a later entry records the commit offset");
 }
 
 void shard_commit_step(struct shard *shard)

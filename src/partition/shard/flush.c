@@ -434,8 +434,8 @@ static void sync_apply(struct shard *shard, struct work *work)
         return;
     }
     if (work->tail_error != 0) {
-        (void)err_set_errno(&error, work->tail_error, "cannot read back the end of log '%s'",
-                            partition->name);
+        err_fill_errno(&error, work->tail_error, "cannot read back the end of log '%s'",
+                       partition->name);
         shard_fail(shard, &error);
         return;
     }

@@ -267,7 +267,7 @@ bool shard_confirm_dir(struct shard *shard)
 
 enum pyr_err shard_admit_write(struct shard *shard, struct pyr_error *reterr)
 {
-    (void)!shard_confirm_dir(shard); /* FLD-5: a lost directory fails the shard. */
+    IGNORE_ERROR(shard_confirm_dir(shard), "a lost directory fails the shard (FLD-5)");
     return shard_health(shard, reterr);
 }
 

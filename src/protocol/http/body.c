@@ -76,7 +76,7 @@ enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr)
 static void reject(struct pyr_error *error, const char *name, const char *problem)
 {
     if (error->code == PYR_OK) {
-        (void)err_set(error, PYR_ERR_INVALID, "field '%.64s': %s", name, problem);
+        err_fill(error, PYR_ERR_INVALID, "field '%.64s': %s", name, problem);
     }
 }
 

@@ -69,8 +69,8 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
     cJSON *headers = body_take(object, "headers", cJSON_Array, error);
     size_t header_count = (size_t)cJSON_GetArraySize(headers);
     if (upload->record_count == RECORDS_MAX || upload->header_count + header_count > HEADERS_MAX) {
-        (void)err_set(error, PYR_ERR_TOO_LARGE, "a request may have %d records and %d headers",
-                      RECORDS_MAX, HEADERS_MAX);
+        err_fill(error, PYR_ERR_TOO_LARGE, "a request may have %d records and %d headers",
+                 RECORDS_MAX, HEADERS_MAX);
         return;
     }
     struct bytes key = body_take_bytes(object, "key", error);
@@ -94,9 +94,9 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
         value = body_take_bytes(header, "value", error);
         upload->headers[upload->header_count++] =
             (struct pyr_header){(const char *)key.data, key.count, value.data, value.count};
-        (void)body_finish(header, error);
+        IGNORE_ERROR(body_finish(header, error), "the caller checks the error");
     }
-    (void)body_finish(object, error);
+    IGNORE_ERROR(body_finish(object, error), "the caller checks the error");
 }
 
 void records_put_receipt(FILE *out,
@@ -158,8 +158,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
             upload_add(&upload, record, reterr);
         }
     } else {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY,
-                      "out of memory for the records of a produce request");
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory for the records of a produce request");
     }
     append.records = upload.records;
     append.record_count = upload.record_count;

@@ -31,7 +31,7 @@ enum pyr_err http_use_registry(struct http_api *api,
     api->registry.url = url[0] ? url : nullptr;
     api->registry.ca_file = ca_file;
     if (url[0] && ca_file[0] && access(ca_file, R_OK) != 0) {
-        (void)err_set_errno(reterr, errno, "schemas.registry_ca_file: cannot read '%s'", ca_file);
+        err_fill_errno(reterr, errno, "schemas.registry_ca_file: cannot read '%s'", ca_file);
         return err_recode(reterr, PYR_ERR_INVALID);
     }
     if (!url[0] || !login_file[0]) {
@@ -98,7 +98,7 @@ static enum pyr_err create_decoder(struct http_request *request, struct pyr_erro
         schemas->decoder = decoder_create(io, source, DECODER_BYTES_MAX);
     }
     if (!schemas || !schemas->decoder) {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for decoding records");
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory for decoding records");
         return PYR_ERR_NO_MEMORY;
     }
     schemas->decoder->budget = *request->budget;

@@ -66,10 +66,9 @@ static void reject_unknown_parameters(const struct http_request *request, struct
         if (strcmp(name, "encoding") != 0 && strcmp(name, "level") != 0 &&
             strcmp(name, "raw") != 0 &&
             (strcmp(name, "if_version") != 0 || strcmp(request->method, "DELETE") != 0)) {
-            (void)err_set(
-                error, PYR_ERR_INVALID,
-                "a %s does not take the query parameter '%.64s'; see /api/v1/openapi.json",
-                request->method, name);
+            err_fill(error, PYR_ERR_INVALID,
+                     "a %s does not take the query parameter '%.64s'; see /api/v1/openapi.json",
+                     request->method, name);
         }
     }
 }
@@ -112,7 +111,7 @@ static struct pyr_kv_key decode_key(const char *text, bool is_hex, struct pyr_er
         return (struct pyr_kv_key){text, digits};
     }
     if (digits % 2 != 0 || strspn(text, "0123456789abcdefABCDEF") != digits) {
-        (void)err_set(error, PYR_ERR_INVALID, "'%.64s' is not a hexadecimal string", text);
+        err_fill(error, PYR_ERR_INVALID, "'%.64s' is not a hexadecimal string", text);
     }
     uint8_t *decoded = bytes_unconst(text);
     for (size_t at = 0; at + 1 < digits; at += 2) {
@@ -139,8 +138,8 @@ static cJSON *take_list(cJSON *body, const char *name, struct pyr_error *error)
     const cJSON *list = body_take(body, name, cJSON_Array, error);
     int count = cJSON_GetArraySize(list);
     if (body_finish(body, error) == PYR_OK && (count == 0 || count > ENTRIES_MAX)) {
-        (void)err_set(error, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
-                      "field '%s': expected 1 to %d elements, found %d", name, ENTRIES_MAX, count);
+        err_fill(error, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
+                 "field '%s': expected 1 to %d elements, found %d", name, ENTRIES_MAX, count);
     }
     return error->code == PYR_OK ? list->child : nullptr;
 }
@@ -277,7 +276,7 @@ static struct pyr_kv_write change_take(cJSON *object,
                           : choice >= 0 && version >= 0 ? "cannot have both 'if' and 'if_version'"
                                                         : nullptr;
     if (body_finish(object, error) == PYR_OK && problem) {
-        (void)err_set(error, PYR_ERR_INVALID, "a change %s", problem);
+        err_fill(error, PYR_ERR_INVALID, "a change %s", problem);
     }
     if (decoder && error->code == PYR_OK) {
         error->code = decoder_encode(decoder, FIELD_VALUE, &value, error);

@@ -402,14 +402,13 @@ static enum pyr_err report_death(const struct worker *worker, int status, struct
     const char *owner = worker->request->owner.text;
 
     if (WIFSIGNALED(status)) {
-        (void)err_set(reterr, PYR_ERR_FAILED,
-                      "the worker of the %s of '%s' was ended by signal %d; retry, and if that "
-                      "happens again, look for an OOM kill or a crash in the node's kernel log",
-                      job, owner, WTERMSIG(status));
+        err_fill(reterr, PYR_ERR_FAILED,
+                 "the worker of the %s of '%s' was ended by signal %d; retry, and if that "
+                 "happens again, look for an OOM kill or a crash in the node's kernel log",
+                 job, owner, WTERMSIG(status));
     } else {
-        (void)err_set(reterr, PYR_ERR_FAILED,
-                      "the worker of the %s of '%s' exited early with status %d", job, owner,
-                      WEXITSTATUS(status));
+        err_fill(reterr, PYR_ERR_FAILED, "the worker of the %s of '%s' exited early with status %d",
+                 job, owner, WEXITSTATUS(status));
     }
     http_api_warn(worker->api, "worker_died", reterr->message);
     return PYR_ERR_FAILED;

@@ -30,7 +30,7 @@ struct avro_decoder {
 
 static enum pyr_err refuse_data(const struct avro_decoder *decoder, const char *problem)
 {
-    (void)err_set(decoder->error, PYR_ERR_INVALID, "%s", problem);
+    err_fill(decoder->error, PYR_ERR_INVALID, "%s", problem);
     return PYR_ERR_INVALID;
 }
 
@@ -74,8 +74,8 @@ static enum pyr_err take_choice(struct avro_decoder *decoder,
 
     TRY(take_long(decoder, &index));
     if (index < 0 || index >= type->member_count) {
-        (void)err_set(decoder->error, PYR_ERR_INVALID, "the %s has no index %" PRId64,
-                      layout_kinds[type->kind].name, index);
+        err_fill(decoder->error, PYR_ERR_INVALID, "the %s has no index %" PRId64,
+                 layout_kinds[type->kind].name, index);
         return PYR_ERR_INVALID;
     }
     *ret_member = &type->members[index];

@@ -216,7 +216,7 @@ static enum pyr_err parse_value(struct bytes json,
                                 struct pyr_error *reterr)
 {
     if (out->admit && !out->admit(out->ctx, json_tree_bytes(json))) {
-        (void)err_set(reterr, PYR_ERR_BUSY, "no memory is free to parse the value; retry");
+        err_fill(reterr, PYR_ERR_BUSY, "no memory is free to parse the value; retry");
         return PYR_ERR_BUSY;
     }
     return json_tree_parse(json, region, ret_value, reterr);

@@ -91,8 +91,8 @@ static inline enum pyr_err codec_check_depth(uint32_t depth, struct pyr_error *r
     if (depth < CODEC_DEPTH_MAX) {
         return PYR_OK;
     }
-    (void)err_set(reterr, PYR_ERR_INVALID, "the value is nested more than %d levels deep",
-                  CODEC_DEPTH_MAX);
+    err_fill(reterr, PYR_ERR_INVALID, "the value is nested more than %d levels deep",
+             CODEC_DEPTH_MAX);
     return PYR_ERR_INVALID;
 }
 

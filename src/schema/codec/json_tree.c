@@ -42,15 +42,14 @@ enum pyr_err json_tree_parse(struct bytes text,
         return PYR_OK;
     }
     if (region->has_failed) {
-        (void)err_set(reterr, PYR_ERR_TOO_LARGE,
-                      "the JSON text has too many values for the memory");
+        err_fill(reterr, PYR_ERR_TOO_LARGE, "the JSON text has too many values for the memory");
         return PYR_ERR_TOO_LARGE;
     }
     if (problem.kind == JSON_PROBLEM_TOO_DEEP) {
-        (void)err_set(reterr, PYR_ERR_INVALID, "the JSON text is nested more than %d levels deep",
-                      JSON_TREE_DEPTH_MAX);
+        err_fill(reterr, PYR_ERR_INVALID, "the JSON text is nested more than %d levels deep",
+                 JSON_TREE_DEPTH_MAX);
     } else {
-        (void)err_set(reterr, PYR_ERR_INVALID, "malformed JSON at byte %zu", problem.offset + 1);
+        err_fill(reterr, PYR_ERR_INVALID, "malformed JSON at byte %zu", problem.offset + 1);
     }
     return PYR_ERR_INVALID;
 }

@@ -287,9 +287,9 @@ static bool admit_writer(struct broker_shard *broker, struct op *op, struct byte
         session_may(op->session, broker, (struct acl_action){ACL_WRITE, ACL_TOPIC, topic})) {
         return true;
     }
-    (void)err_set(&error, PYR_ERR_DENIED,
-                  "permission denied: user '%s' needs an ACL that allows 'write' on topic '%.*s'",
-                  op->session->user, (int)topic.count, (const char *)topic.data);
+    err_fill(&error, PYR_ERR_DENIED,
+             "permission denied: user '%s' needs an ACL that allows 'write' on topic '%.*s'",
+             op->session->user, (int)topic.count, (const char *)topic.data);
     /* Clients do not retry a denial, and a node that is behind may lack the ACL. */
     op_fail_as(broker, op, service_metadata(broker)->is_current ? STATUS_TOPIC_DENIED : STATUS_BUSY,
                error.message);

@@ -17,8 +17,7 @@ static enum task_result ask_for_page(struct task *task,
     const struct view_topic *topic = view_topic_by_name(view, bytes_of_text(REGISTRY_TOPIC));
 
     if (!topic && !(view_is_ready(view) && view->is_current)) {
-        (void)err_set(&scan->error, PYR_ERR_BUSY,
-                      "this node has not caught up with the controller");
+        err_fill(&scan->error, PYR_ERR_BUSY, "this node has not caught up with the controller");
     }
     if (!topic) {
         return TASK_NEXT;
@@ -45,10 +44,10 @@ enum task_result registry_scan_step(struct task *task, struct registry_scan *sca
         return task->request_count > 0 ? TASK_WAIT : ask_for_page(task, scan, (struct bytes){0});
     }
     if (response->op.status != STATUS_OK) {
-        (void)err_set(&scan->error, PYR_ERR_BUSY,
-                      "cannot read the schema registry: %s; run 'pyralog why " REGISTRY_TOPIC "'",
-                      response->op.status == STATUS_TIMEOUT ? "it has no leader that responds"
-                                                            : response->op.message);
+        err_fill(&scan->error, PYR_ERR_BUSY,
+                 "cannot read the schema registry: %s; run 'pyralog why " REGISTRY_TOPIC "'",
+                 response->op.status == STATUS_TIMEOUT ? "it has no leader that responds"
+                                                       : response->op.message);
         return TASK_NEXT;
     }
     const struct wire_table_entries *page = &response->result.table_entries;

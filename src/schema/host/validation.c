@@ -83,10 +83,10 @@ static void visit_version(struct task *task, struct bytes key, struct bytes valu
     if (ids->set.count < ids->capacity || grow_ids(refresh)) {
         ids->set.ids[ids->set.count++] = version.id;
     } else {
-        (void)err_set(&refresh->scan.error, PYR_ERR_NO_MEMORY,
-                      "the topic's owner has no memory for more than %zu versions of its subject "
-                      "in each partition; delete old versions, or raise limits.memory",
-                      ids->set.count);
+        err_fill(&refresh->scan.error, PYR_ERR_NO_MEMORY,
+                 "the topic's owner has no memory for more than %zu versions of its subject "
+                 "in each partition; delete old versions, or raise limits.memory",
+                 ids->set.count);
     }
 }
 
@@ -189,8 +189,8 @@ static void start_refresh(struct hosted_partition *hosted, struct schema_validat
 /* Keep the write in its queue. Its client sees the message only if the write times out. */
 static enum status wait_for_registry(struct pyr_error *reterr)
 {
-    (void)err_set(reterr, PYR_ERR_BUSY,
-                  "timed out waiting for the schema registry; the batch was not written");
+    err_fill(reterr, PYR_ERR_BUSY,
+             "timed out waiting for the schema registry; the batch was not written");
     return STATUS_BUSY;
 }
 
@@ -205,9 +205,8 @@ static enum status await_refresh(struct hosted_partition *hosted,
     *needed = *needed != 0 ? *needed : validation->started_count + 1;
     if (validation->error.code != PYR_OK) { /* REG-3 */
         start_refresh(hosted, validation);
-        (void)err_set(reterr, PYR_ERR_BUSY,
-                      "a record has a schema that this node does not know yet: %s",
-                      validation->error.message);
+        err_fill(reterr, PYR_ERR_BUSY, "a record has a schema that this node does not know yet: %s",
+                 validation->error.message);
         return STATUS_NOT_ENOUGH_REPLICAS;
     }
     if (validation->finished_count >= *needed || MUTANT(schema_refused_unread)) { /* REG-2 */
@@ -269,10 +268,10 @@ static enum status check_table_schemas(struct hosted_partition *hosted,
         }
         enum status status = await_refresh(hosted, validation, &write->produce, reterr);
         if (status == STATUS_OK) {
-            (void)err_set(reterr, PYR_ERR_INVALID,
-                          "change %u has a key or a value without a registered schema of the "
-                          "subject %s-key or %s-value, which the table requires",
-                          index, validation->topic, validation->topic);
+            err_fill(reterr, PYR_ERR_INVALID,
+                     "change %u has a key or a value without a registered schema of the "
+                     "subject %s-key or %s-value, which the table requires",
+                     index, validation->topic, validation->topic);
         }
         return status == STATUS_OK ? STATUS_INVALID_RECORD : status;
     }

@@ -47,8 +47,8 @@ static enum pyr_err parse_definition(const struct checker *checker,
                     (!document->next || json_is(json_get(document, "name"), JSON_STRING));
     }
     if (!is_valid) {
-        (void)err_set(reterr, PYR_ERR_INVALID,
-                      "expected the text of a schema, whose type is AVRO, PROTOBUF or JSON");
+        err_fill(reterr, PYR_ERR_INVALID,
+                 "expected the text of a schema, whose type is AVRO, PROTOBUF or JSON");
         return PYR_ERR_INVALID;
     }
     return parsers[format](definition, reterr);

@@ -36,7 +36,7 @@ struct definition {
 /** Fail with PYR_ERR_TOO_LARGE, because a region is full. */
 static inline enum pyr_err definition_too_large(struct pyr_error *reterr)
 {
-    (void)err_set(
+    err_fill(
         reterr, PYR_ERR_TOO_LARGE,
         "the schema needs more memory than its parser may use; split it, or raise limits.memory");
     return PYR_ERR_TOO_LARGE;

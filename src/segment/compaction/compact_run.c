@@ -449,8 +449,10 @@ static enum pyr_err write_group(struct segment_compact *compact)
     enum pyr_err err = write_inputs(compact, group);
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
-        (void)!segment_files_remove(compact->io, compact->dir, group->info.identity.offset_base,
-                                    SEGMENT_SUFFIX_CLEANED, nullptr);
+        IGNORE_ERROR(segment_files_remove(compact->io, compact->dir,
+                                          group->info.identity.offset_base, SEGMENT_SUFFIX_CLEANED,
+                                          nullptr),
+                     "recovery removes the files");
     }
     return err;
 }

@@ -89,5 +89,5 @@ void fill_file_remove(struct io *io, const char *dir)
     char path[PATH_BYTES_MAX];
 
     segment_path_join(path, dir, SEGMENT_FILL_FILE_NAME);
-    (void)!io_remove(io, path);
+    IGNORE_ERROR(io_remove(io, path), "recovery removes the file");
 }

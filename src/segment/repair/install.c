@@ -561,8 +561,9 @@ void segment_install_discard(struct segment_install *install)
          index++) {
         if (install->segments[index]) {
             int64_t base = install->segments[index]->info.identity.offset_base;
-            (void)!segment_files_remove(install->io, install->dir, base, SEGMENT_SUFFIX_CLEANED,
-                                        nullptr);
+            IGNORE_ERROR(segment_files_remove(install->io, install->dir, base,
+                                              SEGMENT_SUFFIX_CLEANED, nullptr),
+                         "recovery removes the files");
         }
     }
 }

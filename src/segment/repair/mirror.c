@@ -295,7 +295,7 @@ static void mirror_remove_indexes(struct segment_mirror_job *job)
     for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
         segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
-        (void)!io_remove(job->io, path);
+        IGNORE_ERROR(io_remove(job->io, path), "the rebuild reports a file that it cannot use");
     }
 }
 
@@ -484,7 +484,8 @@ enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_
                      bytes >= info->end.position && io_sync(job->io, file) == 0;
     io_close(job->io, file);
     if (!is_synced) { /* After a failed fsync, reads may still return the data that was dropped. */
-        (void)!segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, nullptr);
+        IGNORE_ERROR(segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, nullptr),
+                     "the check of the mirror follows");
         job->needs_mirror_check = true;
     }
     return PYR_OK;

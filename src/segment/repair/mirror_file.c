@@ -266,7 +266,8 @@ static enum pyr_err mirror_write_copy(const struct mirror_file *file,
     struct bytes part = {0};
 
     int read_errnum = mirror_reader_open(&reader, file, from);
-    (void)!io_remove(file->io, path); /* A leftover file may have bad sectors. */
+    /* A leftover file may have bad sectors. */
+    IGNORE_ERROR(io_remove(file->io, path), "if the file stays, the open fails");
     int errnum = io_open(file->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &copy);
     for (int64_t at = 0; at < reader.end && errnum == 0 && read_errnum == 0;
          at += (int64_t)part.count) {
@@ -296,7 +297,7 @@ enum pyr_err mirror_file_stage(const struct mirror_file *file,
         err = mirror_file_verify(file, SEGMENT_SUFFIX_COPY_NEW, reterr); /* SEG-20 */
     }
     if (err != PYR_OK) {
-        (void)!io_remove(file->io, path);
+        IGNORE_ERROR(io_remove(file->io, path), "the next copy removes the file");
     }
     return err;
 }

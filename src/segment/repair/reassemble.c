@@ -520,8 +520,9 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
     }
     merge_rewind(&merge);
     if (err != PYR_OK) {
-        (void)!segment_files_remove(outline.io, outline.dir, outline.start.offset,
-                                    SEGMENT_SUFFIX_CLEANED, nullptr);
+        IGNORE_ERROR(segment_files_remove(outline.io, outline.dir, outline.start.offset,
+                                          SEGMENT_SUFFIX_CLEANED, nullptr),
+                     "recovery removes the files");
         return err;
     }
     ASSERT(assembly.result.info.end.offset <= remains->outline.end.offset); /* SEG-21 */

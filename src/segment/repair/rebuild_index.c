@@ -238,7 +238,7 @@ enum pyr_err segment_rebuild_index(struct io *io,
     for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind <= SEGMENT_KIND_TIMEINDEX; kind++) {
         char path[PATH_BYTES_MAX];
         segment_path(path, dir, info->identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
-        (void)!io_remove(io, path);
+        IGNORE_ERROR(io_remove(io, path), "the check below reports a file that it cannot use");
     }
     return check_indexes(io, dir, info, false, ret_rebuilt, reterr);
 }

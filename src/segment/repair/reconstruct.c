@@ -157,7 +157,9 @@ static enum pyr_err commit_files(struct segment_writer *writer,
     }
     segment_writer_close(writer);
     if (err != PYR_OK) {
-        (void)!segment_files_remove(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED, nullptr);
+        IGNORE_ERROR(
+            segment_files_remove(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED, nullptr),
+            "recovery removes the files");
         return err;
     }
     /* After a crash between the renames, recovery finds the old damage and starts over. */

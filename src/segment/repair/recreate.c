@@ -243,8 +243,9 @@ static enum pyr_err recreate_segment(struct segment_recreate *job)
     }
     TRY(fill_up(job, SEGMENT_KIND_DIGEST));
     TRY(fill_up(job, SEGMENT_KIND_LOG));
-    /* Reads do not use Kafka's indexes, so after a failure they can wait for the next check. */
-    (void)!segment_rebuild_index(job->io, job->dir, &job->info, false, &(uint32_t){0}, nullptr);
+    IGNORE_ERROR(
+        segment_rebuild_index(job->io, job->dir, &job->info, false, &(uint32_t){0}, nullptr),
+        "reads do not use Kafka's indexes, so they can wait for the next check");
     return io_dir_commit(job->io, job->dir, &job->error);
 }
 

@@ -141,7 +141,7 @@ static bool salvage_replace(struct salvage *salvage, const char *name)
     }
     io_close(io, copy);
     if (!salvage_check(salvage, errnum)) {
-        (void)!io_remove(io, path_new);
+        IGNORE_ERROR(io_remove(io, path_new), "the first error is reported");
         return false;
     }
     return segment_quarantine(io, salvage->dir, name, nullptr) == PYR_OK &&
@@ -221,7 +221,7 @@ int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max,
     if (!salvage.chunk) {
         return ENOMEM;
     }
-    (void)!io_remove(io, path);
+    IGNORE_ERROR(io_remove(io, path), "if the file stays, the open fails");
     int errnum = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &copy);
     if (errnum == 0) {
         errnum = salvage_read_open_file(&salvage, file, bytes_max, copy);
@@ -232,7 +232,7 @@ int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max,
     io_close(io, copy);
     io_free(io, salvage.chunk);
     if (errnum != 0) {
-        (void)!io_remove(io, path);
+        IGNORE_ERROR(io_remove(io, path), "the first error is returned");
     }
     return errnum;
 }

@@ -105,11 +105,11 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
     int64_t offset = view->info.identity.offset_base;
 
     if (segment_is_lost(&view->info)) {
-        (void)err_set(&error, PYR_ERR_CORRUPT,
-                      "the records at offsets %" PRId64 " to %" PRId64
-                      " are lost, because files of their segment were missing or unusable",
-                      digest_entry_record_offset(&view->info.start),
-                      digest_entry_record_offset(&view->info.end) - 1);
+        err_fill(&error, PYR_ERR_CORRUPT,
+                 "the records at offsets %" PRId64 " to %" PRId64
+                 " are lost, because files of their segment were missing or unusable",
+                 digest_entry_record_offset(&view->info.start),
+                 digest_entry_record_offset(&view->info.end) - 1);
         add_file_finding(pass, false, offset, ".log", error.message);
         return PYR_OK;
     }

@@ -500,7 +500,7 @@ static bool check_login(struct channel *channel, size_t bytes)
         return true;
     }
     struct pyr_error error;
-    (void)err_set(&error, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
+    err_fill(&error, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
     session_refuse(channel->service);
     channel_reject(channel, &error);
     return false;
@@ -719,7 +719,7 @@ static size_t read_ahead_bytes(const struct channel *channel)
 static void on_tls_failed(struct channel *channel)
 {
     struct pyr_error error;
-    (void)err_set(&error, PYR_ERR_INVALID, "%s", tls_error(channel->stream.tls));
+    err_fill(&error, PYR_ERR_INVALID, "%s", tls_error(channel->stream.tls));
     channel->stream.is_encrypted = false;
     channel->stream.is_handshaking = false;
     channel->stream.is_writable = true;

@@ -97,7 +97,7 @@ static void reclaim_logins(struct processor *processor)
         if (!channel) {
             return;
         }
-        (void)err_set(&error, PYR_ERR_BUSY, CHANNEL_LOGINS_REASON);
+        err_fill(&error, PYR_ERR_BUSY, CHANNEL_LOGINS_REASON);
         options->on_refusal(processor->broker, "connection", error.message);
         channel_drop(channel, &error);
         ASSERT(channel->login_bytes == 0);
@@ -146,15 +146,15 @@ static void reclaim_from(struct channel *channel, struct reclaim *reclaim)
     const char *action = stalled_action(channel);
     bool was_quiet = is_quiet(channel);
     if (action) {
-        (void)err_set(&error, PYR_ERR_TIMEOUT,
-                      "the node is short of memory and the client is too slow to %s: less than "
-                      "%zu bytes in %d ms",
-                      action, CHANNEL_PROGRESS_BYTES, CHANNEL_PROGRESS_MS);
+        err_fill(&error, PYR_ERR_TIMEOUT,
+                 "the node is short of memory and the client is too slow to %s: less than "
+                 "%zu bytes in %d ms",
+                 action, CHANNEL_PROGRESS_BYTES, CHANNEL_PROGRESS_MS);
     } else if (was_quiet && connection_memory_is_hoarding(memory, reclaim->quiet_bytes,
                                                           reclaim->leaving_idle_bytes)) {
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "the node is short of memory, and this user's idle and waiting connections "
-                      "hold most of it; close some, or raise limits.memory");
+        err_fill(&error, PYR_ERR_BUSY,
+                 "the node is short of memory, and this user's idle and waiting connections "
+                 "hold most of it; close some, or raise limits.memory");
     } else {
         return;
     }

@@ -181,26 +181,25 @@ static void admit(struct processor *processor, struct channel *channel)
     bool is_refused = atomic_fetch_add(&processor->server->open_count, 1) >= count_max;
     (void)atomic_fetch_add(&processor->server->kafka_count, channel->protocol == &protocol_kafka);
     if (processor->is_stopping) {
-        (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
+        err_fill(&error, PYR_ERR_CLOSED, "the node is stopping");
         is_refused = true;
     } else if (!budget_admits_reserve(processor->server->options.io, SOCKET_MEMORY_BYTES_MIN)) {
-        (void)err_set(
-            &error, PYR_ERR_BUSY,
-            "the node has no memory for another connection; retry, or raise limits.memory");
+        err_fill(&error, PYR_ERR_BUSY,
+                 "the node has no memory for another connection; retry, or raise limits.memory");
         processor->server->options.on_refusal(processor->broker, "connection", error.message);
         is_refused = true;
     } else if (host_max > 0 && processor->server->host_counts[channel->host] >= host_max) {
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "too many connections from this address: the limit is %" PRIu32
-                      "; close some, or raise limits.connections_per_address",
-                      host_max);
+        err_fill(&error, PYR_ERR_BUSY,
+                 "too many connections from this address: the limit is %" PRIu32
+                 "; close some, or raise limits.connections_per_address",
+                 host_max);
         is_refused = true;
     } else if (is_refused) {
         struct channel *victim = find_victim(processor, channel->host);
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "too many client connections: the limit is %" PRIu32 "; close some, or raise "
-                      "limits.connections",
-                      count_max);
+        err_fill(&error, PYR_ERR_BUSY,
+                 "too many client connections: the limit is %" PRIu32 "; close some, or raise "
+                 "limits.connections",
+                 count_max);
         if (victim) {
             channel_reject(victim, &error);
             is_refused = false;
@@ -292,10 +291,10 @@ static void check_starved(struct processor *processor)
             ? "requests stay unread because a shard's queue is full; reduce the load"
             : "requests are waiting for memory; reduce the load, or raise limits.memory");
     if (oldest->paused_ms > CHANNEL_FRAME_MS && is_hopeless(oldest)) {
-        (void)err_set(&error, PYR_ERR_NO_MEMORY,
-                      "a request of %" PRIu32 " bytes does not fit into the node's free memory; "
-                      "send less at a time, or raise limits.memory",
-                      oldest->frame_bytes);
+        err_fill(&error, PYR_ERR_NO_MEMORY,
+                 "a request of %" PRIu32 " bytes does not fit into the node's free memory; "
+                 "send less at a time, or raise limits.memory",
+                 oldest->frame_bytes);
         channel_reject(oldest, &error);
     }
 }

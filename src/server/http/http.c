@@ -283,8 +283,8 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     if (snprintf(request->target, sizeof request->target, "%s", target) >= HTTP_TARGET_BYTES_MAX) {
         request->status = MHD_HTTP_URI_TOO_LONG;
-        (void)err_set(&exchange->error, PYR_ERR_TOO_LARGE, "the URL is too long (maximum %d bytes)",
-                      HTTP_TARGET_BYTES_MAX - 1);
+        err_fill(&exchange->error, PYR_ERR_TOO_LARGE, "the URL is too long (maximum %d bytes)",
+                 HTTP_TARGET_BYTES_MAX - 1);
     }
     (void)pthread_mutex_lock(&exchange->http->lock);
     list_push_back(&exchange->http->exchanges, &exchange->link);
@@ -594,8 +594,8 @@ static enum MHD_Result on_request(void *,
     http_count_progress(exchange, *upload_bytes);
     /* The body of a rejected request is discarded, so that the client can read the error. */
     if (error->code == PYR_OK && exchange->upload.count + *upload_bytes > BODY_BYTES_MAX) {
-        (void)err_set(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",
-                      BODY_BYTES_MAX);
+        err_fill(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",
+                 BODY_BYTES_MAX);
         http_body_clear(&exchange->upload);
     } else if (error->code == PYR_OK && strcmp(exchange->request.method, "GET") != 0) {
         (void)http_body_write(&exchange->upload, upload, *upload_bytes);

@@ -180,16 +180,16 @@ static void close_from(int first)
     }
 }
 
-/* A worker's priority is no part of its confinement, so a failure to lower it is ignored. */
 static void lower_priority(void)
 {
     int score = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
 
     if (score >= 0) {
-        (void)!write(score, "1000", strlen("1000"));
+        IGNORE_ERROR(write(score, "1000", strlen("1000")),
+                     "priority is no part of the confinement");
         (void)close(score);
     }
-    (void)!nice(NICE_INCREMENT);
+    IGNORE_ERROR(nice(NICE_INCREMENT), "priority is no part of the confinement");
     (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
     (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* Each stack could take a huge page. */
 }
@@ -218,7 +218,7 @@ static uint64_t read_data_bytes(int statm)
     char *at = text;
     uint64_t pages = 0;
 
-    (void)!read(statm, text, sizeof text - 1);
+    IGNORE_ERROR(read(statm, text, sizeof text - 1), "an empty text gives 0");
     for (int field = 0; field <= DATA_FIELD; field++) {
         pages = strtoull(at, &at, 10);
     }

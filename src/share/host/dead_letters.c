@@ -62,7 +62,7 @@ static uint8_t *allocate_buffer(struct dead_letter_write *write, size_t bytes, s
         buffer = io_alloc_raw(io, bytes, alignment);
     }
     if (!buffer) {
-        (void)err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
+        err_fill(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
         return nullptr;
     }
     budget_charge(io, write->account, MEMORY_REQUESTS, (int64_t)bytes);
@@ -136,8 +136,7 @@ static void add_records(struct dead_letter_write *write,
         }
         err = add_record(write, builder, record.offset == offset ? &record : nullptr);
     }
-    err = kv_replay_end(&replay, &end, &write->error);
-    (void)err; /* The caller checks write->error. */
+    IGNORE_ERROR(kv_replay_end(&replay, &end, &write->error), "the caller checks write->error");
 }
 
 /* The original may have fit into its own topic only because it was compressed. */

@@ -33,10 +33,10 @@ static enum status check_share_consumer(const struct op *op,
     action = (struct acl_action){ACL_WRITE, ACL_TOPIC, bytes_of_text(config.dead_letter_topic)};
     status = session_check(op->session, action, reterr);
     if (status == STATUS_TOPIC_DENIED) { /* The user may not be allowed to see the name. */
-        (void)err_set(reterr, PYR_ERR_DENIED,
-                      "permission denied: user '%s' needs an ACL that allows 'write' on the "
-                      "group's dead-letter topic",
-                      op->session->user);
+        err_fill(reterr, PYR_ERR_DENIED,
+                 "permission denied: user '%s' needs an ACL that allows 'write' on the "
+                 "group's dead-letter topic",
+                 op->session->user);
     }
     return status;
 }

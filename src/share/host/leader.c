@@ -588,11 +588,11 @@ static void check_blocked(struct hosted_share *share)
         share->blocked_ns = broker->now_ns;
         share->blocked_start = state->start;
     } else if (share->fetches.first && share->blocked_ns + BLOCKED_NS <= broker->now_ns) {
-        (void)err_set(&warning, PYR_ERR_BUSY,
-                      "Group '%.64s' waits for offset %" PRId64
-                      " of %.64s. Locked records: %" PRId64 "; pending dead letters: %" PRId64 ".",
-                      share->group, state->start, share->hosted->name, state->acquired_count,
-                      state->archiving_count);
+        err_fill(&warning, PYR_ERR_BUSY,
+                 "Group '%.64s' waits for offset %" PRId64 " of %.64s. Locked records: %" PRId64
+                 "; pending dead letters: %" PRId64 ".",
+                 share->group, state->start, share->hosted->name, state->acquired_count,
+                 state->archiving_count);
         health_warn(broker, "share_group_blocked", warning.message, broker->now_ns);
     }
 }

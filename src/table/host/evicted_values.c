@@ -66,8 +66,9 @@ static void extract_values(struct value_loader *loader, struct bytes batches)
     const struct table_loads *loads = loader->read->loads;
 
     loader->value_count = loads->count;
-    (void)!kv_values_extract(loader->task.broker->io, batches, loader->internal_count, loads->items,
-                             &loader->value_count, &loader->error);
+    IGNORE_ERROR(kv_values_extract(loader->task.broker->io, batches, loader->internal_count,
+                                   loads->items, &loader->value_count, &loader->error),
+                 "the loader keeps the error");
 }
 
 /* Extract values from @batches now, or keep a copy for a job if that would take too long. */
@@ -79,7 +80,7 @@ static void take_batches(struct value_loader *loader, struct bytes batches, int6
     loader->internal_count = internal_count;
     if (kv_replay_is_slow(batches)) {
         if (!budget_admits(broker->io, loader->account, MEMORY_REQUESTS, batches.count)) {
-            (void)err_set(
+            err_fill(
                 &loader->error, PYR_ERR_BUSY,
                 "not enough memory to decompress a large batch; retry, or raise limits.memory");
             return;
@@ -133,7 +134,7 @@ static enum task_result read_value_batch(struct task *task)
                                              .offset_end = view.offset_end,
                                              .bytes_max = READ_BYTES}};
     if (task_read(task, &wanted, on_value_read) == TASK_FAILED) { /* The client retries. */
-        (void)err_set(&loader->error, PYR_ERR_NO_MEMORY, "%s", task->failure);
+        err_fill(&loader->error, PYR_ERR_NO_MEMORY, "%s", task->failure);
     }
     return TASK_NEXT;
 }
@@ -173,7 +174,7 @@ static enum task_result finish_value_batch(struct task *task)
     struct table_read_op *read = loader->read;
 
     if (loader->error.code == PYR_ERR_NOT_FOUND) {
-        (void)err_recode(&loader->error, PYR_ERR_BUSY);
+        loader->error.code = PYR_ERR_BUSY;
         err_wrap(&loader->error, "a key was overwritten and compacted during the read; retry");
     }
     if (loader->error.code != PYR_OK) {

@@ -223,23 +223,22 @@ static bool read_must_wait(struct table_host *table,
     int64_t consistent_from = MAX(table->consistent_from, table->readable_from);
 
     if (table->published.raw < read->committed || table->state != TABLE_RUNNING) {
-        (void)err_set(reterr, PYR_ERR_TIMEOUT, "table '%s' is still applying its log",
-                      hosted->name);
+        err_fill(reterr, PYR_ERR_TIMEOUT, "table '%s' is still applying its log", hosted->name);
     } else if (table->published.raw < MAX(compacted, consistent_from) &&
                !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
-        (void)err_set(reterr, PYR_ERR_TIMEOUT,
-                      "this replica of table '%s' has not caught up with its leader since it "
-                      "started or copied compacted segments",
-                      hosted->name);
+        err_fill(reterr, PYR_ERR_TIMEOUT,
+                 "this replica of table '%s' has not caught up with its leader since it "
+                 "started or copied compacted segments",
+                 hosted->name);
     } else if (table->published.version < version_min) {
-        (void)err_set(reterr, PYR_ERR_TIMEOUT,
-                      "this replica of table '%s' is at version %" PRId64
-                      ", but the read needs version %" PRId64,
-                      hosted->name, table->published.version, version_min);
+        err_fill(reterr, PYR_ERR_TIMEOUT,
+                 "this replica of table '%s' is at version %" PRId64
+                 ", but the read needs version %" PRId64,
+                 hosted->name, table->published.version, version_min);
     } else if (fetch_memory_available(hosted->broker, &read->op) == 0) {
         hosted->broker->fetch_memory.has_waiting = true;
-        (void)err_set(reterr, PYR_ERR_TIMEOUT,
-                      "this user's requests and unsent responses hold all of its memory");
+        err_fill(reterr, PYR_ERR_TIMEOUT,
+                 "this user's requests and unsent responses hold all of its memory");
     } else {
         return false;
     }
@@ -260,8 +259,8 @@ static enum read_readiness read_check_ready(struct hosted_partition *hosted,
     }
     enum pyr_err err = read_check_poll(hosted, &read->op, level, &read->check, reterr);
     if (err == PYR_ERR_BUSY) {
-        (void)err_set(reterr, PYR_ERR_TIMEOUT, "a quorum has not confirmed the read of table '%s'",
-                      hosted->name);
+        err_fill(reterr, PYR_ERR_TIMEOUT, "a quorum has not confirmed the read of table '%s'",
+                 hosted->name);
         return READ_MUST_WAIT;
     }
     if (err != PYR_OK) {

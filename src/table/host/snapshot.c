@@ -240,8 +240,9 @@ void table_snapshot_save_if_due(struct table_host *table)
         .offset = end.version,
         .internal_count = (uint32_t)(end.raw - end.version)};
     dir_path(table->hosted->broker->node->dir, table->hosted->name, save->dir);
-    (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, snapshot->path,
-                                   &snapshot->error);
+    IGNORE_ERROR(kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot,
+                                         snapshot->path, &snapshot->error),
+                 "the snapshot keeps the error");
     save->writer.offset = end.version;
     save->writer.block_bytes = COPY_BYTES;
 }
@@ -256,10 +257,12 @@ static void run_mark(struct task *task)
     struct io *io = task->broker->io;
 
     if (mark->is_wanted) {
-        (void)!segment_file_replace(io, mark->dir, SEGMENT_TABLE_FILE_NAME,
-                                    bytes_of_text(UNADMITTED_MARK), nullptr);
+        IGNORE_ERROR(segment_file_replace(io, mark->dir, SEGMENT_TABLE_FILE_NAME,
+                                          bytes_of_text(UNADMITTED_MARK), nullptr),
+                     "the table only gets a higher limit after a restart");
     } else if (io_remove(io, mark->snapshot.path) == 0) {
-        (void)!io_sync_dir(io, mark->dir);
+        IGNORE_ERROR(io_sync_dir(io, mark->dir),
+                     "a mark that returns after a crash is removed again");
     }
 }
 
@@ -312,7 +315,7 @@ static void run_load(struct task *task)
     load->is_marked = io_stat(task->broker->io, snapshot->path, &stat) == 0 &&
                       stat.bytes == (int64_t)strlen(UNADMITTED_MARK);
     if (load->is_marked) {
-        (void)err_set(error, PYR_ERR_NOT_FOUND, "the table has no snapshot yet");
+        err_fill(error, PYR_ERR_NOT_FOUND, "the table has no snapshot yet");
         return;
     }
     if (kv_snapshot_reader_open(&reader, task->broker->io, snapshot->path, error) != PYR_OK) {
@@ -322,7 +325,7 @@ static void run_load(struct task *task)
     snapshot->bytes = (uint64_t)reader.header.bytes;
     table_memory_refresh(&load->memory, load->engine.table);
     if (kv_snapshot_reader_load(&reader, load->engine.table, error) == PYR_OK) {
-        (void)!kv_engine_build_indexes(&load->engine, error);
+        IGNORE_ERROR(kv_engine_build_indexes(&load->engine, error), "the snapshot keeps the error");
     }
     table_memory_update(&load->memory, load->engine.table);
     kv_snapshot_reader_close(&reader);
@@ -359,12 +362,11 @@ static enum task_result await_snapshot_commit(struct task *task)
     const struct epoch_table *epochs = replica_status(hosted->replica).epochs;
     if (snapshot->error.code == PYR_OK &&
         epochs_is_forgotten(epochs, snapshot->position.offset_end)) {
-        (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
-                      "the table snapshot is too old to be compared with the log");
+        err_fill(&snapshot->error, PYR_ERR_CONDITION,
+                 "the table snapshot is too old to be compared with the log");
     }
     if (snapshot->error.code == PYR_OK && !matches_log(snapshot->table, &snapshot->position)) {
-        (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
-                      "the table snapshot does not match the log");
+        err_fill(&snapshot->error, PYR_ERR_CONDITION, "the table snapshot does not match the log");
     }
     if (snapshot->error.code == PYR_OK) {
         bool is_committed =

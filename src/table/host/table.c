@@ -107,7 +107,7 @@ static void run_free(struct io *io, struct table_run *run)
     int64_t end = 0;
 
     if (run && run->batch.count > 0) {
-        (void)!kv_replay_end(&run->replay, &end, nullptr);
+        IGNORE_ERROR(kv_replay_end(&run->replay, &end, nullptr), "the run is abandoned");
     }
     io_free(io, run);
 }
@@ -409,8 +409,7 @@ static enum pyr_err run_begin(struct table_host *table,
     struct table_run *run =
         io_alloc_raw(table->engine.io, sizeof *run + bytes, alignof(struct table_run));
     if (!run) {
-        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory copying %zu bytes of batches",
-                      bytes);
+        err_fill(reterr, PYR_ERR_NO_MEMORY, "out of memory copying %zu bytes of batches", bytes);
         return PYR_ERR_NO_MEMORY;
     }
     *run = (struct table_run){.source = source,
@@ -746,7 +745,7 @@ static enum status refuse_batch(struct table_host *table,
         return status_of(produce_append(hosted, produce, reterr));
     }
     table->changes_rejected += (uint64_t)header->record_count;
-    (void)table_fail_full(table, PYR_ERR_TOO_LARGE, reterr);
+    IGNORE_ERROR(table_fail_full(table, PYR_ERR_TOO_LARGE, reterr), "only its message is needed");
     broker_log_warning(hosted->broker, "table_full", "%s",
                        reterr->message); /* Some clients hide it. */
     return STATUS_TABLE_FULL;

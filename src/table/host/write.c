@@ -198,11 +198,11 @@ static bool is_blocked(struct table_host *table,
         const struct wire_table_change *row = &write->args.changes[index];
         table->work_left--;
         if (row->kind != WIRE_CHANGE_EVENT && kv_pending_has_key(&table->engine, row->key)) {
-            (void)err_set(reterr, PYR_ERR_BUSY,
-                          "an open Kafka transaction has written key '%.*s' of table '%s'; retry, "
-                          "or see 'pyralog txn list'",
-                          (int)MIN(row->key.count, KEY_PRINT_BYTES_MAX),
-                          (const char *)data_of(row->key), table->hosted->name);
+            err_fill(reterr, PYR_ERR_BUSY,
+                     "an open Kafka transaction has written key '%.*s' of table '%s'; retry, "
+                     "or see 'pyralog txn list'",
+                     (int)MIN(row->key.count, KEY_PRINT_BYTES_MAX), (const char *)data_of(row->key),
+                     table->hosted->name);
             return true;
         }
     }
@@ -372,7 +372,7 @@ enum status table_write_append(struct hosted_partition *hosted,
                                  INT16_MAX));
     }
     if (!table_of(hosted)) { /* Fail at once, instead of holding up the produces in the queue. */
-        (void)table_fail_missing(hosted, reterr);
+        IGNORE_ERROR(table_fail_missing(hosted, reterr), "only its message is needed");
         produce->op.is_delay_expected = true;
         return STATUS_NOT_A_TABLE;
     }

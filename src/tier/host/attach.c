@@ -110,8 +110,9 @@ static enum task_result continue_attaching(struct task *task)
     if (!replica_tier_is_settled(hosted->replica) || status.committed < status.end) {
         return tier_await_replica(task);
     }
-    if (saved.generation == 0) { /* If this fails, the next run tries again. */
-        (void)!replica_tier_start_phase(hosted->replica, tier_settings_of(hosted).phase);
+    if (saved.generation == 0) {
+        IGNORE_ERROR(replica_tier_start_phase(hosted->replica, tier_settings_of(hosted).phase),
+                     "the next run tries again");
         return tier_await_replica(task);
     }
     tier_reader_bind_task(reader, task);

@@ -169,14 +169,14 @@ static enum tier_result read_item(struct tier_reader *reader,
                                   const struct tier_item **ret_item)
 {
     if (!reader->broker->node->remote.store) {
-        (void)err_set(&reader->error, PYR_ERR_UNSUPPORTED,
-                      "this node has no object store; set storage.remote.url and restart it");
+        err_fill(&reader->error, PYR_ERR_UNSUPPORTED,
+                 "this node has no object store; set storage.remote.url and restart it");
         return TIER_FAILED;
     }
     set_awaited(reader, nullptr);
     struct tier_pin *pin = pin_item(reader, kind, entry);
     if (!pin) {
-        (void)err_set(&reader->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
+        err_fill(&reader->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
         return TIER_FAILED;
     }
     struct tier_item *item = pin->item;
@@ -370,8 +370,8 @@ void tier_read_ahead(struct tier_reader *reader,
     } else if (count == AHEAD_BLOCKS) {
         /* Load the next object's index too, so that its blocks can be requested without delay. */
         const struct tier_query next = {.from = MIN(block.key_end, end - 1)};
-        enum tier_result ignored = tier_find(reader, manifest, next, &block);
-        (void)ignored;
+        IGNORE_ERROR(tier_find(reader, manifest, next, &block),
+                     "it only starts a load ahead of time");
     }
     tier_reader_release(reader);
 }

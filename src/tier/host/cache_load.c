@@ -129,8 +129,8 @@ static enum task_result download_item(struct task *task)
         .is_urgent = load->item->holder->counts[ITEM_LOADING] == 1};
     format_item_key(request->key, load->item);
     if (!request->data.data) {
-        (void)err_set(&request->error, PYR_ERR_NO_MEMORY, "out of memory reading object '%s'",
-                      request->key);
+        err_fill(&request->error, PYR_ERR_NO_MEMORY, "out of memory reading object '%s'",
+                 request->key);
         return TASK_NEXT;
     }
     return task_object(task, request);
@@ -219,7 +219,7 @@ void tier_item_load(struct tier_item *item)
         item->load = task_start_on_shard(&item_load_task, item->pool->broker);
     }
     if (!item->load) {
-        (void)err_set(&item->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
+        err_fill(&item->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
         item_finish(item, ITEM_FAILED);
         return;
     }

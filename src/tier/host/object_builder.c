@@ -188,7 +188,7 @@ static enum task_result copy_batches(struct task *task)
         return err == PYR_OK ? TASK_WAIT : TASK_DONE;
     }
     if (builder->count == 0) {
-        (void)err_set(error, PYR_ERR_NOT_FOUND, "compaction has left no batch to upload yet");
+        err_fill(error, PYR_ERR_NOT_FOUND, "compaction has left no batch to upload yet");
         return TASK_DONE;
     }
     if (builder->has_transactions) {
@@ -285,7 +285,7 @@ static void stop_builder(struct task *task)
     struct object_order *order = builder->order;
 
     if (!order->data.data && order->error.code == PYR_OK) {
-        (void)err_set(&order->error, PYR_ERR_CLOSED, "the upload was canceled");
+        err_fill(&order->error, PYR_ERR_CLOSED, "the upload was canceled");
     }
     order->builder = nullptr;
     task_wake(builder->round);

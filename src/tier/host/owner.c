@@ -138,11 +138,11 @@ static enum check_state on_owners_listed(struct owner_check *check)
     }
     if (view->is_bound_to_store) { /* TIR-8 */
         check->cause = CAUSE_WRONG_STORE;
-        (void)err_set(&check->error, PYR_ERR_FOREIGN, TIER_WRONG_STORE, store_url(check));
+        err_fill(&check->error, PYR_ERR_FOREIGN, TIER_WRONG_STORE, store_url(check));
         return CHECK_FAILED;
     }
     if (!view->is_current) {
-        (void)err_set(
+        err_fill(
             &check->error, PYR_ERR_FOREIGN,
             "this node cannot claim the object store until it has caught up with the controller");
         return CHECK_FAILED;
@@ -153,10 +153,10 @@ static enum check_state on_owners_listed(struct owner_check *check)
     if (2 * registered_count > view->node_count) {
         return CHECK_LISTING_TOPICS;
     }
-    (void)err_set(&check->error, PYR_ERR_FOREIGN,
-                  "only %u of %u nodes have registered in %s; check that "
-                  "storage.remote.url names the same store on all nodes",
-                  registered_count, view->node_count, store_url(check));
+    err_fill(&check->error, PYR_ERR_FOREIGN,
+             "only %u of %u nodes have registered in %s; check that "
+             "storage.remote.url names the same store on all nodes",
+             registered_count, view->node_count, store_url(check));
     return CHECK_FAILED;
 }
 
@@ -166,19 +166,19 @@ static enum check_state on_claim_read(struct owner_check *check)
         return is_self_registered(check) ? CHECK_CONFIRMED : CHECK_REGISTERING;
     }
     check->cause = CAUSE_FOREIGN_STORE;
-    (void)err_set(&check->error, PYR_ERR_FOREIGN,
-                  "%s belongs to another cluster (see its key %s), so this cluster "
-                  "does not write to it; give each cluster its own storage.remote.url",
-                  store_url(check), check->request.key);
+    err_fill(&check->error, PYR_ERR_FOREIGN,
+             "%s belongs to another cluster (see its key %s), so this cluster "
+             "does not write to it; give each cluster its own storage.remote.url",
+             store_url(check), check->request.key);
     return CHECK_FAILED;
 }
 
 static enum check_state on_topics_listed(struct owner_check *check)
 {
     if (check->request.count > 0) {
-        (void)err_set(&check->error, PYR_ERR_FOREIGN,
-                      "%s has topics but no owner; take it over with 'pyralog cluster attach'",
-                      store_url(check));
+        err_fill(&check->error, PYR_ERR_FOREIGN,
+                 "%s has topics but no owner; take it over with 'pyralog cluster attach'",
+                 store_url(check));
         return CHECK_FAILED;
     }
     /* Stamps must keep rising in a store that replaces a lost one (TIR-3). */

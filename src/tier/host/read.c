@@ -93,8 +93,8 @@ static enum tier_result find_entry(struct tier_reader *reader,
     enum tier_result result = tier_find(reader, manifest, query, ret_entry);
     if (result == TIER_NO_MATCH || (result == TIER_OK && ret_entry->first > query.from)) {
         tier_key_manifest(key, &reader->hosted->id, manifest);
-        (void)err_set(&reader->error, PYR_ERR_CORRUPT, "manifest '%s' lacks offset %" PRId64, key,
-                      query.from); /* TIR-7 */
+        err_fill(&reader->error, PYR_ERR_CORRUPT, "manifest '%s' lacks offset %" PRId64, key,
+                 query.from); /* TIR-7 */
         return TIER_FAILED;
     }
     return result;
@@ -130,7 +130,7 @@ static enum tier_result load_block_of_object(struct tier_reader *reader,
 
     TIER_TRY(find_entry(reader, (struct tier_query){.from = offset.value}, &ret_block->entry));
     if (object->level == TIER_BLOCK) { /* The manifest lists a block that is in no object. */
-        (void)err_set(&reader->error, PYR_ERR_CORRUPT, "its index is missing");
+        err_fill(&reader->error, PYR_ERR_CORRUPT, "its index is missing");
         return TIER_FAILED;
     }
     TIER_TRY(tier_load_index(reader, object, &index));
@@ -230,9 +230,8 @@ static enum status report_read(struct tier_reader *reader,
 
     if (result == TIER_WAITING) {
         bool has_mark = mark_covers_evicted(hosted);
-        (void)err_set(error, PYR_ERR_TIMEOUT, "cannot read tiered records: %s",
-                      has_mark
-                          ? "the object store has not responded yet"
+        err_fill(error, PYR_ERR_TIMEOUT, "cannot read tiered records: %s",
+                 has_mark ? "the object store has not responded yet"
                           : "this replica does not know yet which records are in the object store");
         if (has_mark) { /* Any response of the store ends this series. */
             health_on_failure(reader->broker, "remote_read_stalled", CAUSE_REMOTE_READ,
@@ -504,7 +503,7 @@ static enum tier_result copy_for_search(struct tier_reader *reader,
 {
     uint8_t *copy = io_alloc_raw(reader->broker->io, block->data.count, sizeof(uint64_t));
     if (!copy) {
-        (void)err_set(&reader->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
+        err_fill(&reader->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
         return TIER_FAILED;
     }
     memcpy(copy, block->data.data, block->data.count);

@@ -49,7 +49,7 @@ static enum tier_result load_oldest(struct tier_reader *reader,
     }
     enum tier_result result = tier_find(reader, mark->manifest, query, &leader->oldest);
     if (result == TIER_NO_MATCH) {
-        (void)err_set(&reader->error, PYR_ERR_CORRUPT, "the manifest lacks the oldest records");
+        err_fill(&reader->error, PYR_ERR_CORRUPT, "the manifest lacks the oldest records");
         return TIER_FAILED;
     }
     return result;

@@ -451,7 +451,7 @@ enum status txn_append(struct hosted_partition *hosted,
     }
     enum status status = err == PYR_OK ? produce_status(ret_response) : status_of(err);
     if (err == PYR_OK && status != STATUS_OK) {
-        (void)err_set(reterr, status_error(status), "%s", status_text(status));
+        err_fill(reterr, status_error(status), "%s", status_text(status));
     }
     return status;
 }

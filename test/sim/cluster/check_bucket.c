@@ -214,7 +214,8 @@ const char *bucket_find_orphan(struct bucket_checker *checker, const struct log_
     for (size_t at = 0; at < store->count; at++) {
         store->objects[at].is_referenced = false;
     }
-    (void)check_manifest(checker, log, log_of(checker, log)->mark.manifest, &manifest);
+    IGNORE_ERROR(check_manifest(checker, log, log_of(checker, log)->mark.manifest, &manifest),
+                 "it only marks the objects");
     for (size_t at = 0; at < store->count; at++) {
         const struct sim_object *object = &store->objects[at];
         if (object->is_referenced) {

@@ -68,8 +68,9 @@ static void peer_send(void *ctx,
     }
     uint16_t kind = get_le16(space->bytes.data + 6); /* See wire/frame.h. */
     if (kind == WIRE_NODE_HEARTBEAT) {
-        (void)!node_heartbeat_split((struct bytes){space->bytes.data, space->bytes.count},
-                                    count_heartbeat, cluster, nullptr);
+        IGNORE_ERROR(node_heartbeat_split((struct bytes){space->bytes.data, space->bytes.count},
+                                          count_heartbeat, cluster, nullptr),
+                     "a damaged frame is not counted");
     } else if (kind == WIRE_HEARTBEAT || kind == WIRE_HEARTBEAT_RESPONSE) {
         cluster->costs.heartbeats++;
     }

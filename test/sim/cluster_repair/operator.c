@@ -75,7 +75,7 @@ static bool check_node(struct run *run, int32_t number, struct pyr_error *reterr
         }
         if (replica->damage >= 0) {
             struct pyr_error obstacle = {.message = "the loss is not dropped"};
-            (void)!replica_check_loss(replica, &obstacle);
+            IGNORE_ERROR(replica_check_loss(replica, &obstacle), "only its message is needed");
             return complain(reterr, "%s stays damaged on node %d of %d: %s", log->name, number + 1,
                             run->nodes, obstacle.message);
         }

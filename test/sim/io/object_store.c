@@ -165,7 +165,7 @@ static void apply_late_writes(struct sim_store *store, uint64_t now_ns)
     LIST_FOREACH (link, &store->late_writes) {
         struct late_write *late = container_of(link, struct late_write, link);
         if (late->due_ns <= now_ns) {
-            (void)apply(store, &late->request);
+            IGNORE_ERROR(apply(store, &late->request), "nobody waits for a late write");
             list_remove(link);
             free(late->request.data.data);
             free(late);
@@ -198,7 +198,7 @@ static void respond(struct call *call, enum pyr_err err, uint64_t delay_ns)
     struct object_request *request = call->request;
 
     if (err != PYR_OK) {
-        (void)err_set(&request->error, err, "object '%s': %s", request->key, err_name(err));
+        err_fill(&request->error, err, "object '%s': %s", request->key, err_name(err));
     }
     call->store->waiting_count -= call->is_waiting;
     call->is_waiting = false;
@@ -236,7 +236,7 @@ static void on_arrival(struct io_timer *timer)
     if (effect == SIM_STORE_WORKS) {
         err = apply(store, request);
     } else if (effect == SIM_STORE_LOSES_RESPONSE) {
-        (void)apply(store, request);
+        IGNORE_ERROR(apply(store, request), "the response is lost");
     } else if (effect == SIM_STORE_APPLIES_LATE) {
         apply_later(store, request);
     }

@@ -357,7 +357,7 @@ static void check_health(struct world *world, const struct world_replica *replic
     if (!world->is_over && !world->nodes[replica->node].is_rolled_back &&
         replica_health(replica->replica, &error) != PYR_OK &&
         shard_health(replica->partition->shard, &error) == PYR_OK) {
-        (void)replica_health(replica->replica, &error);
+        IGNORE_ERROR(replica_health(replica->replica, &error), "only its message is needed");
         world_violate(world, "node %d log %u: %s", replica->node + 1, replica->log, error.message);
     }
 }

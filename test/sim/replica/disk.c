@@ -66,7 +66,7 @@ bool world_disk_open(const struct world_options *options,
     int error = io_loop_create(sim_io(node->sim), &(struct io_loop_options){.ops_max = LOOP_OPS},
                                &node->loop);
     if (error != 0) {
-        (void)err_set_errno(reterr, error, "create loop");
+        err_fill_errno(reterr, error, "create loop");
         return false;
     }
     const struct dir_options dir_options = {.path = WORLD_DIR, .shards = 1};

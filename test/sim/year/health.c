@@ -55,7 +55,7 @@ REPLACE(void,
                                 100 * NS_PER_MS, &response)) {
             keep_response(call, &response);
         } else {
-            (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response");
+            err_fill(&call->error, PYR_ERR_TIMEOUT, "no response");
         }
     }
 }

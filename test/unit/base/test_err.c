@@ -61,7 +61,7 @@ TEST(err_recode, keeps_the_text)
 {
     struct pyr_error error;
 
-    (void)err_set_errno(&error, ENOSPC, "sync");
+    err_fill_errno(&error, ENOSPC, "sync");
     CHECK_INT(err_recode(&error, PYR_ERR_IO), PYR_ERR_IO);
 
     CHECK_INT(error.code, PYR_ERR_IO);

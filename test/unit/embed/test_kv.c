@@ -688,7 +688,9 @@ static void transfer_forever(void *ctx)
         for (int side = 0; side < 2; side++) {
             struct pyr_kv_entry entry = {.value = nullptr};
             account_key(accounts[side], keys[side]);
-            (void)!pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry, nullptr);
+            IGNORE_ERROR(
+                pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry, nullptr),
+                "a new account has no entry");
             char text[TEXT_BYTES] = {0};
             memcpy(text, entry.value ? entry.value : "100", entry.value ? entry.value_bytes : 3);
             long amount = strtol(text, nullptr, 10) + (side == 0 ? -1 : 1);

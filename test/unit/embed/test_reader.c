@@ -445,7 +445,8 @@ static void *append_later(void *ctx)
 {
     (void)usleep(20000);
     struct pyr_record record = {.value = "late", .value_bytes = 4};
-    (void)!pyr_log_append_start(ctx, &record, 1, nullptr, nullptr);
+    IGNORE_ERROR(pyr_log_append_start(ctx, &record, 1, nullptr, nullptr),
+                 "the reader waits for the record");
     return nullptr;
 }
 

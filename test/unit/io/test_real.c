@@ -375,7 +375,7 @@ TEST(io_lock, is_held_across_processes)
         struct io_file *lock = nullptr;
         int64_t holder = 0;
         char byte = io_lock(own, path, &holder, &lock) == 0 ? 'y' : 'n';
-        (void)!write(ready[1], &byte, 1);
+        IGNORE_ERROR(write(ready[1], &byte, 1), "the parent checks what it reads");
         (void)pause();
         _exit(0);
     }

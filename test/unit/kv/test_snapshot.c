@@ -83,7 +83,7 @@ static struct fixture *make_fixture(struct sim_disk *disk, uint64_t seed, bool i
     for (uint32_t key = 0; key < KEYS_MAX; key++) {
         fixture->newest[key] = -1;
     }
-    (void)!io_create_dir(fixture->io, "/log");
+    IGNORE_ERROR(io_create_dir(fixture->io, "/log"), "the directory may exist");
     return fixture;
 }
 

@@ -126,7 +126,8 @@ enum segment_compact_step gap_case_compact(struct gap_case *fixture,
         segment_compact_run(compaction, 1000);
         step = segment_compact_next(compaction);
     }
-    (void)segment_compact_error(compaction, &fixture->log.error);
+    IGNORE_ERROR(segment_compact_error(compaction, &fixture->log.error),
+                 "the fixture keeps the error");
     segment_compact_destroy(compaction);
     return step;
 }

@@ -166,7 +166,8 @@ static struct segment_compact_report compact(struct fixture *fixture,
         segment_compact_run(compaction, 500);
         step = segment_compact_next(compaction);
     }
-    (void)segment_compact_error(compaction, &fixture->log.error);
+    IGNORE_ERROR(segment_compact_error(compaction, &fixture->log.error),
+                 "the fixture keeps the error");
     assert_int_equal(step, SEGMENT_COMPACT_DONE);
     report = segment_compact_report(compaction);
     segment_compact_destroy(compaction);

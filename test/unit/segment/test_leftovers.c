@@ -275,7 +275,7 @@ TEST(segment_recover, keeps_its_offsets_if_a_file_is_missing_for_a_moment)
         sim_fault_add(fixture.sim,
                       &(struct sim_fault){.kind = SIM_OPEN, .nth = nth, .error = ENOENT});
 
-        (void)gap_case_restart(&fixture);
+        IGNORE_ERROR(gap_case_restart(&fixture), "the fault may fail it");
 
         has_failed = sim_fault_count(fixture.sim) > 0;
         sim_faults_clear(fixture.sim);
@@ -388,7 +388,9 @@ TEST(segment_tail, restores_nothing_from_a_short_backup_or_without_both_files)
             segment_tail_restore(subject->io, "/log", &identity, sequence, &has_changed, nullptr),
             PYR_OK);
         CHECK(!has_changed);
-        (void)!io_remove(subject->io, log_case_path(subject, THIRD, kind % SEGMENT_KIND_COUNT));
+        IGNORE_ERROR(
+            io_remove(subject->io, log_case_path(subject, THIRD, kind % SEGMENT_KIND_COUNT)),
+            "the file may not exist");
     }
     gap_case_deinit(&fixture);
 }

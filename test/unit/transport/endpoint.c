@@ -92,9 +92,9 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct endpoint *endpoint = ctx;
 
     if (endpoint->is_echo) {
-        enum pyr_err err =
-            transport_send_on(endpoint->transport, from->connection, TRANSPORT_BULK, frame);
-        (void)err; /* The other end may be gone. */
+        IGNORE_ERROR(
+            transport_send_on(endpoint->transport, from->connection, TRANSPORT_BULK, frame),
+            "the other end may be gone");
     }
     (void)pthread_mutex_lock(&endpoint->lock);
     frame_check(endpoint, frame);

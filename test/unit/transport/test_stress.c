@@ -406,8 +406,8 @@ static void *churner_run(void *arg)
         for (uint64_t j = 0; j < frame_count; j++) {
             struct transport_buffer *frame = endpoint_frame(
                 churner->client, 16 + prng_below(&prng, 50000), TRANSPORT_BULK, j + 1);
-            enum pyr_err err = transport_send_on(transport, id, TRANSPORT_BULK, frame);
-            (void)err; /* It may be closed already. */
+            IGNORE_ERROR(transport_send_on(transport, id, TRANSPORT_BULK, frame),
+                         "it may be closed already");
             transport_buffer_release(frame);
         }
         transport_close(transport, id, "enough");

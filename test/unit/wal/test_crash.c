@@ -214,9 +214,9 @@ static void run_workload(struct session *session, struct sim_disk *disk, uint64_
             struct wal_entry promise = {.kind = rounds % 2 ? WAL_ENTRY_PROMISE : WAL_ENTRY_TRUNCATE,
                                         .epoch = 1};
             uint64_t position = 0;
-            enum pyr_err err =
-                wal_append(session->wal, &promise, (struct wal_need){0}, &position, nullptr);
-            (void)err;
+            IGNORE_ERROR(
+                wal_append(session->wal, &promise, (struct wal_need){0}, &position, nullptr),
+                "the WAL may be full or failed");
         }
         if (rounds % 7 == 0) {
             session_checkpoint(session);
@@ -321,7 +321,7 @@ static void crash_with_syncs(enum wal_need_kind need)
     CHECK_INT(session_open(&session, disk, 5), PYR_OK);
     for (int round = 0; round < 120; round++) {
         session.need = round % 5 == 4 ? WAL_NEED_DURABLE_NOW : need;
-        (void)session_append(&session);
+        IGNORE_ERROR(session_append(&session), "the session records what succeeded");
         if (round % 7 == 3) {
             (void)wal_sync(session.wal);
         }
@@ -728,7 +728,7 @@ static void checkpoint_low_memory(struct session *session)
 static void run_low_memory(struct session *session)
 {
     for (int count = 0; count < 40; count++) {
-        (void)session_append(session);
+        IGNORE_ERROR(session_append(session), "the session records what succeeded");
         session_poll(session);
         if (count % 5 == 4) {
             checkpoint_low_memory(session);
@@ -767,7 +767,7 @@ static bool lose_nth(enum sim_effect effect, uint64_t nth)
                                                    .effect = effect,
                                                    .nth = nth});
     for (int count = 0; count < 20; count++) {
-        (void)session_append(&session);
+        IGNORE_ERROR(session_append(&session), "the session records what succeeded");
         session_poll(&session);
     }
     uint64_t acked = session.acked;

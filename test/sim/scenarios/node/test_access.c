@@ -722,7 +722,7 @@ TEST(access, throttles_a_user_over_all_connections)
     struct native *ann = connect_as(0, "ann");
     for (int count = 0; count < 10; count++) {
         CHECK_INT(ann->pause_ms > 0, count > 2);
-        (void)call(ann, (struct wire_message){.kind = WIRE_PING});
+        IGNORE_ERROR(call(ann, (struct wire_message){.kind = WIRE_PING}), "only the pause matters");
     }
     CHECK(ann->pause_ms > 3800 && ann->pause_ms <= 4000);
     kafka_connect_as(&peer, 0, "ann");

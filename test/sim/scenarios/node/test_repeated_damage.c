@@ -507,7 +507,7 @@ TEST(repeated_damage, a_node_stops_although_a_full_disk_keeps_it_from_syncing_it
     struct fixture fixture;
     start_with_records(&fixture, 1);
     cluster_sim_disk_fault(fixture.cluster, 0, &fault);
-    (void)ask_create(fixture.cluster, 1, "other", 9);
+    IGNORE_ERROR(ask_create(fixture.cluster, 1, "other", 9), "the disk's fault may fail it");
 
     fixture_shut_down(&fixture);
 
@@ -593,7 +593,7 @@ TEST(repeated_damage, the_wal_repairs_a_segment_more_than_once)
     for (int turn = 0; turn < 3; turn++) {
         partition_drop_cache(fixture_partition(&fixture));
         fixture_inflict(&fixture, first.log, DAMAGE_BIT, 4500);
-        (void)fetch_error_at(&fixture, 4);
+        IGNORE_ERROR(fetch_error_at(&fixture, 4), "the read only finds the damage");
         fixture_run_s(&fixture, 5);
 
         CHECK_INT(fixture_partition(&fixture)->replica->counts.repairs, turn + 1);
@@ -693,7 +693,7 @@ TEST(repeated_damage, an_older_index_under_a_running_node_costs_no_records)
     CHECK_INT(ask_topic_change(fixture.cluster, 1, &alter), PYR_OK);
 
     fixture_put_back(&fixture, first.digest, original);
-    (void)fetch_error_at(&fixture, 0);
+    IGNORE_ERROR(fetch_error_at(&fixture, 0), "the read only starts a check");
     fixture_run_s(&fixture, 30);
 
     CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
