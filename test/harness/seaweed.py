@@ -23,7 +23,7 @@ sys.path.append(str(harness.ROOT / "test" / "interop"))
 import interop
 
 PACKAGE, SHA256 = "seaweedfs-4.18-hfc2019e_0", "9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288"
-BOTOCORE = "1.45.15"
+BOTOCORE = "1.45.16"
 BUCKET, KEY_ID, USER_ID, READER_ID, SECRET = "pyralog", "AKIATESTADMIN", "AKIATESTUSER", "AKIATESTREADER", "secret/of+the/tests"
 
 

@@ -15,7 +15,7 @@ from shared import ROOT, Case
 
 PROGRAMS = ROOT / "test/install/testcontainers"
 # Testcontainers' Kafka module imports `packaging`, but does not declare that dependency.
-PYTHON_PACKAGES = ["testcontainers==4.16.0", "confluent-kafka==2.16.2", "packaging==26.4"]
+PYTHON_PACKAGES = ["testcontainers==4.16.0", "confluent-kafka==2.17.0", "packaging==26.4"]
 MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 # Without default_ulimits, Podman asks for more than a nested container may give.
 ENGINE_SETTINGS = """[containers]

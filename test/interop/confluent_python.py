@@ -11,7 +11,7 @@ import uuid
 
 import interop
 
-VERSION = "2.16.2"
+VERSION = "2.17.0"
 SECONDS_MAX = 60
 ck = admin_api = None  # The modules confluent_kafka and confluent_kafka.admin, once they are installed.
 

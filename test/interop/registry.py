@@ -11,10 +11,10 @@ import interop
 import toolchains
 
 PYTHON_PACKAGES = [
-    "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2",
+    "confluent-kafka[avro,json,protobuf,schemaregistry]==2.17.0",
     "protobuf==7.37.1",
     "googleapis-common-protos==1.76.1",
-    "fastavro==1.16.0",
+    "fastavro==1.17.0",
     "python-schema-registry-client==2.6.1",
 ]
 
