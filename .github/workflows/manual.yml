@@ -22,12 +22,12 @@ jobs:
     steps:
       - name: Install git, so that the checkout is a repository, and Python
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git python3
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build the site, and check its links
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           tools/manual.py
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/site
 
@@ -42,4 +42,4 @@ jobs:
       url: ${{ steps.deploy.outputs.page_url }}
     steps:
       - id: deploy
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

@@ -25,12 +25,12 @@ jobs:
     steps:
       - name: Install git, so that the checkout is a repository
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # The part `upgrade` builds an earlier version.
       - name: Install Node.js for KafkaJS
         if: matrix.part == 'nodes'
-        uses: actions/setup-node@v6
+        uses: actions/setup-node@v7
         with:
           node-version: 26
       - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
@@ -41,7 +41,7 @@ jobs:
           tools/test.sh --nightly=${{ matrix.part }}
       - name: Keep the logs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.part }}
           path: |

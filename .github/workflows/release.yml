@@ -20,7 +20,7 @@ jobs:
     steps:
       - name: Install git, so that the checkout is a repository
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag is the version
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -36,7 +36,7 @@ jobs:
           for name in archive containers wheel packages; do tools/test.sh --test "$name"; done
       - name: Build the packages
         run: tools/package.sh
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: build/dist
@@ -49,12 +49,12 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist
       # Users check a file with: gh attestation verify FILE --repo OWNER/REPOSITORY
       - name: Sign the packages
-        uses: actions/attest-build-provenance@v2
+        uses: actions/attest-build-provenance@v4
         with:
           subject-checksums: SHA256SUMS
       - name: Create the draft release
