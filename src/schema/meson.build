@@ -11,7 +11,7 @@ schema_protobuf_dep = [] # For a program that has the parser built in: a static 
 if dep_protobuf.found()
   protobuf_lib = static_library('protobuf_parser', 'parse/libprotobuf.cc', include_directories: includes, pic: true,
     implicit_include_directories: false, dependencies: dep_protobuf, gnu_symbol_visibility: 'inlineshidden',
-    cpp_args: '-std=c++2b', # C++23, in the spelling that clang 14 knows too. Debian's Meson has no option for it.
+    cpp_args: '-std=c++23', # Debian's Meson has no option for it.
     override_options: [is_hardened ? 'optimization=1' : 'optimization=0', 'debug=false']) # Fortifying needs -O1.
   schema_protobuf_dep = declare_dependency(dependencies: dep_protobuf, link_whole: protobuf_lib)
   if not is_static
