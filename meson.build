@@ -46,6 +46,8 @@ endif
 off_data_path = []
 if is_for_users and get_option('buildtype') == 'debugoptimized'
   add_project_arguments('-g1', '-pipe', language: 'c')
+  # Debian 12's Valgrind cannot read the DWARF 5 of clang.
+  add_project_arguments(cc.get_supported_arguments('-fdebug-default-version=4'), language: 'c')
   off_data_path = ['optimization=1']
 elif has_sanitizer and not get_option('fuzz')
   off_data_path = ['optimization=0']

@@ -13,9 +13,9 @@ executable('bench_device', 'log/bench_device.c', dependencies: bench_dep)
 executable('bench_node', 'cluster/bare.c', 'cluster/bench_node.c', dependencies: [bench_dep, record_dep, wire_dep])
 if cc.has_header('valgrind/callgrind.h')
   bench_instructions = executable('bench_instructions', 'cluster/bench_instructions.c', dependencies: cluster_sim_dep)
-  # The expected count holds for the default build. Valgrind 3.19 cannot read the debug information of clang.
+  # The expected count holds for the default build.
   is_default_build = is_for_users and get_option('buildtype') == 'debugoptimized' and not has_slow_assertions
-  if dep_cmocka.found() and is_default_build and cc.get_id() == 'gcc' and host_machine.cpu_family() == 'x86_64'
+  if dep_cmocka.found() and is_default_build and host_machine.cpu_family() == 'x86_64'
     test('instructions', python, args: [python_runner, 'instructions'], depends: bench_instructions, protocol: 'tap',
       suite: ['scale', 'slow'])
   endif

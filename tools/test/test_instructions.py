@@ -11,9 +11,9 @@ from cluster import instructions
 
 PARTITIONS, DURATION_MS = 100, 250
 # After a change that is meant to move the count, enter the new one, and give the reason in the commit message.
-EXPECTED = 71000
-# The C library and the checksums choose their code by the CPU, and compilers differ.
-TOLERANCE = 1.15
+EXPECTED = 78000
+# The C library and the checksums choose their code by the CPU, and clang needs 5% more than GCC 16.
+TOLERANCE = 1.10
 
 
 class Instructions(unittest.TestCase):
