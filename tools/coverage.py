@@ -16,13 +16,13 @@ CORE_MODULES is below BRANCHES_MIN.
 import argparse
 import json
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import build
 import meson_test
+import toolchains
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "coverage"
@@ -146,8 +146,7 @@ def run_tests():
 
 def measure(options):
     """Return the Tally of the tests and of the minimum coverage check."""
-    if not shutil.which("gcov"):
-        raise build.Unavailable("gcov is not installed")
+    toolchains.require("gcc")  # The gcov of LLVM cannot write JSON.
     tally = meson_test.Tally() if options.no_tests else run_tests()
     files = read_counters()
     rows = rows_of(files)

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Checks the toolchains that the release build and the tests of Kafka clients need. Debian's are too old, so setup.sh installs none."""
+"""Checks the toolchains that the release build, coverage and the tests of Kafka clients need.
+
+Debian's are too old, so setup.sh installs none.
+"""
 
 import re
 import shutil
@@ -10,6 +13,7 @@ import sys
 TOOLCHAINS = {
     "cargo": ("Rust", "1.100", "--version", "https://rustup.rs"),
     "cmake": ("CMake", "4.4", "--version", "https://cmake.org/download"),
+    "gcc": ("GCC", "16", "-dumpfullversion", "https://gcc.gnu.org/install"),
     "go": ("Go", "1.27", "version", "https://go.dev/dl"),
     "javac": ("JDK", "25", "--version", "https://adoptium.net"),
     "mvn": ("Maven", "3.10", "--version", "https://maven.apache.org/download.cgi"),

@@ -25,8 +25,6 @@ jobs:
       - name: Install git, so that the checkout is a repository, and ccache
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates ccache git
       - uses: actions/checkout@v7
-      - name: Let AddressSanitizer of Debian 12 run on this kernel
-        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
       - name: Reuse object files, and remember the files that the linters found clean
         uses: actions/cache@v6
         with:

@@ -19,7 +19,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: python:3.15-slim-bookworm # Debian 12 with the Python of .python-version
+      # Debian 12 with the Python of .python-version. Coverage needs the gcov of GCC 16.
+      image: ${{ matrix.part == 'coverage' && 'gcc:16' || 'python:3.15-slim-bookworm' }}
       # The tests use io_uring, loop devices, namespaces and control groups, which Docker blocks by default.
       options: --privileged --init --cgroupns=host --shm-size=10g --volume /dev:/dev
     steps:
@@ -33,8 +34,6 @@ jobs:
         uses: actions/setup-node@v7
         with:
           node-version: 26
-      - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
-        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
       - name: Build and test
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
