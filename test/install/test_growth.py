@@ -51,7 +51,8 @@ class Growth(Case):
                 (tree / f"{module}_{number}_{path.name}").write_text(set_field(path.read_text()))
         self.run_program(
             [
-                "cc",
+                *shlex.split(self.run_program([ROOT / "tools" / "compiler.sh"])),
+                "-std=c2x",
                 "-c",
                 "-w",
                 "-fPIC",
