@@ -44,8 +44,8 @@ RECORDS_MIN = 100
 def prepare(kind):
     """Download the libraries for build/@kind. Raise Unavailable if a tool is missing."""
     emulator = build.EMULATORS[kind]
-    compiler = build.emulator_of(kind)[0].replace("qemu-", "").replace("-static", "-linux-gnu-gcc")
-    for program in (emulator, compiler):
+    linker = emulator.replace("qemu-", "").replace("-static", "-linux-gnu-ld")
+    for program in (emulator, linker, "clang-22"):
         if not shutil.which(program):
             raise build.Unavailable(f"{program} is not installed (tools/setup.sh platforms)")
     if " " in str(ROOT):

@@ -43,11 +43,11 @@ packages_run=(
     libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
     libpcre2-dev librdkafka-dev libprotobuf-dev libprotoc-dev
 )
-# Only the compiler for the other architecture is a separate package.
-[ "$HOSTTYPE" = aarch64 ] && cross_compiler=g++-x86-64-linux-gnu || cross_compiler=g++-aarch64-linux-gnu
+# Clang compiles for every architecture, but each has its own linker.
+packages_cross=(clang-22 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu)
 packages_package=(
     debhelper dpkg-dev make patch nasm buildah python3-venv ca-certificates debian-archive-keyring
-    "$cross_compiler"
+    "${packages_cross[@]}"
 )
 packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
@@ -61,7 +61,7 @@ packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
 packages_interop=(rapidjson-dev zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd runc podman qemu-user-static)
-packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
+packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static binutils-s390x-linux-gnu "${packages_cross[@]}")
 packages_guest=(qemu-system-x86 qemu-utils mmdebstrap)
 
 # The optional packages, and the effect of their absence.

@@ -125,7 +125,9 @@ def make(arch):
     scratch = sysroot_path.with_suffix(".part")
     shutil.rmtree(scratch, ignore_errors=True)
     shutil.rmtree(sysroot_path, ignore_errors=True)
-    unpack(configure_apt(arch, scratch), library_packages(), scratch, sysroot_path)
+    # Clang links with the runtime of Debian's GCC, whose package has no name without a version.
+    runtime = "libgcc-{}-dev".format(subprocess.check_output(["/usr/bin/gcc", "-dumpversion"], text=True).strip())
+    unpack(configure_apt(arch, scratch), [*library_packages(), runtime], scratch, sysroot_path)
     shutil.rmtree(scratch)
     # Written last: its presence marks the sysroot as complete.
     cross_file.write_text(f"[constants]\nsysroot = '{sysroot_path}'\n")

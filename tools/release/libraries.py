@@ -122,11 +122,9 @@ def build_curl(target, source):
 
 
 def build_librdkafka(target, source):
-    # Its CMake files need a C++ compiler, and run test programs.
+    # Its CMake files need a C++ compiler, and run test programs. With --libdir, the linker would search that directory of the host.
     run(
         "./configure",
-        "--prefix=/usr",
-        f"--libdir=/usr/lib/{target.triplet}",
         f"--cc={shlex.join(target.compiler)}",
         "--cxx=true",
         "--enable-ssl",
@@ -213,10 +211,9 @@ def add_binaries(target, apt):
     for name in ("lib", "lib64"):
         (target.sysroot / name).symlink_to(f"usr/{name}")
     # Without these links, the linker can only choose the static libraries. The Python extension needs the shared C library.
-    for link in target.libdir.glob("*.so"):
+    for link in [*target.libdir.glob("*.so"), *target.sysroot.glob("usr/lib/gcc/*/*/libstdc++.so")]:
         if link.name not in ("libc.so", "libm.so"):
             link.unlink()
-    shutil.copy(*target.sysroot.glob("usr/lib/gcc/*/*/libstdc++.a"), target.libdir)
     return components
 
 

@@ -48,20 +48,17 @@ class Target:
         return self.directory / "tree"
 
     @property
-    def sysroot_flags(self):
-        # Despite --sysroot, Debian's compilers would prefer the libraries that are installed next to them.
-        return [f"--sysroot={self.sysroot}", f"-B{self.libdir}", f"-L{self.libdir}"]
+    def flags(self):
+        """The options with which clang uses only the headers, libraries and runtime of the sysroot."""
+        return [f"--target={self.triplet}", f"--sysroot={self.sysroot}"]
 
     @property
     def compiler(self):
-        # A cross compiler would also prefer the headers of its own C library, which cannot be mixed with those of another version.
-        headers = self.sysroot / "usr" / "include"
-        return [f"{self.triplet}-gcc", *self.sysroot_flags, f"-isystem{headers / self.triplet}", f"-isystem{headers}"]
+        return ["clang-22", *self.flags]
 
     @property
     def cpp_compiler(self):
-        # The C++ headers must come before the C headers, so the order stays the compiler's. The newer libraries are compatible.
-        return [f"{self.triplet}-g++", *self.sysroot_flags]
+        return ["clang++-22", *self.flags]
 
 
 TARGETS = {"amd64": Target("amd64", "x86_64"), "arm64": Target("arm64", "aarch64")}
