@@ -148,8 +148,7 @@ static enum pyr_err shift_forward(struct group_reset *reset,
                       "there is nothing to skip: the group has read all of %s-%" PRIu32, row.topic,
                       row.partition);
     } else {
-        int64_t next = batch.records[0].offset;
-        reset->offsets[0] = next + MIN(distance, INT64_MAX - next);
+        reset->offsets[0] = add_saturating(batch.records[0].offset, distance);
     }
     pyr_consumer_close(consumer);
     return err;

@@ -4,6 +4,7 @@
  */
 #pragma once
 
+#include <stdckdint.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -60,6 +61,17 @@ static inline uint64_t align_up(uint64_t value, uint64_t alignment)
 static inline uint64_t align_down(uint64_t value, uint64_t alignment)
 {
     return value & ~(alignment - 1);
+}
+
+/** Return @left + @right, or the limit of int64_t that the sum exceeds. */
+static inline int64_t add_saturating(int64_t left, int64_t right)
+{
+    int64_t sum = 0;
+
+    if (ckd_add(&sum, left, right)) {
+        return right > 0 ? INT64_MAX : INT64_MIN;
+    }
+    return sum;
 }
 
 #define container_of(pointer, type, member) \

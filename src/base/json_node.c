@@ -3,6 +3,7 @@
 
 #include <math.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -417,10 +418,10 @@ bool json_parse_integer(struct bytes text, uint64_t *ret_magnitude, bool *ret_is
 
     for (size_t at = is_negative; at < text.count; at++) {
         uint64_t digit = (uint8_t)(text.data[at] - '0');
-        if (digit > 9 || magnitude > (UINT64_MAX - digit) / 10) {
+        if (digit > 9 || ckd_mul(&magnitude, magnitude, 10) ||
+            ckd_add(&magnitude, magnitude, digit)) {
             return false;
         }
-        magnitude = (10 * magnitude) + digit;
     }
     *ret_magnitude = magnitude;
     *ret_is_negative = is_negative;

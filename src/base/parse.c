@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/parse.h"
 
+#include <stdckdint.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -34,8 +35,7 @@ static const char *read_digits(const char *text, int64_t *ret_value)
     int64_t value = 0;
     const char *at = text;
     for (; *at >= '0' && *at <= '9'; at++) {
-        if (__builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, *at - '0', &value)) {
+        if (ckd_mul(&value, value, 10) || ckd_add(&value, value, *at - '0')) {
             return nullptr; /* PRS-1 */
         }
     }
@@ -105,7 +105,7 @@ enum pyr_err parse_bytes(const char *text,
     if (unit) {
         factor = *unit == '\0' ? 1 : unit_factor(byte_units, COUNT_OF(byte_units), unit);
     }
-    if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
+    if (factor == 0 || ckd_mul(&value, value, factor)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%s' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB, "
                        "TiB, KB, MB, GB or TB, such as 64MiB",
@@ -129,7 +129,7 @@ enum pyr_err parse_duration_ns(const char *text,
     } else if (unit) {
         factor = unit_factor(time_units, COUNT_OF(time_units), unit);
     }
-    if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
+    if (factor == 0 || ckd_mul(&value, value, factor)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%s' %s: write a whole number and ns, us, ms, s, m, h or d, such as 10ms",
                        text, unit && *unit == '\0' ? "has no unit" : "is not a duration");

@@ -10,6 +10,7 @@
  * names its log, because a copy of the record in another cluster is on another clock.
  */
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -118,7 +119,7 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
     free_buffers(engine);
     size_t capacity = MAX(change_count, KV_SWEEP_MAX);
     size_t bytes = 0;
-    if (!__builtin_mul_overflow(capacity, sizeof *write->records + sizeof *write->staged, &bytes)) {
+    if (!ckd_mul(&bytes, capacity, sizeof *write->records + sizeof *write->staged)) {
         write->records = io_alloc_raw(engine->io, bytes, alignof(struct pyr_record));
     }
     if (!write->records) {
@@ -462,7 +463,7 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     }
     int64_t number = live ? (int64_t)get_be64(kv_entry_value(live).data) : 0;
     int64_t sum = 0;
-    if (__builtin_add_overflow(number, amount, &sum)) {
+    if (ckd_add(&sum, number, amount)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "%" PRId64 " + %" PRId64 " overflows a 64-bit counter", number, amount);
     }
@@ -531,7 +532,7 @@ static int64_t expiry_of_record(const struct kv_engine *engine, const struct rec
     if (has_own_expiry) {
         return (int64_t)get_be64(header.value.data + LOG_ID_BYTES);
     }
-    if (__builtin_add_overflow(record->timestamp, ttl_ms, &expiry_ms)) {
+    if (ckd_add(&expiry_ms, record->timestamp, ttl_ms)) {
         return 0;
     }
     return expiry_ms;

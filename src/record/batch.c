@@ -92,8 +92,7 @@ static uint32_t crc_compute(const uint8_t *data, size_t bytes)
  * allowed, because compaction produces both. */
 static enum pyr_err check_counts(const struct batch_header *header, struct pyr_error *reterr)
 {
-    if (header->base_offset < 0 || header->last_offset_delta < 0 ||
-        header->base_offset > INT64_MAX - 1 - header->last_offset_delta) {
+    if (!batch_offsets_are_valid(header)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "base offset %" PRId64 " and last offset delta %" PRId32
                        " are negative or overflow the offset range",

@@ -35,6 +35,7 @@
  */
 #pragma once
 
+#include <stdckdint.h>
 #include <stdint.h>
 
 #include "base/assert.h"
@@ -155,6 +156,15 @@ static inline int64_t batch_offset_last(const struct batch_header *header)
 {
     ASSERT(header->base_offset <= INT64_MAX - 1 - header->last_offset_delta); /* REC-1 */
     return header->base_offset + header->last_offset_delta;
+}
+
+/** Return whether the offsets in @header are not negative, and their end fits into 64 bits. */
+static inline bool batch_offsets_are_valid(const struct batch_header *header)
+{
+    int64_t end = 0;
+
+    return header->base_offset >= 0 && header->last_offset_delta >= 0 &&
+           !ckd_add(&end, header->base_offset, (int64_t)header->last_offset_delta + 1);
 }
 
 /** Return the last offset of a verified batch plus one. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "record/public_record.h"
 
+#include <stdckdint.h>
+
 static struct record record_of(const struct pyr_record *record, int64_t now_ms)
 {
     return (struct record){
@@ -35,19 +37,22 @@ static bool record_is_invalid(const struct pyr_record *record)
 }
 
 /* Add the maximum encoded size of @record to *@bytes. Returns false if the total exceeds
- * @bytes_max. Each length is checked before it is added, so the sum cannot overflow. */
+ * @bytes_max. */
 static bool record_bytes_add(const struct pyr_record *record, size_t bytes_max, size_t *bytes)
 {
-    bool is_large = record->key_bytes > bytes_max || record->value_bytes > bytes_max;
-    size_t headers = 0;
-    for (size_t index = 0; !is_large && index < record->header_count; index++) {
+    size_t payload = 0;
+    bool overflows = ckd_add(&payload, record->key_bytes, record->value_bytes);
+
+    for (size_t index = 0; !overflows && index < record->header_count; index++) {
         const struct pyr_header *header = &record->headers[index];
-        is_large = header->key_bytes > bytes_max || header->value_bytes > bytes_max;
-        headers += is_large ? 0 : header->key_bytes + header->value_bytes;
-        is_large |= headers > bytes_max;
+        overflows = ckd_add(&payload, payload, header->key_bytes) ||
+                    ckd_add(&payload, payload, header->value_bytes);
     }
-    *bytes += is_large ? 0 : record_bytes_max(record);
-    return !is_large && *bytes <= bytes_max;
+    if (overflows || payload > bytes_max) {
+        return false;
+    }
+    *bytes += record_bytes_max(record);
+    return *bytes <= bytes_max;
 }
 
 enum pyr_err public_record_check(const struct pyr_record *records,

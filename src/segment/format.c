@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -94,10 +95,9 @@ static bool parse_decimal(struct bytes *text, int64_t *ret_value)
     size_t index = 0;
     while (index < text->count && index < SEGMENT_NAME_DIGITS && isdigit(text->data[index])) {
         int digit = text->data[index] - '0';
-        if (value > (INT64_MAX - digit) / DECIMAL) {
+        if (ckd_mul(&value, value, DECIMAL) || ckd_add(&value, value, digit)) {
             return false;
         }
-        value = value * DECIMAL + digit;
         index++;
     }
     if (index == 0) {
@@ -290,7 +290,8 @@ static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_b
     }
     int64_t relative = point->offset - offset_base;
     bool has_batch = (point->kind & DIGEST_ENTRY_INDEX) != 0;
-    return !has_batch || relative <= (int64_t)INT32_MAX - point->batch_delta;
+    int32_t batch_relative = 0;
+    return !has_batch || !ckd_add(&batch_relative, relative, point->batch_delta);
 }
 
 bool digest_entry_get(const uint8_t *data,

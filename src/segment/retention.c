@@ -117,7 +117,7 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
         clock_ms = MAX(info->end.clock_ms, clock_ms);
         if (info->end.offset > offset_start) {
             clock_ms = written_ms(log, info, clock_ms, now_ms);
-            return clock_ms < INT64_MAX - age_max_ms ? clock_ms + age_max_ms + 1 : INT64_MAX;
+            return add_saturating(add_saturating(clock_ms, age_max_ms), 1);
         }
     }
     return INT64_MAX;
@@ -130,8 +130,7 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
         return INT64_MAX;
     }
     *ret_base = last->info.identity.offset_base;
-    int64_t clock_ms = last->info.start.clock_ms;
-    return clock_ms < INT64_MAX - log->age_max_ms ? clock_ms + log->age_max_ms : INT64_MAX;
+    return add_saturating(last->info.start.clock_ms, log->age_max_ms);
 }
 
 void segment_removal_add_deleted_state(struct segment_log *log)

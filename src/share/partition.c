@@ -2,6 +2,7 @@
 #include "share/partition.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -182,16 +183,17 @@ void share_partition_clear(struct share_partition *share)
 static bool decode_run(struct bytes *runs, struct share_run *run)
 {
     int64_t count = 0;
+    int64_t end = 0;
     size_t bytes = varint_get64(*runs, &count);
 
-    if (bytes == 0 || bytes == runs->count || count <= 0 || count > INT64_MAX - run->end) {
+    if (bytes == 0 || bytes == runs->count || count <= 0 || ckd_add(&end, run->end, count)) {
         return false;
     }
     int state = runs->data[bytes] >> STATE_SHIFT;
     if (state == RUN_ACQUIRED || state > RUN_EXHAUSTED) {
         return false;
     }
-    *run = (struct share_run){.end = run->end + count,
+    *run = (struct share_run){.end = end,
                               .state = (enum share_run_state)state,
                               .delivery_count = runs->data[bytes] & COUNT_MASK};
     *runs = bytes_after(*runs, bytes + 1);

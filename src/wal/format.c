@@ -5,6 +5,8 @@
  */
 #include "wal/format.h"
 
+#include <stdckdint.h>
+
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -66,11 +68,13 @@ enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
     memcpy(header.identity.storage_id, block + 8, WAL_STORAGE_ID_BYTES);
     uint64_t short_bytes = get_le16(block + 6) * (uint64_t)WAL_GROWTH_UNIT_BYTES;
     header.bytes = short_bytes > 0 ? short_bytes : header.identity.file_bytes;
+    uint64_t end = 0; /* The WAL position at the end of the file. */
     bool is_plausible = header.generation >= 1 && short_bytes < header.identity.file_bytes &&
                         header.identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
                         header.identity.file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
                         header.identity.file_bytes % BLOCK_BYTES == 0 &&
-                        header.generation < UINT64_MAX / header.identity.file_bytes;
+                        !ckd_mul(&end, header.generation, header.identity.file_bytes) &&
+                        !ckd_add(&end, end, header.identity.file_bytes);
     if (!is_plausible) {
         return WAL_HEADER_BAD;
     }

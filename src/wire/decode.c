@@ -4,6 +4,7 @@
  * elements of the minimum size fit in the rest of the frame, so a forged length cannot use more
  * memory than the frame's size justifies.
  */
+#include <stdckdint.h>
 #include <string.h>
 
 #include "base/endian.h"
@@ -23,10 +24,11 @@ void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, ui
     ASSERT((uintptr_t)arena->data % ARENA_ALIGNMENT == 0);
     size_t first = (size_t)align_up(arena->used, ARENA_ALIGNMENT);
     size_t bytes = (size_t)count * body->bytes;
-    if (first > arena->bytes || bytes > arena->bytes - first) {
+    size_t end = 0;
+    if (ckd_add(&end, first, bytes) || end > arena->bytes) {
         return nullptr;
     }
-    arena->used = first + bytes;
+    arena->used = end;
     ASSERT(arena->used <= arena->bytes); /* WIR-4 */
     return memset(arena->data + first, 0, bytes);
 }

@@ -32,6 +32,8 @@ BANNED = {
     "scanf": "base/parse.h",
     "sscanf": "base/parse.h",
     "assert": "ASSERT",
+    "__builtin_add_overflow": "ckd_add",
+    "__builtin_mul_overflow": "ckd_mul",
 }
 # Calls that a test of these very things may need.
 BANNED_OUTSIDE_TESTS = {

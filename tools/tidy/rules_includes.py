@@ -95,6 +95,7 @@ SHARED_HEADERS = {
 # (the heap, exit) is among the banned calls of rules_code.py.
 PURE_HEADERS = {
     "stdarg.h",
+    "stdckdint.h",
     "stddef.h",
     "stdint.h",
     "inttypes.h",

@@ -257,8 +257,7 @@ static enum pyr_err batches_validate(struct bytes batches,
         if (err != PYR_OK) {
             return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
         }
-        if (header.last_offset_delta < 0 || header.base_offset < 0 ||
-            header.base_offset >= INT64_MAX - header.last_offset_delta) {
+        if (!batch_offsets_are_valid(&header)) {
             return err_set(reterr, PYR_ERR_CORRUPT, "fetched batch has an invalid offset range");
         }
         bool overlaps = next != *offset && header.base_offset < next;

@@ -625,8 +625,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
         int64_t now_ms = io_now_wall_ms(hosted->broker->io);
         validation->has_time_limits = true;
         validation->earliest_ms = now_ms - limits->before_ms_max;
-        validation->latest_ms =
-            limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
+        validation->latest_ms = add_saturating(now_ms, limits->after_ms_max);
     }
     validation->visit =
         hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : nullptr;

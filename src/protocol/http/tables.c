@@ -158,7 +158,8 @@ static enum pyr_err get_table(struct http_request *request, struct pyr_error *re
         struct wire_table_stat_response stat = {0};
         err = served_stat(table->kv->served, partition, table->kv->served->level, &stat, reterr);
         (void)fprintf(request->out, "%s%" PRId64, partition > 0 ? "," : "",
-                      served_snapshot_encode(stat.version_end + stat.open_span, stat.open_span));
+                      served_snapshot_encode(add_saturating(stat.version_end, stat.open_span),
+                                             stat.open_span));
         sum.keys += stat.keys;
         sum.bytes += stat.bytes;
         sum.bytes_max += stat.bytes_max;

@@ -2,6 +2,7 @@
 #include "protocol/kafka/call.h"
 
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/time_units.h"
@@ -160,7 +161,7 @@ static struct region *region_for(struct kafka_call *call, size_t count, size_t b
     struct call_state *state = call_state_of(call);
     size_t needed = 0;
 
-    if (__builtin_mul_overflow(count, bytes, &needed) || needed >= state->region.spare.count) {
+    if (ckd_mul(&needed, count, bytes) || needed >= state->region.spare.count) {
         call_charge(state);
     }
     return &state->region;

@@ -6,6 +6,8 @@
  * only the names of its fields decide that. Avro's own JSON encoding, {"BRANCH": VALUE}, is
  * accepted too.
  */
+#include <stdckdint.h>
+
 #include "base/varint.h"
 #include "schema/codec/codec.h"
 #include "schema/codec/logical.h"
@@ -47,9 +49,8 @@ static enum pyr_err encode_avro_time(struct outbuf *out,
         logical_parse_time(value->text, type->logical, &instant) && instant.nanoseconds % unit == 0;
     bool is_early =
         instant.seconds < 0; /* Count from the next second, or the first would overflow. */
-    if (!is_valid || __builtin_mul_overflow(instant.seconds + is_early, per_second, &count) ||
-        __builtin_add_overflow(count, (instant.nanoseconds / unit) - (is_early * per_second),
-                               &count)) {
+    if (!is_valid || ckd_mul(&count, instant.seconds + is_early, per_second) ||
+        ckd_add(&count, count, (instant.nanoseconds / unit) - (is_early * per_second))) {
         return json_refuse(reterr, value,
                            "expected a time such as \"%s\", with at most %u decimals",
                            examples[type->logical], type->scale);

@@ -2,6 +2,7 @@
 #include "schema/codec/logical.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 #include "base/assert.h"
 
@@ -71,8 +72,7 @@ struct instant logical_instant_of(const struct layout_type *type, int64_t value)
         (value / per_second) - (value % per_second < 0),
         (uint32_t)(fraction * logical_power_of_ten(SECOND_DIGITS_MAX - type->scale))};
 
-    if (type->logical == LOGICAL_DATE &&
-        __builtin_mul_overflow(value, DAY_SECONDS, &instant.seconds)) {
+    if (type->logical == LOGICAL_DATE && ckd_mul(&instant.seconds, value, DAY_SECONDS)) {
         instant.seconds = INT64_MAX;
     }
     return instant;
