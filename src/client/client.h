@@ -246,6 +246,12 @@ enum client_target {
     CLIENT_NODE,       /* The node in `node`. */
 };
 
+enum call_state : uint8_t {
+    CALL_ENDED,   /* Completed, or not started. */
+    CALL_WAITING, /* Queued until its retry is due or a connection is ready. */
+    CALL_SENT,
+};
+
 /* One request to the cluster, with its retries and its result. The caller owns the memory, and must
  * not touch it between client_call_start() and the `done` callback. */
 struct client_call {
@@ -296,7 +302,7 @@ struct client_call {
     struct log_id log; /* The log of `partition` when the call was started. */
     uint32_t tries;
     uint8_t redirects; /* How often a METADATA request was redirected to the controller. */
-    uint8_t state;
+    enum call_state state;
     uint8_t version;         /* The protocol version of `frame`. */
     bool is_connecting;      /* Waiting for a connection. */
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */

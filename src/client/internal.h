@@ -23,12 +23,6 @@
 #include "io/io.h"
 #include "security/credential.h"
 
-enum call_state {
-    CALL_ENDED,   /* Completed, or not started. */
-    CALL_WAITING, /* Queued until its retry is due or a connection is ready. */
-    CALL_SENT,
-};
-
 /* An attempt to connect, and the thread that makes it. */
 struct connector {
     struct client *client;

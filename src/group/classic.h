@@ -55,7 +55,7 @@ struct group;
 struct group_member;
 
 /* These values also appear on the wire. */
-enum group_state {
+enum group_state : uint8_t {
     GROUP_STATE_EMPTY,
     GROUP_STATE_PREPARING_REBALANCE,
     GROUP_STATE_COMPLETING_REBALANCE,
@@ -63,7 +63,7 @@ enum group_state {
 };
 
 /* The protocol that a group uses. These values also appear on the wire and in `__offsets`. */
-enum group_kind { GROUP_KIND_CLASSIC, GROUP_KIND_CONSUMER, GROUP_KIND_SHARE };
+enum group_kind : uint32_t { GROUP_KIND_CLASSIC, GROUP_KIND_CONSUMER, GROUP_KIND_SHARE };
 
 /* The result of a request. These values also appear in the native protocol. */
 enum group_result {

@@ -309,7 +309,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while loading a group");
     }
     group->generation = MUTANT(generations_forgotten) ? 0 : head.generation; /* GRP-3 */
-    group->state = (enum group_state)head.state;
+    group->state = head.state;
     size_t at = (size_t)(head.type.data - record.data) + head.type.count;
     enum pyr_err err = head.kind == GROUP_KIND_CLASSIC
                            ? body_get(group, &head, bytes_after(record, at), now_ns)

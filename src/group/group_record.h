@@ -19,7 +19,7 @@
 #define GROUP_RECORD_SHORT_BYTES_MAX 32
 
 struct group_record_head {
-    uint8_t state; /* An enum group_state. */
+    enum group_state state;
     int32_t generation;
     uint32_t members;
     uint32_t leader;   /* The group leader's index among the members. */

@@ -23,7 +23,7 @@ enum load_op {
 };
 
 /* The key distribution. */
-enum load_skew {
+enum load_skew : int64_t {
     LOAD_SKEW_ZIPF, /* The key of rank n is chosen with weight 1/n^0.99. */
     LOAD_SKEW_UNIFORM,
     LOAD_SKEW_COUNT,

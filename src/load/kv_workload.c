@@ -280,8 +280,8 @@ static enum pyr_err prepare_threads(struct kv_workload *workload, struct pyr_err
     struct prng prng = prng_of((uint64_t)options->seed, 0);
     prng_fill(&prng, (struct bytes_mut){workload->filler, filler_bytes});
     const struct load_generator draw =
-        load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
-                          (uint64_t)options->keys, (uint64_t)options->seed);
+        load_generator_of(&load_mixes[options->table - 1], options->skew, (uint64_t)options->keys,
+                          (uint64_t)options->seed);
     for (int64_t index = 0; index < options->threads; index++) {
         struct worker *worker = &workload->workers[index];
         worker->workload = workload;

@@ -7,16 +7,17 @@
 #include "pyralog.h"
 
 #include "cli/common/session.h"
+#include "load/kv_mix.h"
 #include "load/sizes.h"
 
-enum load_mode {
+enum load_mode : int64_t {
     LOAD_MODE_APPEND,
     LOAD_MODE_READ,
     LOAD_MODE_MIXED, /* Writers append while readers follow the log. */
     LOAD_MODE_COUNT,
 };
 
-enum load_order {
+enum load_order : int64_t {
     LOAD_ORDER_SEQUENTIAL,
     LOAD_ORDER_RANDOM,
 };
@@ -24,7 +25,7 @@ enum load_order {
 /* The largest number of records per append in --suite. */
 enum { LOAD_SUITE_BATCH_MAX = 1000 };
 
-enum load_goal { LOAD_GOAL_NONE, LOAD_GOAL_LATENCY, LOAD_GOAL_THROUGHPUT };
+enum load_goal : int64_t { LOAD_GOAL_NONE, LOAD_GOAL_LATENCY, LOAD_GOAL_THROUGHPUT };
 
 /* The format of a --report file. */
 enum load_report_kind {
@@ -64,9 +65,9 @@ struct load_options {
     /* The key-value workload to run, as an index into load_mixes plus 1; 0 to test a log
      * instead. */
     int64_t table;
-    int64_t skew;        /* enum load_skew */
-    int64_t mode;        /* enum load_mode */
-    int64_t order;       /* enum load_order */
+    enum load_skew skew;
+    enum load_mode mode;
+    enum load_order order;
     int64_t backend;     /* enum pyr_backend */
     int64_t compression; /* enum pyr_compression */
     int64_t acks;  /* An enum pyr_acks. This and the next two fields apply only to a cluster. */
@@ -90,7 +91,7 @@ struct load_options {
     int64_t cache_bytes;
     int64_t retention_bytes;
     int64_t soak_after_ns;
-    int64_t tune; /* enum load_goal */
+    enum load_goal tune;
     int64_t time_limit_ns;
     const char *config;
     const char *output;

@@ -29,6 +29,8 @@
 #include "io/io.h"
 #include "stats/counters.h"
 
+enum group_kind : uint32_t; /* See group/classic.h. */
+
 struct stats;
 struct stats_slot;
 
@@ -188,7 +190,7 @@ struct stats_group {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     uint32_t name_bytes;
     uint32_t members;
-    uint32_t type; /* An enum group_kind. */
+    enum group_kind type;
     uint64_t lag;
     uint64_t lag_max;
     uint64_t lag_ns;

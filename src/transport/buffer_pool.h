@@ -36,7 +36,7 @@
 
 struct connection;
 
-enum pool_share_kind {
+enum pool_share_kind : uint8_t {
     POOL_SENT, /* Limited only by the total. */
     POOL_RECEIVED,
     POOL_BORROWED, /* Set by pool_acquire: received, but beyond the pool's own part. */
@@ -52,7 +52,7 @@ struct pool_buffer {
     _Atomic uint32_t ref_count;
     uint32_t bytes; /* Size charged to the pool. */
     uint32_t class; /* Size class; POOL_CLASSES for an oversized buffer, which is not cached. */
-    uint8_t share;  /* An enum pool_share_kind. */
+    enum pool_share_kind share;
 };
 
 struct pool_class {

@@ -39,7 +39,7 @@ struct txn {
     struct bytes client;
     uint64_t owner;          /* The account (io/budget.h) of the latest producer. */
     struct bytes owner_name; /* Shorter than ACCOUNT_NAME_BYTES_MAX. */
-    uint8_t state;           /* An enum txn_state. */
+    enum txn_state state;
     bool is_forced;   /* The latest transaction was aborted without a request from its producer. */
     int64_t producer; /* -1 if the id does not exist. */
     int16_t epoch;

@@ -133,7 +133,7 @@ enum pyr_err wire_decode(struct bytes data,
     TRY(frame_open(data, &frame, reterr));
     const struct wire_kind_row *row = wire_kind_row(frame.header.kind);
     TRY(frame_check(&frame, row, reterr));
-    ret_message->kind = (enum wire_kind)row->kind;
+    ret_message->kind = row->kind;
     ret_message->version = frame.header.version;
     ret_message->shard = frame.header.shard;
     ret_message->correlation = frame.header.correlation;

@@ -105,7 +105,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #include "wire/messages.def"
 
 /* Message kinds, numbered as on the wire. */
-enum wire_kind {
+enum wire_kind : uint16_t {
     WIRE_NO_KIND,
 
 #define WIRE_KIND(number, kind, body, party, payload, since, help) WIRE_##kind = (number),

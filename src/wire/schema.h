@@ -20,7 +20,7 @@
 /* Maximum nesting in a message: the body plus three levels of nested structs. */
 #define WIRE_DEPTH_MAX 4
 
-enum wire_type {
+enum wire_type : uint8_t {
     WIRE_TYPE_U8,
     WIRE_TYPE_U32,
     WIRE_TYPE_U64,
@@ -48,7 +48,7 @@ struct wire_field {
     uint32_t limit;    /* Maximum bytes of a string (TEXT) or elements of an array (ROWS). */
     uint16_t at;       /* Offset in the struct. */
     uint16_t count_at; /* For an array field: struct offset of its element count. */
-    uint8_t type;
+    enum wire_type type;
     uint8_t bytes; /* Size of the value or, for a string or an array, of its length prefix. */
     uint8_t since; /* Protocol version that introduced the field. */
 };
@@ -105,7 +105,7 @@ struct wire_kind_row {
     const char *name;
     const char *help;
     const struct wire_body *body;
-    uint16_t kind;
+    enum wire_kind kind;
     uint8_t since;
     bool is_peer;
     bool has_payload;

@@ -11,7 +11,7 @@
 #define TXN_PARTITIONS 16
 
 /* These values are stored on disk and sent in messages. */
-enum txn_state {
+enum txn_state : uint8_t {
     TXN_EMPTY,
     TXN_ONGOING,
     TXN_PREPARE_COMMIT,

@@ -38,7 +38,7 @@ struct wire_message;
 /* How full a node's disk is. These values are part of the peer protocol. A node keeps a reserve of
  * free space: DISK_FULL means that it is using that reserve, and DISK_EXHAUSTED that less than half
  * of the reserve is left. */
-enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
+enum disk_state : uint8_t { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
 
 /* A flag that is added to a disk_state if the disk is low, or close to becoming low. */
 enum { DISK_TIGHT = 4 };

@@ -73,8 +73,8 @@ struct link {
 
     /* Sending. */
     uint64_t sent;
-    /* The state of this node's disk (enum disk_state), as last reported to the peer. */
-    uint8_t disk_state;
+    /* The state of this node's disk, as last reported to the peer. */
+    enum disk_state disk_state;
     uint64_t sent_ns; /* When the last message was sent. */
     /* The number of consecutive LEADERS messages to the peer that had nothing to report. */
     uint32_t empty_count;

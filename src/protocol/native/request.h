@@ -49,7 +49,7 @@ struct native_request {
     struct broker_frame frame;
     uint64_t correlation;
     uint32_t charged_bytes;
-    uint16_t kind; /* An enum wire_kind. */
+    enum wire_kind kind;
     uint8_t version;
     bool is_large; /* True if the request counts against LARGE_RESPONSES_MAX. */
 

@@ -182,7 +182,7 @@ static bool message_print(const struct wire_message *message, FILE *file)
 /* Return whether @version added the kind @row or any of its fields. */
 static bool is_new(const struct wire_kind_row *row, uint8_t version)
 {
-    struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
+    struct wire_message message = {.kind = row->kind, .version = version};
     make_sample(&message);
     size_t bytes = wire_head_bytes(&message);
     if (version == row->since) {
@@ -196,7 +196,7 @@ static bool kind_print(const struct wire_kind_row *row)
 {
     bool is_good = true;
     for (uint8_t version = row->since; version <= WIRE_VERSION; version++) {
-        struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
+        struct wire_message message = {.kind = row->kind, .version = version};
         if (is_new(row, version)) {
             make_sample(&message);
             is_good = is_good && message_print(&message, stdout);
