@@ -16,6 +16,9 @@
  * write it. */
 #define REGISTRY_TOPIC "__schemas"
 
+/* Kafka lets the empty group id have offsets, but no members. They are stored under this name. */
+#define KAFKA_EMPTY_GROUP "__empty_group_id"
+
 enum own_topic {
     OWN_TOPIC_NONE, /* A user's topic. */
     OWN_TOPIC_METADATA,

@@ -60,7 +60,7 @@ static void format_value(const struct wire_field *field, const void *value, stru
     case WIRE_TYPE_LOG:
     case WIRE_TYPE_STORAGE:
     case WIRE_TYPE_UUID:
-    case WIRE_TYPE_PART: /* A walk enters a part, and never yields it as a value. */
+    case WIRE_TYPE_PART: /* Never passed here: the walk enters a part instead. */
         for (size_t index = 0; index < ID_BYTES; index++) {
             strbuf_format(text, "%02x", ((const uint8_t *)value)[index]);
         }

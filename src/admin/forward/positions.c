@@ -9,7 +9,7 @@
 #include "admin/format.h"
 #include "admin/forward/forwarder.h"
 #include "base/checksum.h"
-#include "protocol/kafka/cluster_id.h"
+#include "metadata/kafka_cluster_id.h"
 
 enum {
     JOIN_MS = 10000,

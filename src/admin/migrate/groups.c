@@ -4,10 +4,9 @@
  * offsets are not copied. This cluster has different epochs, so consumers would wrongly conclude
  * that the log was truncated.
  */
-#include "protocol/kafka/groups.h"
-
 #include "admin/format.h"
 #include "admin/migrate/migration.h"
+#include "base/own_topics.h"
 
 /* Maximum number of offsets in one commit request. With the longest metadata, they take 256 KiB. */
 enum { COMMIT_ROWS_MAX = 64 };

@@ -8,7 +8,7 @@
 #include "admin/import/topics.h"
 #include "admin/migrate/migration.h"
 #include "base/checksum.h"
-#include "protocol/kafka/cluster_id.h"
+#include "metadata/kafka_cluster_id.h"
 
 enum { RELEASE_POLL_MS = 10 };
 

@@ -2,6 +2,7 @@
 #include "protocol/kafka/consumer_offsets.h"
 
 #include "base/endian.h"
+#include "base/own_topics.h"
 #include "node/shard/metadata_view.h"
 #include "protocol/kafka/groups.h"
 #include "record/iterator.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/kafka/groups.h"
 
+#include "base/own_topics.h"
 #include "node/service/admin_ops.h"
 #include "node/service/settings.h"
 #include "protocol/kafka/session.h"

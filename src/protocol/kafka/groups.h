@@ -9,9 +9,6 @@
 #include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 
-/* Kafka lets the empty group id have offsets, but no members. They are stored under this name. */
-#define KAFKA_EMPTY_GROUP "__empty_group_id"
-
 /** Return whether groups.protocols lets clients use groups of @kind. If not, set *@ret_error. */
 bool kafka_check_protocol(struct kafka_call *call, enum group_kind kind, int16_t *ret_error);
 

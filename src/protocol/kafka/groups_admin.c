@@ -2,6 +2,7 @@
 /*
  * DescribeGroups, DeleteGroups and ListGroups.
  */
+#include "base/own_topics.h"
 #include "protocol/kafka/groups.h"
 
 struct bytes kafka_group_state_name(enum group_kind kind, enum group_state state)

@@ -3,9 +3,9 @@
  * The handler for ApiVersions.
  */
 #include "base/strbuf.h"
+#include "metadata/kafka_cluster_id.h"
 #include "node/broker_shard.h"
 #include "protocol/kafka/admin.h"
-#include "protocol/kafka/cluster_id.h"
 #include "protocol/kafka/session.h"
 
 /* Kafka's rule: alphanumeric characters, with dots and hyphens between them. */
