@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-admin_deps = [client_dep, config_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
+admin_deps = [client_http_dep, config_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
 admin_lib = static_library('admin',
   'acl_rule.c',
   'describe.c',
@@ -15,7 +15,6 @@ admin_lib = static_library('admin',
   'health/readings.c',
   'health/remedies.c',
   'health/uploads.c',
-  'http_auth.c',
   'listing.c',
   'rates.c',
   'redrive.c',

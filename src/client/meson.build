@@ -45,3 +45,7 @@ client_lib = static_library('client',
   objects: client_requests_lib.extract_all_objects(recursive: false),
   include_directories: includes, dependencies: client_deps, kwargs: module)
 client_dep = declare_dependency(link_with: client_lib, include_directories: includes, dependencies: client_deps)
+
+# Only the programs have this, because it needs libcurl.
+client_http_dep = declare_dependency(dependencies: client_dep, link_with: static_library('client_http', 'http_auth.c',
+  implicit_include_directories: false, dependencies: client_dep, kwargs: cold_module))

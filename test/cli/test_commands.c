@@ -48,7 +48,7 @@
  * cli/cluster/top_render.c, monitor/host/memory_holders.c, cli/common/terminal.c and
  * admin/describe.c; with cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c,
  * protocol/http/records.c and protocol/http/tables.c; and with cluster/test_http_auth.py
- * protocol/http/login.c, protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also
+ * protocol/http/login.c, protocol/http/users.c and client/http_auth.c. cluster/test_http_api.py also
  * covers client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
  * cli/cluster/upgrade.c.
  */

@@ -2,7 +2,7 @@
 """Logins and permissions on the HTTP port.
 
 The routes are read from their tables in src/, so a new route is tested too. Covers protocol/http/login.c, protocol/http/users.c
-and admin/http_auth.c.
+and client/http_auth.c.
 """
 
 import base64

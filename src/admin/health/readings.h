@@ -16,8 +16,8 @@
 #pragma once
 
 #include "admin/health/findings.h"
-#include "admin/http_auth.h"
 #include "admin/snapshot.h"
+#include "client/http_auth.h"
 #include "config/config_limits.h"
 
 enum { READINGS_SECONDS = 5, READINGS_SECONDS_MAX = 60 };

@@ -6,10 +6,10 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "admin/http_auth.h"
 #include "admin/snapshot.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
+#include "client/http_auth.h"
 
 enum { SECONDS_DEFAULT = 10 };
 

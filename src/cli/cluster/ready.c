@@ -4,8 +4,8 @@
  */
 #include <stdlib.h>
 
-#include "admin/http_auth.h"
 #include "cli/commands.h"
+#include "client/http_auth.h"
 
 #define READY_HTTP_VARIABLE "PYRALOG_NETWORK_HTTP_ADDRESS"
 #define READY_HTTP_LOCAL    "127.0.0.1:9194"

@@ -7,10 +7,10 @@
 #include <stdlib.h>
 
 #include "admin/format.h"
-#include "admin/http_auth.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "client/admin/slow_queries.h"
+#include "client/http_auth.h"
 
 enum { TOP_MAX = 10 };
 

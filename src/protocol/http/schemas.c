@@ -6,9 +6,9 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "admin/http_auth.h"
 #include "base/limits.h"
 #include "client/api.h"
+#include "client/http_auth.h"
 #include "protocol/http/body.h"
 #include "schema/client/remote.h"
 #include "security/credential.h"

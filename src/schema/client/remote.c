@@ -6,8 +6,8 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "admin/http_auth.h"
 #include "client/api.h"
+#include "client/http_auth.h"
 #include "schema/client/documents.h"
 #include "schema/codec/logical.h"
 #include "security/credential.h"

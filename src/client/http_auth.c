@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "admin/http_auth.h"
+#include "client/http_auth.h"
 
 #include <stdlib.h>
 
