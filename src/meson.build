@@ -20,6 +20,7 @@ subdir('segment')
 subdir('partition')
 subdir('kv')
 subdir('metadata')
+subdir('settings')
 subdir('node')
 subdir('coordinator')
 feature_deps = [node_dep]

@@ -18,9 +18,9 @@
 #include "base/prng.h"
 #include "config/validate.h"
 #include "io/system.h"
-#include "server/load_config.h"
 #include "server/process/process_memory.h"
 #include "server/server.h"
+#include "settings/load_config.h"
 #include "transport/socket_address.h"
 
 /* Maximum settings per node: those that this file generates, and the total. */

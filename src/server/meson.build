@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-server_deps = [base_dep, io_dep, stats_dep, profile_dep, config_dep, wire_dep, transport_dep, partition_dep, features_dep, native_dep, kafka_dep,
+server_deps = [base_dep, io_dep, stats_dep, profile_dep, settings_dep, wire_dep, transport_dep, partition_dep, features_dep, native_dep, kafka_dep,
   http_dep, schema_registry_dep, jwt_dep, objstore_dep, embed_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'access_setup.c',
@@ -7,8 +7,6 @@ server_lib = static_library('server', files(
   'dev_cluster.c',
   'dispatch.c',
   'http_setup.c',
-  'kafka_variables.c',
-  'load_config.c',
   'oauth.c',
   'server.c',
   'shard_thread.c',

@@ -37,13 +37,13 @@
 #include "server/http/pages.h"
 #include "server/http/profiler.h"
 #include "server/http/tracer.h"
-#include "server/load_config.h"
 #include "server/process/free_port.h"
 #include "server/process/map_guard.h"
 #include "server/process/memory_plan.h"
 #include "server/process/process_memory.h"
 #include "server/server_internal.h"
 #include "server/server_limits.h"
+#include "settings/load_config.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)

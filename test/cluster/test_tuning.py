@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that the usual tuning configurations start a node as they are, and do what they say.
 
-Covers server/process/map_guard.c, and the descriptions and warnings of server/load_config.c.
+Covers server/process/map_guard.c, and the descriptions and warnings of settings/load_config.c.
 """
 
 import contextlib

@@ -15,7 +15,7 @@ _LOG = _FOUNDATIONS + ["quorum", "wal", "segment", "replication", "partition", "
 _NODE = _LOG + ["metadata", "node"]
 _FEATURES = _NODE + ["coordinator", "features"] + FEATURES
 _DECODING = ["schema/codec", "schema/client"]
-_ADMIN = _LOG + _NETWORK + ["metadata", "client", "embed", "admin"]
+_ADMIN = _LOG + _NETWORK + ["metadata", "settings", "client", "embed", "admin"]
 MAY_INCLUDE = {
     # Foundations
     "base": [],
@@ -39,6 +39,7 @@ MAY_INCLUDE = {
     "kv": _LOG,
     # Node
     "metadata": _LOG,
+    "settings": ["base", "config", "metadata"],
     "node": _NODE,
     # Features. Each may use those in earlier rows of features.def.
     "coordinator": _NODE,
@@ -58,7 +59,7 @@ MAY_INCLUDE = {
     "protocol": _FEATURES + ["transport"],
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
     "console": ["base", "protocol"],
-    "server": _FEATURES + _NETWORK + ["client", "embed", "admin", "console", "protocol", "schema/registry"],
+    "server": _FEATURES + _NETWORK + ["settings", "client", "embed", "admin", "console", "protocol", "schema/registry"],
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier", "admin/import"],
@@ -70,7 +71,7 @@ MAY_INCLUDE = {
     "admin/kafka": ["base"],
     "admin/migrate": _ADMIN + ["protocol", "admin/import", "admin/kafka", *_DECODING],
     "admin/rebalance": _ADMIN,
-    "admin/setup": _ADMIN + ["server"],
+    "admin/setup": _ADMIN,
     "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.
     "cli": _ADMIN + ENGINES + ["protocol", "server", "load", "sim", "sql", "schema/parse", *_DECODING],
 }

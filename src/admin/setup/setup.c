@@ -13,7 +13,7 @@
 #include "io/by_path.h"
 #include "security/certificate.h"
 #include "security/credential.h"
-#include "server/load_config.h"
+#include "settings/load_config.h"
 
 enum { CA_DAYS = 3650, PEM_BYTES = 8192, FILE_BYTES = 65536 };
 

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "cli/common/args.h"
-#include "server/load_config.h"
+#include "settings/load_config.h"
 
 /* The options with which a command names a node's configuration. */
 struct config_args {

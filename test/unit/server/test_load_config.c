@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/load_config.c and server/kafka_variables.c with a file, the environment and --set.
+ * Tests settings/load_config.c and settings/kafka_variables.c with a file, the environment and --set.
  */
 #include <stdio.h>
 
 #include "lib/case.h"
-#include "server/load_config.h"
+#include "settings/load_config.h"
 
 /* Write @text to a temporary file and return its name. */
 static const char *file_with(const char *text, char name[512])
@@ -96,7 +96,7 @@ TEST(settings, name_the_file_that_is_missing)
     CHECK(settings == nullptr);
 }
 
-/* -- The variables of Kafka's image (server/kafka_variables.c) -- */
+/* -- The variables of Kafka's image (settings/kafka_variables.c) -- */
 
 static struct settings *load_kafka(const char *const *environment, enum pyr_err expected)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/kafka_variables.h"
+#include "settings/kafka_variables.h"
 
 #include <ctype.h>
 #include <fcntl.h>

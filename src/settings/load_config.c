@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/load_config.h"
+#include "settings/load_config.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -10,7 +10,7 @@
 #include "config/read.h"
 #include "config/validate.h"
 #include "metadata/cluster_config.h"
-#include "server/kafka_variables.h"
+#include "settings/kafka_variables.h"
 
 static enum pyr_err file_parse(struct settings *settings,
                                struct config_document *document,
