@@ -11,7 +11,7 @@
 #include "protocol/http/sql.h"
 #include "protocol/http/tables.h"
 #include "protocol/http/users.h"
-#include "schema/registry/registry.h"
+#include "protocol/registry/registry.h"
 #include "server/certificates.h"
 #include "server/dispatch.h"
 #include "server/http/http.h"

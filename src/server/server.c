@@ -27,7 +27,7 @@
 #include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "protocol/http/login.h"
-#include "schema/registry/registry.h"
+#include "protocol/registry/registry.h"
 #include "server/access_setup.h"
 #include "server/certificates.h"
 #include "server/connection/channel_limits.h"

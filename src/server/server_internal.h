@@ -9,7 +9,7 @@
 #include "node/peer/node_heartbeat.h"
 #include "node/shard/referrals.h"
 #include "protocol/http/api.h"
-#include "schema/registry/registry.h"
+#include "protocol/registry/registry.h"
 #include "server/access_setup.h"
 #include "server/certificates.h"
 #include "server/connection/named_listeners.h"

@@ -25,9 +25,9 @@
  * cluster/test_schemas.py covers cli/data/schema.c, cli/data/schemas.c, cli/http_worker.c,
  * admin/migrate/registry.c, protocol/http/schemas.c, protocol/http/worker.c, sql/decode.c,
  * schema/client/documents.c, schema/client/remote.c, schema/parse/protobuf_loader.c,
- * schema/registry/delete.c, schema/registry/read.c, schema/registry/register.c,
- * schema/registry/routes.c, schema/registry/settings.c, schema/registry/storage.c and
- * schema/registry/versions.c.
+ * protocol/registry/delete.c, protocol/registry/read.c, protocol/registry/register.c,
+ * protocol/registry/routes.c, protocol/registry/settings.c, protocol/registry/storage.c and
+ * protocol/registry/versions.c.
  *
  * cluster/test_txn_tools.py covers cli/data/txn.c, admin/transactions.c and
  * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
@@ -48,8 +48,8 @@
  * cli/cluster/top_render.c, monitor/host/memory_holders.c, cli/common/terminal.c and
  * admin/describe.c; with cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c,
  * protocol/http/records.c and protocol/http/tables.c; and with cluster/test_http_auth.py
- * protocol/http/login.c, protocol/http/users.c and client/http_auth.c. cluster/test_http_api.py also
- * covers client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
+ * protocol/http/login.c, protocol/http/users.c and client/http_auth.c. cluster/test_http_api.py
+ * also covers client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
  * cli/cluster/upgrade.c.
  */
 #include <signal.h>

@@ -18,7 +18,7 @@ from test_sql_http import STUCK
 
 PATIENCE_S = 10
 EXPECTED_ERRORS = (403, 404)  # The request is denied, or its new name does not exist.
-REGISTRY_ROUTES = re.findall(r'REGISTRY_\w+\("([A-Z]+)", "([^"]+)"', (harness.ROOT / "src/schema/registry/routes.def").read_text())
+REGISTRY_ROUTES = re.findall(r'REGISTRY_\w+\("([A-Z]+)", "([^"]+)"', (harness.ROOT / "src/protocol/registry/routes.def").read_text())
 ROUTES = test_http_auth.ROUTES + REGISTRY_ROUTES
 
 serials = itertools.count()

@@ -14,8 +14,8 @@
 #include "fuzz/helpers.h"
 #include "kv/skiplist.h"
 #include "node/service/access_ops.h"
+#include "protocol/registry/internal.h"
 #include "schema/parse/check.h"
-#include "schema/registry/internal.h"
 
 #pragma weak pyr_protobuf_compile
 

@@ -67,6 +67,7 @@ BOUND = [
             "profile",
             "io",
             "embed",
+            "settings",
             "server",
             "cli",
             "load",

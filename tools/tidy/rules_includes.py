@@ -48,8 +48,7 @@ MAY_INCLUDE = {
     # Schemas. Only host/ runs on a shard; the other parts belong to the layers that use them.
     "schema/codec": ["base", "record", "io"],
     "schema/parse": ["base", "io", "schema/codec"],
-    "schema/client": ["base", "record", "security", "transport", "metadata", "client", "admin", "schema/codec"],
-    "schema/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
+    "schema/client": ["base", "record", "security", "transport", "metadata", "client", "schema/codec"],
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
@@ -58,18 +57,19 @@ MAY_INCLUDE = {
     # Server. Its HTTP API is a client of the cluster.
     "protocol": _FEATURES + ["transport"],
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
+    "protocol/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
     "console": ["base", "protocol"],
-    "server": _FEATURES + _NETWORK + ["settings", "client", "embed", "admin", "console", "protocol", "schema/registry"],
+    "server": _FEATURES + _NETWORK + ["settings", "client", "embed", "admin", "console", "protocol"],
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier", "admin/import"],
     "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
     "admin/deploy": _ADMIN + ["schema/parse", *_DECODING],
-    "admin/forward": _ADMIN + ["protocol", "admin/kafka", *_DECODING],
+    "admin/forward": _ADMIN + ["admin/kafka", *_DECODING],
     "admin/import": _ADMIN + _DECODING,
     "admin/inspect": _ADMIN + ["node"],
     "admin/kafka": ["base"],
-    "admin/migrate": _ADMIN + ["protocol", "admin/import", "admin/kafka", *_DECODING],
+    "admin/migrate": _ADMIN + ["admin/import", "admin/kafka", *_DECODING],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN,
     "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.
@@ -190,8 +190,6 @@ def include_table(tree):
 def feature_rules(tree):
     """R1: only a feature's host/ directory knows the node, and it starts requests only in tasks."""
     for source in tree.under(*(f"src/{name}" for name in FEATURES)):
-        if source.component() == "schema/registry":  # It runs in the HTTP server.
-            continue
         for line, name, _ in source.includes():
             if "/host/" not in source.path and re.match(r"node/|\w+/host\b", name):
                 yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move this code to src/{source.module()}/host/")

@@ -8,13 +8,13 @@ C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 
 # The engines behind the commands. Each is a library of its own, which a node does not link.
 ENGINES = [f"admin/{name}" for name in "attach backup deploy forward import inspect kafka migrate rebalance setup".split()]
-SCHEMA_PARTS = [f"schema/{name}" for name in "codec parse client registry".split()]  # The feature itself is schema/host.
+SCHEMA_PARTS = [f"schema/{name}" for name in "codec parse client".split()]  # The feature itself is schema/host.
 
 
 def component_of(name):
-    """Return "wal" for wal/x.h. The engines, the parts of schema and protocol/http (decision 0036) count as modules."""
+    """Return "wal" for wal/x.h. The engines, the parts of schema and the two HTTP APIs (decision 0036) count as modules."""
     directory = "/".join(name.split("/")[:2])
-    return directory if directory in ENGINES + SCHEMA_PARTS + ["protocol/http"] else name.split("/")[0]
+    return directory if directory in ENGINES + SCHEMA_PARTS + ["protocol/http", "protocol/registry"] else name.split("/")[0]
 
 
 class Problem:

@@ -2,7 +2,7 @@
 /*
  * Charges the registry's table to the owners of its schemas.
  *
- * The table holds each account's total (schema/registry/owners.c). Every replica charges those
+ * The table holds each account's total (protocol/registry/owners.c). Every replica charges those
  * totals, and the topic pays only for what they do not cover. The leader refuses a write that
  * raises a total beyond its account's share.
  */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests settings/load_config.c and settings/kafka_variables.c with a file, the environment and --set.
+ * Tests settings/load_config.c and settings/kafka_variables.c with a file, the environment and
+ * --set.
  */
 #include <stdio.h>
 

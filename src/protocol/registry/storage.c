@@ -13,8 +13,8 @@
 
 #include "base/time_units.h"
 #include "node/service/access_ops.h"
+#include "protocol/registry/internal.h"
 #include "schema/client/table.h"
-#include "schema/registry/internal.h"
 
 enum { CHANGE_MS = 20000, BACKOFF_MS_MAX = 200 };
 

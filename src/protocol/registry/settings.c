@@ -5,7 +5,7 @@
  */
 #include <strings.h>
 
-#include "schema/registry/internal.h"
+#include "protocol/registry/internal.h"
 
 #define LEVEL_DEFAULT "BACKWARD"
 

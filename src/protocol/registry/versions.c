@@ -10,7 +10,7 @@
 #include <strings.h>
 
 #include "base/parse.h"
-#include "schema/registry/internal.h"
+#include "protocol/registry/internal.h"
 
 enum pyr_err versions_read(struct registry_call *call,
                            struct bytes subject,

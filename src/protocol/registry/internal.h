@@ -6,9 +6,9 @@
 
 #include "base/json.h"
 #include "client/api.h"
+#include "protocol/registry/registry.h"
 #include "schema/codec/json_tree.h"
 #include "schema/codec/keys.h"
-#include "schema/registry/registry.h"
 #include "security/access.h"
 
 /* Confluent's error codes. The first three digits are the HTTP status. */
@@ -286,6 +286,6 @@ enum pyr_err settings_remove(struct registry_call *call,
 #define REGISTRY_ROUTE(method, pattern, name, runner) \
     enum pyr_err registry_##name(struct registry_call *call, struct pyr_error *reterr);
 #define REGISTRY_ALIAS(method, pattern, name)
-#include "schema/registry/routes.def"
+#include "protocol/registry/routes.def"
 #undef REGISTRY_ALIAS
 #undef REGISTRY_ROUTE

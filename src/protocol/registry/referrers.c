@@ -4,7 +4,7 @@
  * refers to, directly or not, so the permission to read a schema includes those versions.
  */
 #include "base/parse.h"
-#include "schema/registry/internal.h"
+#include "protocol/registry/internal.h"
 
 /* Add the schemas that refer to @version to @ids, an array without duplicates. */
 static enum pyr_err add_referrers(struct registry_call *call,

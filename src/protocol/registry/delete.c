@@ -8,8 +8,8 @@
  */
 #include <inttypes.h>
 
+#include "protocol/registry/internal.h"
 #include "schema/codec/logical.h"
-#include "schema/registry/internal.h"
 
 /* The versions of the request's subject that are being deleted. */
 struct deletion {

@@ -9,11 +9,11 @@
 #include <inttypes.h>
 
 #include "protocol/http/schemas.h"
+#include "protocol/registry/internal.h"
 #include "schema/client/documents.h"
 #include "schema/client/remote.h"
 #include "schema/codec/logical.h"
 #include "schema/parse/check.h"
-#include "schema/registry/internal.h"
 #include "security/credential.h"
 
 /* The schema in a request. */

@@ -5,8 +5,8 @@
 #include <inttypes.h>
 
 #include "base/parse.h"
+#include "protocol/registry/internal.h"
 #include "schema/codec/logical.h"
-#include "schema/registry/internal.h"
 
 /* An array in the response, and the part of it that the query asks for. */
 struct result_list {

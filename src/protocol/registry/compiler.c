@@ -7,7 +7,7 @@
 
 #include "client/consumer/fetcher.h"
 #include "io/system.h"
-#include "schema/registry/internal.h"
+#include "protocol/registry/internal.h"
 
 /* The node runs one job at a time, which SCHEMA_JOB_BYTES_MAX bounds. */
 static bool charge_node(void *io, int64_t bytes)

@@ -7,8 +7,8 @@
 
 #include "client/consumer/fetcher.h"
 #include "protocol/http/body.h"
+#include "protocol/registry/internal.h"
 #include "schema/parse/check.h"
-#include "schema/registry/internal.h"
 
 #define REGISTRY_JSON "application/vnd.schemaregistry.v1+json"
 
@@ -338,7 +338,7 @@ void registry_stop(struct registry *registry)
         return serve_call(request->state, runner, registry_##name, reterr);                  \
     }
 #define REGISTRY_ALIAS(method, pattern, name)
-#include "schema/registry/routes.def"
+#include "protocol/registry/routes.def"
 #undef REGISTRY_ALIAS
 #undef REGISTRY_ROUTE
 
@@ -348,7 +348,7 @@ const struct http_route registry_routes[] = {
     {method, pattern, REGISTRY_JSON, serve_##name, HTTP_ROUTE_NORMAL}, \
         {method, pattern "/", REGISTRY_JSON, serve_##name, HTTP_ROUTE_NORMAL},
 #define REGISTRY_ROUTE(method, pattern, name, runner) REGISTRY_ALIAS(method, pattern, name)
-#include "schema/registry/routes.def"
+#include "protocol/registry/routes.def"
 #undef REGISTRY_ROUTE
 #undef REGISTRY_ALIAS
     {.pattern = nullptr},

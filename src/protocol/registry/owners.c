@@ -6,7 +6,7 @@
  * good. A version pays for all keys of its schema, even if other versions share that schema,
  * because any of them may be the last to go.
  */
-#include "schema/registry/internal.h"
+#include "protocol/registry/internal.h"
 
 /* A key takes about KEY_OVERHEAD_BYTES besides its text; values are a cache. A table reuses the
  * memory of deleted keys, but does not return it. With KEY_CHARGE_FACTOR, an owner that fills its
