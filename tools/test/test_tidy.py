@@ -141,6 +141,15 @@ class Planted(unittest.TestCase):
         self.add('    (void)flush();\n    (void)ring_count(ring);\n    IGNORE_ERROR(ring_grow(), "it is large enough");')
         self.assertEqual([text for text in self.found() if "R74" in text], [])
 
+    def test_module_cycle(self):
+        """modules that include each other through a third"""
+        self.put("src/admin/setup/a.c", '#include "client/b.h"\n')
+        self.put("src/client/b.h", '#include "kv/c.h"\n')
+        self.put("src/kv/c.h", "")
+        self.assertEqual([text for text in self.found() if "cycle" in text], [])
+        self.put("src/kv/c.h", '#include "admin/d.h"\n')
+        self.finds("R1", "client -> kv")
+
     def test_good_tree(self):
         """a good tree passes"""
         self.assertEqual(self.found(), [])

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which module may include what: the project's modules, the system's headers, the libraries."""
 
+import collections
+import graphlib
 import re
 from pathlib import Path
 
@@ -45,22 +47,17 @@ MAY_INCLUDE = {
     "coordinator": _NODE,
     **{name: _NODE + ["coordinator"] + FEATURES[:index] + ["schema/codec"] * (name == "schema") for index, name in enumerate(FEATURES)},
     "features": ["node"],
-    # Schemas. Only host/ runs on a shard; the other parts belong to the layers that use them.
+    # Schemas. Only host/ runs on a shard.
     "schema/codec": ["base", "record", "io"],
     "schema/parse": ["base", "io", "schema/codec"],
     "schema/client": ["base", "record", "security", "transport", "metadata", "client", "schema/codec"],
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
+    # Services
     "sql": ["base", "wire", "io", "trace", "client", "kv", *_DECODING],
     "arrow": ["base", "io", "client", *_DECODING],
-    # Server. Its HTTP API is a client of the cluster.
-    "protocol": _FEATURES + ["transport"],
-    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
-    "protocol/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
-    "console": ["base", "protocol"],
-    "server": _FEATURES + _NETWORK + ["settings", "client", "embed", "admin", "console", "protocol"],
-    # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
+    # An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier", "admin/import"],
     "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
@@ -72,8 +69,15 @@ MAY_INCLUDE = {
     "admin/migrate": _ADMIN + ["admin/import", "admin/kafka", *_DECODING],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN,
+    # Server. Its HTTP API is a client of the cluster.
+    "protocol": _FEATURES + ["transport"],
+    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
+    "protocol/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
+    "console": ["base", "protocol"],
+    "server": _FEATURES + _NETWORK + ["settings", "client", "embed", "admin", "console", "protocol"],
+    # Tools
     "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.
-    "cli": _ADMIN + ENGINES + ["protocol", "server", "load", "sim", "sql", "schema/parse", *_DECODING],
+    "cli": _ADMIN + ENGINES + ["protocol", "server", "sim", "sql", "schema/parse", *_DECODING],
 }
 
 # R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
@@ -187,6 +191,22 @@ def include_table(tree):
             )
 
 
+def module_cycles(tree):
+    """R1: no modules include each other in a cycle, whatever the table allows. A module is a whole directory of src/."""
+    modules, included = set(tree.modules()), collections.defaultdict(dict)
+    for source in tree.under("src"):
+        for line, name, is_system in source.includes():
+            target = name.split("/")[0]
+            if not is_system and target in modules - {source.module()}:
+                included[source.module()].setdefault(target, (source.path, line))
+    try:
+        graphlib.TopologicalSorter(included).prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1][::-1]
+        message = f"modules include each other in a cycle, {' -> '.join(cycle)}: move what they share down"
+        yield Problem(*included[cycle[0]][cycle[1]], "R1", message)
+
+
 def feature_rules(tree):
     """R1: only a feature's host/ directory knows the node, and it starts requests only in tasks."""
     for source in tree.under(*(f"src/{name}" for name in FEATURES)):
@@ -280,4 +300,4 @@ def spelling(tree):
                 yield Problem(source.path, 1, "R49", f'include "{own}" first')
 
 
-RULES = [include_table, feature_rules, layers, library_modules, sans_io, spelling]
+RULES = [include_table, module_cycles, feature_rules, layers, library_modules, sans_io, spelling]
