@@ -134,7 +134,9 @@ class Planted(unittest.TestCase):
 
     def test_discarded_errors(self):
         """an error that a cast to void hides"""
-        self.put("src/wal/ring.h", HEADER + "enum pyr_err ring_grow(void);\n[[nodiscard]] int ring_sync(void);\nenum pyr_err (*flush)(void);\n")
+        self.put(
+            "src/wal/ring.h", HEADER + "enum pyr_err ring_grow(void);\n[[nodiscard]] int ring_sync(void);\nenum pyr_err (*flush)(void);\n"
+        )
         for call in "(void)ring_grow();", "(void)ring_sync();", "(void)ring->ops.flush();", "(void)!write(1);":
             self.add(f"    {call}")
             self.finds("R74", "is dropped")
