@@ -44,6 +44,65 @@ static void progress_add(struct progress *progress, size_t bytes)
     }
 }
 
+/* -- States -- */
+
+enum channel_event {
+    ON_OPEN,
+    ON_FINISH,    /* The node stops, or the client is gone. */
+    ON_INPUT_END, /* The client has closed its end, or a read has failed. */
+    ON_REJECT,    /* Bad input, a timeout or a limit. */
+    ON_RESET,     /* The node needs the memory of the socket. */
+    ON_CLOSE,     /* Nothing is left to read or to write, or the time is up. */
+    ON_RELEASE,   /* The protocol has ended the session. */
+    ON_COUNT,
+};
+
+/* An event that a row omits must not occur in that state. */
+static const struct state_rule {
+    enum channel_state next[ON_COUNT];
+    bool reads;    /* The socket is read, though only an open channel delivers requests. */
+    bool responds; /* The protocol can queue more responses. */
+} state_rules[] = {
+    [CHANNEL_NEW] = {{[ON_OPEN] = CHANNEL_OPEN}},
+    [CHANNEL_OPEN] = {{[ON_FINISH] = CHANNEL_FINISHING,
+                       [ON_INPUT_END] = CHANNEL_HALF_CLOSED,
+                       [ON_REJECT] = CHANNEL_REJECTING},
+                      .reads = true,
+                      .responds = true},
+    [CHANNEL_FINISHING] = {{[ON_REJECT] = CHANNEL_REJECTING, [ON_CLOSE] = CHANNEL_CLOSED},
+                           .responds = true},
+    [CHANNEL_HALF_CLOSED] = {{[ON_REJECT] = CHANNEL_REJECTED, [ON_CLOSE] = CHANNEL_CLOSED},
+                             .responds = true},
+    [CHANNEL_REJECTING] = {{[ON_INPUT_END] = CHANNEL_REJECTED,
+                            [ON_RESET] = CHANNEL_RESETTING,
+                            [ON_CLOSE] = CHANNEL_CLOSED},
+                           .reads = true},
+    [CHANNEL_REJECTED] = {{[ON_RESET] = CHANNEL_RESETTING, [ON_CLOSE] = CHANNEL_CLOSED}},
+    [CHANNEL_RESETTING] = {{[ON_RESET] = CHANNEL_RESETTING, [ON_CLOSE] = CHANNEL_CLOSED}},
+    [CHANNEL_CLOSED] = {{[ON_RELEASE] = CHANNEL_RELEASED}},
+    [CHANNEL_RELEASED] = {},
+};
+
+static bool allows(const struct channel *channel, enum channel_event event)
+{
+    return state_rules[channel->state].next[event] != CHANNEL_NEW;
+}
+
+/* Take @channel out of the queue in which it waits to read, if any. */
+static void cancel_read(struct channel *channel)
+{
+    if (list_is_linked(&channel->read_link)) {
+        list_remove(&channel->read_link);
+    }
+}
+
+static void change_state(struct channel *channel, enum channel_event event)
+{
+    ASSERT(allows(channel, event));
+    channel->state = state_rules[channel->state].next[event];
+    cancel_read(channel); /* If the new state reads, the next flush schedules that again. */
+}
+
 /* -- Memory -- */
 
 static void release_frame(struct channel *channel, struct request_buffer *buffer)
@@ -72,18 +131,9 @@ size_t channel_waiting_bytes(const struct channel *channel)
 
 /* -- Scheduling -- */
 
-/* Return how many more bytes of the current frame must arrive before it can get a buffer. */
-static uint32_t prefix_missing(const struct channel *channel)
+bool channel_is_paused(const struct channel *channel)
 {
-    uint32_t bytes =
-        channel->needs_admission ? PROTOCOL_HEAD_BYTES : channel->protocol->prefix_bytes;
-    return bytes > channel->prefix_count ? bytes - channel->prefix_count : 0;
-}
-
-bool channel_needs_buffer(const struct channel *channel)
-{
-    return prefix_missing(channel) == 0 && channel->skip_bytes == 0 &&
-           (!channel->frame || channel->frame_filled == channel->frame->count);
+    return channel->input == INPUT_ADMISSION || channel->input == INPUT_BUFFER;
 }
 
 /* Return whether @channel must stop reading new requests, because it has reached its limit on
@@ -106,24 +156,19 @@ void channel_schedule_flush(struct channel *channel)
 
 static void schedule_read(struct channel *channel)
 {
-    bool is_due = channel->stream.is_readable && !channel->has_input_ended;
-    if (channel->state == CHANNEL_OPEN && channel_needs_buffer(channel)) {
+    struct processor *processor = channel->processor;
+    bool is_due = channel->stream.is_readable;
+
+    if (channel->state == CHANNEL_OPEN && channel_is_paused(channel)) {
         is_due = !is_throttled(channel);
     }
-    bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
-    struct processor *processor = channel->processor;
-    bool needs_job = channel->stream.is_handshaking && !channel->has_handshake_ended;
-    if (is_due && may_read && !list_is_linked(&channel->read_link) &&
-        processor->handshake != channel) {
-        list_push_back(needs_job ? &processor->handshaking : &processor->readable,
-                       &channel->read_link);
+    if (!is_due || !state_rules[channel->state].reads || list_is_linked(&channel->read_link)) {
+        return;
     }
-}
-
-static void cancel_read(struct channel *channel)
-{
-    if (list_is_linked(&channel->read_link)) {
-        list_remove(&channel->read_link);
+    if (channel->stream.phase == STREAM_HANDSHAKE_WAITING) {
+        list_push_back(&processor->handshaking, &channel->read_link);
+    } else if (channel->stream.phase != STREAM_HANDSHAKE_RUNNING) {
+        list_push_back(&processor->readable, &channel->read_link);
     }
 }
 
@@ -152,10 +197,9 @@ bool channel_is_logged_in(const struct channel *channel)
  * once, or wrong passwords over HTTP would count against the node's address. */
 static void refund_if_trusted(struct channel *channel)
 {
-    if (channel->stream.tls && !channel->is_refunded && !channel->stream.is_handshaking &&
-        tls_is_established(channel->stream.tls) &&
+    if (channel->stream.phase == STREAM_ENCRYPTED &&
         (channel_is_logged_in(channel) || channel->service->is_node)) {
-        channel->is_refunded = true;
+        channel->stream.phase = STREAM_TRUSTED;
         tls_refund(channel->stream.tls);
     }
 }
@@ -170,21 +214,20 @@ void channel_wake(struct channel *channel)
 
 /* -- Closing -- */
 
-static void log_channel_event(const struct channel *channel,
-                              enum logger_level level,
-                              const char *event,
-                              const char *reason)
-{
-    LOG(channel->processor->server->options.logger, level, event,
-        LOGGER_STRING("address", channel->address),
-        LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
-}
-
-/* Stop delivering the requests of @channel, and enter @state. The next channel_flush() frees the
+/* Log @reason, and stop delivering the requests of @channel. The next channel_flush() frees the
  * input buffers; they cannot be freed here, because the caller may still be reading them. */
-static void begin_ending(struct channel *channel, enum channel_state state, uint32_t within_ms)
+static void begin_ending(struct channel *channel,
+                         enum channel_event event,
+                         uint32_t within_ms,
+                         const char *reason)
 {
     struct processor *processor = channel->processor;
+    bool is_dropped = event == ON_REJECT;
+
+    LOG(processor->server->options.logger, is_dropped ? LOGGER_WARNING : LOGGER_DEBUG,
+        is_dropped ? "client_dropped" : "client_disconnected",
+        LOGGER_STRING("address", channel->address),
+        LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
     if (channel->state == CHANNEL_OPEN) {
         (void)atomic_fetch_sub(&processor->server->open_count, 1);
         (void)atomic_fetch_sub(&processor->server->kafka_count,
@@ -192,11 +235,10 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
         (void)atomic_fetch_sub(&processor->server->host_counts[channel->host], 1);
         processor->ending_count++;
     }
-    cancel_read(channel);
     if (channel->resume.is_started) {
         io_timer_stop(broker_loop(processor->broker), &channel->resume);
     }
-    channel->state = state;
+    change_state(channel, event);
     channel->ending_ms = processor->ending_count > CHANNEL_ENDING_MAX ? 0 : within_ms;
     channel->paused_ms = 0;
     channel_schedule_flush(channel);
@@ -204,24 +246,32 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
 
 void channel_finish(struct channel *channel, uint32_t within_ms, const char *reason)
 {
-    ASSERT(channel->state == CHANNEL_OPEN);
-    log_channel_event(channel, LOGGER_DEBUG, "client_disconnected", reason);
-    begin_ending(channel, CHANNEL_FINISHING, within_ms);
+    begin_ending(channel, ON_FINISH, within_ms, reason);
+}
+
+/* Handle the errno value @error of a read, after which no more input arrives. */
+static void end_input(struct channel *channel, int error)
+{
+    if (channel->state == CHANNEL_OPEN) {
+        begin_ending(channel, ON_INPUT_END, CHANNEL_ENDING_MS, socket_error_text(error));
+    } else {
+        change_state(channel, ON_INPUT_END);
+        channel_schedule_flush(channel);
+    }
 }
 
 void channel_disconnect(void *connection, const char *reason)
 {
     struct channel *channel = connection;
-    if (channel->state <= CHANNEL_FINISHING) {
-        log_channel_event(channel, LOGGER_WARNING, "client_dropped", reason);
-        begin_ending(channel, CHANNEL_REJECTING, CHANNEL_ENDING_MS);
+    if (allows(channel, ON_REJECT)) {
+        begin_ending(channel, ON_REJECT, CHANNEL_ENDING_MS, reason);
     }
 }
 
 void channel_send(void *connection, struct response *response)
 {
     struct channel *channel = connection;
-    if (channel->state > CHANNEL_FINISHING || response->bytes == 0) {
+    if (!state_rules[channel->state].responds || response->bytes == 0) {
         response->release(response);
         return;
     }
@@ -300,22 +350,21 @@ static void dequeue(struct channel *channel, size_t bytes)
 static void host_closed(void *connection)
 {
     struct channel *channel = connection;
-    ASSERT(channel->state == CHANNEL_CLOSED && channel->pending_count == 0);
-    channel->state = CHANNEL_RELEASED;
+    ASSERT(channel->pending_count == 0);
+    change_state(channel, ON_RELEASE);
     channel_schedule_flush(channel);
 }
 
 static void close_now(struct channel *channel)
 {
     struct processor *processor = channel->processor;
-    ASSERT(channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING);
-    cancel_read(channel);
+    ASSERT(channel->stream.phase != STREAM_HANDSHAKE_RUNNING);
     /* Closing is not enough if a forked process has a copy of the descriptor. */
     (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, nullptr);
     epoll_batch_forget(&processor->batch, channel);
     channel_stream_end_tls(&channel->stream);
     socket_memory_close(&channel->socket);
-    if (channel->is_reset) {
+    if (channel->state == CHANNEL_RESETTING) {
         socket_reset_on_close(channel->stream.fd);
     } else {
         socket_set_linger(&processor->server->sockets, channel->stream.fd, channel->memory.account);
@@ -323,7 +372,7 @@ static void close_now(struct channel *channel)
     (void)close(channel->stream.fd);
     (void)atomic_fetch_sub(&processor->socket_count, 1);
     processor->ending_count--;
-    channel->state = CHANNEL_CLOSED;
+    change_state(channel, ON_CLOSE);
     reclaim_count(channel);
     dequeue(channel, channel->unsent_bytes);
     if (channel->session) {
@@ -408,10 +457,25 @@ static int write_once(struct channel *channel)
     return error;
 }
 
+/* Close @channel, which is no longer open, unless it has both something to wait for and time. */
+static void continue_ending(struct channel *channel, bool has_write_failed)
+{
+    const struct state_rule *rule = &state_rules[channel->state];
+    bool has_output = channel->first || (rule->responds && channel->pending_count > 0);
+    bool is_done = !has_output && !rule->reads;
+
+    drop_input(channel);
+    if (is_done || has_write_failed || channel->ending_ms == 0) {
+        close_now(channel);
+    } else if (!has_output) {
+        channel_stream_end_tls(&channel->stream);
+        (void)shutdown(channel->stream.fd, SHUT_WR); /* Fails only if the client is gone. */
+    }
+}
+
 void channel_flush(struct channel *channel)
 {
-    int error = 0;
-    if (channel->processor->handshake == channel) {
+    if (channel->stream.phase == STREAM_HANDSHAKE_RUNNING) {
         return; /* handshake_done schedules another flush. */
     }
     if (channel->state == CHANNEL_RELEASED) {
@@ -421,6 +485,7 @@ void channel_flush(struct channel *channel)
         io_free(io_of(channel), channel);
         return;
     }
+    int error = 0;
     for (int writes = 0;
          writes < WRITES_MAX && channel->first && channel->stream.is_writable && error == 0;
          writes++) {
@@ -431,16 +496,8 @@ void channel_flush(struct channel *channel)
                        error == TLS_FAILED ? tls_error(channel->stream.tls)
                                            : socket_error_text(error));
     }
-    if (channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING) {
-        bool is_rejecting = channel->state == CHANNEL_REJECTING;
-        bool is_done = is_rejecting ? channel->has_input_ended : channel->pending_count == 0;
-        drop_input(channel);
-        if (error != 0 || channel->ending_ms == 0 || (is_done && !channel->first)) {
-            close_now(channel);
-        } else if (is_rejecting && !channel->first) {
-            channel_stream_end_tls(&channel->stream);
-            (void)shutdown(channel->stream.fd, SHUT_WR); /* Fails only if the client is gone. */
-        }
+    if (allows(channel, ON_CLOSE)) {
+        continue_ending(channel, error != 0);
     }
     channel_wake(channel);
 }
@@ -453,7 +510,7 @@ void channel_drop(struct channel *channel, const struct pyr_error *error)
 
     channel_reject(channel, error);
     if (!may_linger) {
-        channel->is_reset = true;
+        change_state(channel, ON_RESET);
         channel->ending_ms = 0;
     }
     channel_flush(channel);
@@ -469,7 +526,7 @@ static void host_frame_release(void *connection, const struct broker_frame *fram
     channel->pending_bytes -= buffer->bytes;
     release_frame(channel, buffer);
     schedule_read(channel);
-    if (channel->state == CHANNEL_FINISHING) {
+    if (channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_HALF_CLOSED) {
         channel_schedule_flush(channel);
     }
 }
@@ -540,7 +597,8 @@ static void parse_prefix(struct channel *channel)
     ASSERT(bytes >= channel->prefix_count);
     channel->frame_bytes = (uint32_t)MIN(bytes, bytes_max);
     channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
-    channel->needs_admission = channel->service && session_has_quotas(channel->service);
+    bool has_quotas = channel->service && session_has_quotas(channel->service);
+    channel->input = has_quotas ? INPUT_HEAD : INPUT_BUFFER;
     channel->request = (struct progress){.bytes = 0};
 }
 
@@ -568,6 +626,21 @@ static struct request_buffer *acquire_frame(struct channel *channel, size_t more
     return request_acquire(&processor->pool, bytes);
 }
 
+/* Ask the quotas for permission to read the current frame. Return false if reading must pause. */
+static bool admit_frame(struct channel *channel)
+{
+    uint32_t bytes = channel->frame_bytes + channel->excess_bytes;
+
+    if (is_throttled(channel)) {
+        return false; /* CHN-2 */
+    }
+    if (!channel->protocol->admit(channel->session, channel->prefix, bytes)) {
+        apply_quota(channel);
+        return false;
+    }
+    return true;
+}
+
 /* Allocate or enlarge the buffer of the current frame, given that @more bytes have been read.
  * Return false if reading must pause. */
 static bool grow_frame(struct channel *channel, size_t more)
@@ -575,13 +648,6 @@ static bool grow_frame(struct channel *channel, size_t more)
     if (is_throttled(channel)) {
         return false; /* CHN-2 */
     }
-    if (channel->needs_admission &&
-        !channel->protocol->admit(channel->session, channel->prefix,
-                                  channel->frame_bytes + channel->excess_bytes)) {
-        apply_quota(channel);
-        return false;
-    }
-    channel->needs_admission = false;
     struct request_buffer *frame = acquire_frame(channel, more);
     if (!frame) {
         cancel_read(channel);
@@ -617,6 +683,7 @@ static void shorten_frame(struct channel *channel)
         (uint32_t)MIN(bytes, channel->processor->server->frame_bytes_max);
     channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
     channel->skip_bytes = (uint32_t)skip_bytes;
+    channel->input = INPUT_SKIP;
 }
 
 static void deliver(struct channel *channel)
@@ -625,6 +692,7 @@ static void deliver(struct channel *channel)
     const struct broker_frame frame = {.bytes = {buffer->data, buffer->count}, .handle = buffer};
     channel->frame = nullptr;
     channel->prefix_count = 0;
+    channel->input = INPUT_PREFIX;
     channel->pending_count++;
     channel->pending_bytes += buffer->bytes;
     channel->processor->request_count++;
@@ -632,50 +700,77 @@ static void deliver(struct channel *channel)
     apply_quota(channel);
 }
 
-/* Move as many bytes as fit from the front of @input to the buffer @to. The buffer's size is
- * @capacity, and *@filled counts the bytes in it. */
-static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t capacity)
+/* Move up to @bytes_max from the front of @input to @to, and return their number. */
+static uint32_t take(struct bytes *input, uint8_t *to, uint32_t bytes_max)
 {
-    size_t count = MIN(input->count, capacity - *filled);
-    memcpy(to + *filled, input->data, count);
-    *filled += (uint32_t)count;
-    *input = bytes_after(*input, count);
+    uint32_t count = (uint32_t)MIN(input->count, bytes_max);
+    if (count > 0) {
+        memcpy(to, input->data, count);
+        *input = bytes_after(*input, count);
+    }
+    return count;
 }
 
-static void take_prefix(struct channel *channel, struct bytes *input)
+/* Extend the prefix from @input, and return whether it has reached @bytes. */
+static bool fill_prefix(struct channel *channel, struct bytes *input, uint32_t bytes)
 {
-    take(input, channel->prefix, &channel->prefix_count,
-         channel->prefix_count + prefix_missing(channel));
+    uint32_t filled = channel->prefix_count;
+    channel->prefix_count += take(input, channel->prefix + filled, bytes - filled);
     channel->frame_filled = channel->prefix_count;
-    if (channel->prefix_count == channel->protocol->prefix_bytes) {
-        parse_prefix(channel);
+    return channel->prefix_count == bytes;
+}
+
+/* Extend the frame from @input, and return whether its buffer is full. */
+static bool fill_buffer(struct channel *channel, struct bytes *input)
+{
+    struct request_buffer *frame = channel->frame;
+    uint32_t filled = channel->frame_filled;
+    channel->frame_filled += take(input, frame->data + filled, frame->count - filled);
+    return channel->frame_filled == frame->count;
+}
+
+static void on_buffer_full(struct channel *channel)
+{
+    if (channel->frame_filled < channel->frame_bytes) {
+        channel->input = INPUT_BUFFER;
+    } else if (channel->excess_bytes > 0) {
+        shorten_frame(channel);
+    } else {
+        deliver(channel); /* CHN-1 */
     }
+}
+
+/* Discard up to `skip_bytes` of @input, and return whether none are left to discard. */
+static bool skip_input(struct channel *channel, struct bytes *input)
+{
+    size_t count = MIN(input->count, channel->skip_bytes);
+    *input = bytes_after(*input, count);
+    channel->skip_bytes -= (uint32_t)count;
+    return channel->skip_bytes == 0;
 }
 
 /* Split @input into frames and deliver them. Return the bytes that remain because reading has
  * paused or ended. */
 static struct bytes consume(struct channel *channel, struct bytes input)
 {
-    bool may_continue = true;
-    while (may_continue && channel->state == CHANNEL_OPEN) {
-        bool is_full = channel->frame && channel->frame_filled == channel->frame_bytes;
-        if (channel->skip_bytes > 0) {
-            size_t count = MIN(input.count, channel->skip_bytes);
-            input = bytes_after(input, count);
-            channel->skip_bytes -= (uint32_t)count;
-            may_continue = channel->skip_bytes == 0;
-        } else if (is_full && channel->excess_bytes > 0) {
-            shorten_frame(channel);
-        } else if (is_full) {
-            deliver(channel); /* CHN-1 */
-        } else if (channel_needs_buffer(channel)) {
-            may_continue = grow_frame(channel, input.count);
-        } else if (input.count == 0) {
-            may_continue = false;
-        } else if (channel->frame) {
-            take(&input, channel->frame->data, &channel->frame_filled, channel->frame->count);
+    uint32_t prefix_bytes = channel->protocol->prefix_bytes;
+
+    while (channel->state == CHANNEL_OPEN) {
+        enum channel_input need = channel->input;
+        if (need == INPUT_PREFIX && fill_prefix(channel, &input, prefix_bytes)) {
+            parse_prefix(channel);
+        } else if (need == INPUT_HEAD && fill_prefix(channel, &input, PROTOCOL_HEAD_BYTES)) {
+            channel->input = INPUT_ADMISSION;
+        } else if (need == INPUT_ADMISSION && admit_frame(channel)) {
+            channel->input = INPUT_BUFFER;
+        } else if (need == INPUT_BUFFER && grow_frame(channel, input.count)) {
+            channel->input = INPUT_BODY;
+        } else if (need == INPUT_BODY && fill_buffer(channel, &input)) {
+            on_buffer_full(channel);
+        } else if (need == INPUT_SKIP && skip_input(channel, &input)) {
+            channel->input = INPUT_BODY;
         } else {
-            take_prefix(channel, &input);
+            break; /* @input is used up, or reading must pause. */
         }
     }
     return input;
@@ -700,13 +795,15 @@ static size_t read_ahead_bytes(const struct channel *channel)
     if (channel->state != CHANNEL_OPEN) {
         return CHANNEL_READ_BYTES;
     }
-    if (channel->skip_bytes > 0) {
+    if (channel->input == INPUT_SKIP) {
         return MIN(channel->skip_bytes, CHANNEL_READ_BYTES);
     }
     if (channel->processor->leftover_bytes >= CHANNEL_LEFTOVER_BYTES_MAX) {
         /* Read only the next frame's size prefix, so that no unprocessed bytes have to be kept if
          * reading pauses. */
-        return prefix_missing(channel);
+        uint32_t bytes =
+            channel->input == INPUT_HEAD ? PROTOCOL_HEAD_BYTES : channel->protocol->prefix_bytes;
+        return channel->input == INPUT_BODY ? 0 : bytes - channel->prefix_count;
     }
     /* Read ahead only a little after a large frame. The next frame is probably large too, and bytes
      * that are read ahead must be copied. */
@@ -720,8 +817,7 @@ static void on_tls_failed(struct channel *channel)
 {
     struct pyr_error error;
     err_fill(&error, PYR_ERR_INVALID, "%s", tls_error(channel->stream.tls));
-    channel->stream.is_encrypted = false;
-    channel->stream.is_handshaking = false;
+    channel->stream.phase = STREAM_PLAIN;
     channel->stream.is_writable = true;
     /* No queued response may be sent without encryption. Releasing one can queue another, unless
      * the channel is rejecting. A plaintext client has had no request delivered. */
@@ -741,7 +837,7 @@ static void on_tls_failed(struct channel *channel)
 static void on_tls_established(struct channel *channel)
 {
     const char *principal = tls_principal(channel->stream.tls);
-    channel->stream.is_handshaking = false;
+    channel->stream.phase = STREAM_ENCRYPTED;
     channel->stream.is_writable = true;
     channel->request = (struct progress){.bytes = 0};
     channel_schedule_flush(channel);
@@ -770,11 +866,15 @@ static void handshake_done(struct io_job *job)
 {
     struct processor *processor = job->ctx;
     struct channel *channel = processor->handshake;
+    ASSERT(channel->stream.phase == STREAM_HANDSHAKE_RUNNING);
     processor->handshake = nullptr;
+    if (processor->handshake_error != 0 || tls_is_established(channel->stream.tls)) {
+        channel->stream.phase = STREAM_HANDSHAKE_ENDED;
+        channel->stream.is_readable = true;
+    } else {
+        channel->stream.phase = STREAM_HANDSHAKE_WAITING;
+    }
     reclaim_count(channel);
-    channel->has_handshake_ended =
-        processor->handshake_error != 0 || tls_is_established(channel->stream.tls);
-    channel->stream.is_readable |= channel->has_handshake_ended;
     schedule_read(channel);
     channel_schedule_flush(channel);
 }
@@ -782,6 +882,8 @@ static void handshake_done(struct io_job *job)
 void channel_start_handshake(struct channel *channel)
 {
     struct processor *processor = channel->processor;
+    ASSERT(channel->stream.phase == STREAM_HANDSHAKE_WAITING && !processor->handshake);
+    channel->stream.phase = STREAM_HANDSHAKE_RUNNING;
     channel->stream.is_readable = false; /* The job reads until the socket is empty. */
     tls_set_sparing(channel->stream.tls, true);
     processor->handshake = channel;
@@ -796,7 +898,7 @@ static size_t read_once(struct channel *channel)
 {
     uint8_t *ahead = channel->processor->read_buffer;
     struct request_buffer *frame =
-        channel->state == CHANNEL_OPEN && channel->skip_bytes == 0 ? channel->frame : nullptr;
+        channel->state == CHANNEL_OPEN && channel->input == INPUT_BODY ? channel->frame : nullptr;
     size_t missing = frame ? frame->count - channel->frame_filled : 0;
     struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : nullptr, missing},
                             {ahead, read_ahead_bytes(channel)}};
@@ -811,15 +913,12 @@ static size_t read_once(struct channel *channel)
         on_tls_failed(channel);
         return 0;
     }
-    if (channel->stream.is_handshaking && tls_is_established(channel->stream.tls)) {
+    if (channel->stream.phase == STREAM_HANDSHAKE_ENDED &&
+        tls_is_established(channel->stream.tls)) {
         on_tls_established(channel);
     }
     if (error != 0) {
-        channel->has_input_ended = true;
-        channel_schedule_flush(channel);
-    }
-    if (error != 0 && channel->state == CHANNEL_OPEN) {
-        channel_finish(channel, CHANNEL_ENDING_MS, socket_error_text(error));
+        end_input(channel, error);
     }
     if (bytes > 0 && channel->state == CHANNEL_OPEN) {
         size_t direct = MIN(bytes, missing);
@@ -838,7 +937,7 @@ static size_t read_once(struct channel *channel)
 size_t channel_read(struct channel *channel)
 {
     size_t bytes = 0;
-    if (channel->state == CHANNEL_OPEN && channel_needs_buffer(channel)) {
+    if (channel->state == CHANNEL_OPEN && channel_is_paused(channel)) {
         const uint8_t *data = channel->leftover ? channel->leftover : channel->prefix;
         struct bytes rest =
             consume(channel, (struct bytes){data + channel->leftover_used,
@@ -859,7 +958,7 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
 {
     struct processor *processor = channel->processor;
     ASSERT(channel->protocol->prefix_bytes <= CHANNEL_PREFIX_BYTES_MAX);
-    channel->state = CHANNEL_OPEN;
+    change_state(channel, ON_OPEN);
     list_push_back(&processor->channels, &channel->link);
     connection_memory_open(&channel->memory, io_of(channel),
                            (struct bytes){(const uint8_t *)channel->address, channel->host_bytes},

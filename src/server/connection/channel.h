@@ -11,11 +11,9 @@
  * Bytes that were already read are then kept aside. The timeouts for receiving from the client do
  * not run while reading is paused, and the idle timeout does not run while a request is pending.
  *
- *            the client closed its end, or the node stops
- *     OPEN ------------------------------------------------> FINISHING ---+
- *       |                                                        |        +--> CLOSED --> RELEASED
- *       +--- bad input, timeout, connection limit ---> REJECTING <-+      |
- *                                                          +--------------+
+ * A channel has three states, which change independently. `state` says whether it is open or how it
+ * ends, and one table in channel.c has its transitions. `input` is the position in the current
+ * frame, and `stream.phase` the progress of TLS, which goes on while a client is being rejected.
  */
 #pragma once
 
@@ -33,18 +31,32 @@
 #define SOCKET_SERVER_LISTENERS   (2 * (2 + LISTENERS_MAX)) /* For IPv4 and IPv6. */
 #define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
 
-enum channel_state {
+enum channel_state : uint8_t {
     CHANNEL_NEW, /* Accepted by shard 0; the shard that will serve it has not seen it yet. */
     CHANNEL_OPEN,
-    /* Nothing more is read. The pending requests get a short time to complete, because a producer
-     * that wants no acknowledgement may close right after its last request. */
+    /* The server has stopped reading. The pending requests get a short time to complete. */
     CHANNEL_FINISHING,
+    /* The same after the client has closed its end, which a producer that wants no acknowledgement
+     * may do right after its last request. */
+    CHANNEL_HALF_CLOSED,
     /* The server is dropping the client, and sends its last responses. Closing a socket with unread
      * input would reset the connection and could lose those responses. So the server reads and
      * discards input until the client closes its end or a short timeout expires. */
     CHANNEL_REJECTING,
-    CHANNEL_CLOSED,   /* The socket is closed, and the session is ending. */
-    CHANNEL_RELEASED, /* The session has ended, and the channel can be freed. */
+    CHANNEL_REJECTED,  /* The dropped client has closed its end, but may still read. */
+    CHANNEL_RESETTING, /* The next flush closes the socket, and discards its unsent output. */
+    CHANNEL_CLOSED,    /* The socket is closed, and the session is ending. */
+    CHANNEL_RELEASED,  /* The session has ended, and the channel can be freed. */
+};
+
+/* What the current frame needs next, in the order in which a frame passes through these states. */
+enum channel_input : uint8_t {
+    INPUT_PREFIX,    /* The bytes that give its length. */
+    INPUT_HEAD,      /* If the user has quotas, the bytes that give the kind of request. */
+    INPUT_ADMISSION, /* If the user has quotas, their permission. Reading is paused. */
+    INPUT_BUFFER,    /* A buffer, or a larger one. Reading is paused. */
+    INPUT_BODY,      /* The bytes that fill its buffer. */
+    INPUT_SKIP,      /* If it is too large, `skip_bytes` to discard; see protocol.shorten. */
 };
 
 /* The progress of a client in sending a request, or in reading its responses. */
@@ -63,8 +75,8 @@ struct channel {
     const struct protocol *protocol;
     const struct listener_rules *rules; /* Those of a named listener, or NULL. */
     struct protocol_session *session;
-    struct session *service; /* The part of `session` that knows the user; may be NULL. */
-    enum channel_state state;
+    struct session *service;     /* The part of `session` that knows the user; may be NULL. */
+    enum channel_state state;    /* Owner: channel.c. */
     struct list_node link;       /* In `channels`. */
     struct list_node read_link;  /* In `readable`, `handshaking`, `starved`, or no list. */
     struct list_node flush_link; /* In `unflushed`, or in no list. */
@@ -76,6 +88,7 @@ struct channel {
     uint8_t magnitude;     /* Owner: reclaim.c. */
 
     /* Input. */
+    enum channel_input input;
     uint8_t prefix[CHANNEL_PREFIX_BYTES_MAX];
     uint32_t prefix_count;
     uint32_t frame_bytes; /* Size of the latest frame whose length prefix has fully arrived. */
@@ -90,10 +103,6 @@ struct channel {
     uint64_t pending_bytes;
     uint32_t login_frames;  /* Frames that arrived before the client logged in. */
     struct io_timer resume; /* Runs while reading is paused by a quota. */
-    bool is_refunded;       /* The connection no longer counts against its address; see pacer.h. */
-    bool needs_admission;   /* The protocol has yet to admit the current frame. */
-    bool has_input_ended;
-    bool has_handshake_ended; /* The next read reports its result. */
 
     /* Output. */
     struct response *first;
@@ -101,14 +110,13 @@ struct channel {
     size_t first_sent;     /* Bytes of `first` that are written. */
     uint64_t unsent_bytes; /* The memory of the queued responses. */
     struct response keepalive;
-    bool is_reset; /* The close discards what the kernel has yet to send. */
 
     /* Timeouts. */
     uint32_t silent_ms;    /* Since the last read. */
     uint32_t unwritten_ms; /* Since the last write. */
     uint32_t paused_ms;
     uint32_t login_ms;  /* How long the node has waited for the client to log in. */
-    uint32_t ending_ms; /* Time left in CHANNEL_FINISHING or CHANNEL_REJECTING. */
+    uint32_t ending_ms; /* Time left until a channel that is no longer open is closed. */
     struct progress request;
     struct progress response;
 
@@ -128,7 +136,7 @@ struct processor {
     struct list handshaking;   /* Channels that wait for `handshake_job`. */
     struct list starved;       /* Channels that wait for memory or the shard, oldest first. */
     struct list unflushed;     /* Channels to write, close or free. */
-    uint32_t ending_count;     /* Channels that are finishing or rejecting. */
+    uint32_t ending_count;     /* Channels that are no longer open, but not closed yet. */
     uint64_t tick_ns;          /* Time of the next check for timeouts. */
     uint64_t retry_ns;         /* When connections that are waiting for memory next retry. */
     struct channel *handshake; /* The channel whose socket `handshake_job` is using, or NULL. */

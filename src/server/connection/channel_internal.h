@@ -9,8 +9,8 @@
 /** Charge the memory of @channel and of its socket to the account of its current user. */
 void channel_follow_account(struct channel *channel);
 
-/** Return whether the current frame needs a buffer, or a larger one, before more can be read. */
-bool channel_needs_buffer(const struct channel *channel);
+/** Return whether @channel must not read before its current frame is admitted or gets a buffer. */
+bool channel_is_paused(const struct channel *channel);
 
 /** Have the event loop call channel_flush() for @channel. */
 void channel_schedule_flush(struct channel *channel);

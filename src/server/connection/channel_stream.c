@@ -18,7 +18,7 @@ int channel_stream_read(struct channel_stream *stream,
                         int count,
                         size_t *ret_bytes)
 {
-    if (stream->is_encrypted) {
+    if (stream->phase != STREAM_PLAIN) {
         int error = tls_read(stream->tls, parts, count, ret_bytes);
         stream->is_readable = !tls_is_drained(stream->tls);
         return error;
@@ -41,7 +41,7 @@ int channel_stream_write(struct channel_stream *stream,
                          int count,
                          size_t *ret_bytes)
 {
-    if (stream->is_encrypted) {
+    if (stream->phase != STREAM_PLAIN) {
         int error = tls_write(stream->tls, parts, count, ret_bytes);
         stream->is_writable = error != 0 || *ret_bytes > 0;
         return error;
@@ -58,7 +58,7 @@ int channel_stream_write(struct channel_stream *stream,
 
 void channel_stream_end_tls(struct channel_stream *stream)
 {
-    if (stream->is_encrypted) {
+    if (stream->phase != STREAM_PLAIN) {
         tls_end_output(stream->tls);
     }
 }

@@ -12,16 +12,31 @@
 
 #include "security/tls_session.h"
 
+/* A TLS stream passes through these phases in order, but repeats the handshake's first two. */
+enum stream_phase : uint8_t {
+    STREAM_PLAIN, /* There is no TLS, or it has failed and further input is discarded. */
+    STREAM_HANDSHAKE_WAITING,
+    STREAM_HANDSHAKE_RUNNING, /* A job on another thread is using the socket and `tls`. */
+    STREAM_HANDSHAKE_ENDED,   /* The next read reports the result. */
+    STREAM_ENCRYPTED,
+    STREAM_TRUSTED, /* The connection no longer counts against its address; see pacer.h. */
+};
+
 struct channel_stream {
     struct tls_session *tls; /* NULL without TLS. It outlives the socket. */
     int fd;
-    bool is_encrypted;   /* Cleared when TLS fails, so that further input can be discarded. */
-    bool is_handshaking; /* The connection has not yet seen its TLS handshake succeed. */
+    enum stream_phase phase;
     bool is_readable;
     bool is_writable;
     bool is_listener;
     bool has_hung_up; /* The client has closed its end. Unread bytes may remain. */
 };
+
+/** Return whether @stream has yet to report the result of its TLS handshake. */
+static inline bool channel_stream_is_handshaking(const struct channel_stream *stream)
+{
+    return stream->phase >= STREAM_HANDSHAKE_WAITING && stream->phase <= STREAM_HANDSHAKE_ENDED;
+}
 
 /** Return 0 or an errno value, and store the number of bytes in *@ret_bytes, which is 0 if the call
  * would block. The end of the input is reported as ECONNRESET, and a TLS failure as TLS_FAILED. */

@@ -25,23 +25,25 @@ static enum pyr_err progress_tick(struct progress *progress,
 
 static enum pyr_err tick_input(struct channel *channel, struct pyr_error *reterr)
 {
-    bool is_paused = channel_needs_buffer(channel) || channel->stream.is_readable ||
-                     channel->processor->handshake == channel;
+    bool is_handshaking = channel_stream_is_handshaking(&channel->stream);
+    bool is_paused = channel_is_paused(channel) || channel->stream.is_readable ||
+                     channel->stream.phase == STREAM_HANDSHAKE_RUNNING;
+    bool awaits_client = !is_paused && channel->pending_count == 0;
+
     channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
-    channel->silent_ms = is_paused || channel->pending_count > 0 || channel->stream.is_handshaking
-                             ? 0
-                             : channel->silent_ms + CHANNEL_TICK_MS;
+    channel->silent_ms =
+        awaits_client && !is_handshaking ? channel->silent_ms + CHANNEL_TICK_MS : 0;
     if (channel->silent_ms > channel->protocol->idle_ms) {
         return err_set(reterr, PYR_ERR_TIMEOUT,
                        "idle timeout: nothing was received for %" PRIu32 " ms",
                        channel->protocol->idle_ms);
     }
-    if (channel->stream.is_handshaking && !is_paused) {
+    if (is_handshaking && !is_paused) {
         return progress_tick(&channel->request, "complete the TLS handshake", CHANNEL_HANDSHAKE_MS,
                              reterr);
     }
     if (!channel_is_logged_in(channel)) {
-        channel->login_ms += is_paused || channel->pending_count > 0 ? 0 : CHANNEL_TICK_MS;
+        channel->login_ms += awaits_client ? CHANNEL_TICK_MS : 0;
         if (channel->service->user || channel->login_ms > CHANNEL_LOGIN_MS) {
             return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
                            channel->service->user ? "the user's credential was deleted or changed"
@@ -58,7 +60,8 @@ static enum pyr_err tick_output(struct channel *channel, struct pyr_error *reter
 {
     uint32_t idle_ms = channel->protocol->idle_ms;
     channel->unwritten_ms += CHANNEL_TICK_MS;
-    if (!channel->first || channel->stream.is_writable || channel->stream.is_handshaking) {
+    if (!channel->first || channel->stream.is_writable ||
+        channel_stream_is_handshaking(&channel->stream)) {
         return PYR_OK;
     }
     if (channel->unwritten_ms > idle_ms) {

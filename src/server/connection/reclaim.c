@@ -36,7 +36,7 @@ static bool awaits_login(const struct channel *channel)
 void reclaim_count(struct channel *channel)
 {
     struct processor *processor = channel->processor;
-    if (processor->handshake == channel) {
+    if (channel->stream.phase == STREAM_HANDSHAKE_RUNNING) {
         return; /* The TLS session belongs to another thread. */
     }
     if (channel->stream.tls) {
@@ -55,7 +55,7 @@ void reclaim_limit_buffers(struct channel *channel)
 {
     struct io *io = channel->memory.io;
 
-    if (channel->stream.tls && !channel->stream.is_handshaking) {
+    if (channel->stream.tls && !channel_stream_is_handshaking(&channel->stream)) {
         tls_set_sparing(channel->stream.tls, !client_memory_is_ample(io, client_usual_bytes(io)));
     }
 }
@@ -73,7 +73,7 @@ static struct channel *find_costliest_login(struct processor *processor)
 
     for (struct list_node *node = end->previous; node != end; node = node->previous) {
         struct channel *channel = container_of(node, struct channel, link);
-        if (channel->login_bytes == 0 || channel == processor->handshake) {
+        if (channel->login_bytes == 0 || channel->stream.phase == STREAM_HANDSHAKE_RUNNING) {
             continue;
         }
         age++;

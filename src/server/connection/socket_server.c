@@ -87,10 +87,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
         io_free(io, channel);
         return ENOMEM;
     }
-    channel->stream = (struct channel_stream){.is_encrypted = tls != nullptr,
-                                              .tls = tls,
-                                              .fd = fd,
-                                              .is_handshaking = tls != nullptr};
+    channel->stream = (struct channel_stream){.tls = tls, .fd = fd};
+    channel->stream.phase = tls ? STREAM_HANDSHAKE_WAITING : STREAM_PLAIN;
     channel->processor = processor;
     channel->protocol = own->protocol;
     channel->rules = own->rules;
