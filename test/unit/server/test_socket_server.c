@@ -3,9 +3,8 @@
  * Tests client connections over real sockets, with an echo protocol and a clock that the test
  * advances. All processors run on the test's thread.
  *
- * Covers server/connection/socket_server.c, server/connection/channel.c,
- * server/connection/channel_stream.c, server/connection/reclaim.c, server/connection/request_pool.c
- * and node/service/client_memory.c.
+ * Covers node/service/client_memory.c, and in server/connection: socket_server.c, channel.c,
+ * channel_input.c, channel_output.c, channel_stream.c, reclaim.c and request_pool.c.
  */
 #include <arpa/inet.h>
 #include <errno.h>
