@@ -50,6 +50,14 @@ static enum pyr_err replay_log(struct pyr_kv *kv,
     return kv_engine_end_load(&kv->engine, reterr);
 }
 
+static enum kv_table_kind table_kind_of(const struct pyr_kv_options *options)
+{
+    if (options->is_cache) {
+        return KV_TABLE_CACHE;
+    }
+    return options->is_larger_than_memory ? KV_TABLE_LARGER_THAN_MEMORY : KV_TABLE_PLAIN;
+}
+
 static struct kv_table_options table_options_of(const struct pyr_kv *kv,
                                                 const struct pyr_kv_options *effective)
 {
@@ -59,8 +67,7 @@ static struct kv_table_options table_options_of(const struct pyr_kv *kv,
         .seed = io_random_seed(store->io),
         .bytes_max = effective->memory_max_size,
         .is_ordered = effective->is_ordered,
-        .is_cache = effective->is_cache,
-        .is_larger_than_memory = effective->is_larger_than_memory,
+        .kind = table_kind_of(effective),
         .is_loading = true,
         .name = kv->log->partition->name,
         .log = kv->log->partition->id,

@@ -225,7 +225,7 @@ void kv_bulk_load_begin(struct kv_engine *engine)
     ASSERT(table->index.count == 0);
 
     /* A table that evicts would give the memory of the ordered index to its values. */
-    table->is_order_deferred = table->is_ordered && !table->pages.pool;
+    table->is_order_deferred = table->is_ordered && !kv_table_evicts(table);
     if (table->is_order_deferred) {
         table->is_ordered = false;
     }

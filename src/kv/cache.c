@@ -149,7 +149,7 @@ static void set_memory_target(struct kv_table *table, uint64_t bytes)
 
 void kv_table_set_hit_target(struct kv_table *table, uint32_t percent)
 {
-    ASSERT(table->pages.pool);
+    ASSERT(kv_table_evicts(table));
     ASSERT(percent <= PERCENT);
     table->tuner.percent = percent;
     set_memory_target(table, table->pool.bytes + table->pool.bytes_max / TARGET_MIN_DIVISOR);
@@ -223,7 +223,7 @@ size_t kv_table_find_expired(struct kv_table *table,
 
 void kv_table_prefault(struct kv_table *table, uint64_t bytes)
 {
-    if (table->pages.pool) {
+    if (kv_table_evicts(table)) {
         kv_pages_prefault(&table->pages, bytes);
     } else {
         kv_pool_prefault(&table->pool, bytes);

@@ -69,8 +69,9 @@ static bool has_sparse_pages(const struct kv_table *table)
 static bool has_sparse_pool(const struct kv_table *table)
 {
     const struct kv_pool *pool = &table->pool;
-    const struct kv_table *primary = table->primary ? table->primary : table;
-    uint64_t limit = primary->pages.pool ? primary->pages.bytes_target : primary->pool.bytes_max;
+    const struct kv_table *primary = table->primary;
+    uint64_t limit =
+        kv_table_evicts(primary) ? primary->pages.bytes_target : primary->pool.bytes_max;
     bool is_urgent = table->defragment.is_urgent;
     uint64_t divisor = POOL_DIVISOR;
     if (is_urgent) {
@@ -131,7 +132,7 @@ static int64_t step_entries(struct kv_table *table)
     int64_t cost = 1 + (int64_t)count;
     for (size_t index = 0; index < count; index++) {
         /* Without pages, the entry's address is enough, which saves a cache miss. */
-        bool is_paged = table->pages.pool && kv_entry_is_paged(entries[index]);
+        bool is_paged = kv_table_evicts(table) && kv_entry_is_paged(entries[index]);
         if (!is_paged && kv_pool_is_draining(&table->pool, entries[index])) {
             cost += move_entry(table, entries[index]);
         }

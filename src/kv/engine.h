@@ -188,8 +188,8 @@ void kv_engine_prune(struct kv_engine *engine);
 /** Like kv_engine_prune, but decrement *@work_left for each entry, and stop at 0. */
 void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left);
 
-/** Undo the unpublished changes from @version on, as a deposed leader must. The table must have the
- * option can_discard, and no write may be in progress. Each entry decrements *@work_left. If that
+/** Undo the unpublished changes from @version on, as a deposed leader must. The table must be a
+ * KV_TABLE_SERVED, and no write may be in progress. Each entry decrements *@work_left. If that
  * reaches 0, or after PYR_ERR_NO_MEMORY, readers are unaffected, but the call must be repeated
  * before the next change. */
 enum pyr_err kv_engine_discard(struct kv_engine *engine,

@@ -40,6 +40,20 @@ struct kv_values {
     uint8_t summary[sizeof(uint32_t) + KV_FIELDS_MAX * (sizeof(uint16_t) + KV_FIELD_BYTES_MAX)];
 };
 
+enum kv_eviction : uint8_t { KV_EVICTS_NOTHING, KV_EVICTS_KEYS, KV_EVICTS_VALUES };
+
+/* How the kinds of table differ. */
+struct kv_rules {
+    uint32_t key_bytes_max;
+    /* A table that evicts counts its lookups, and keeps the entries that it can evict in pages. */
+    enum kv_eviction eviction;
+    uint8_t spare_bytes; /* Allocated with the first version of a key, beyond its size. */
+    bool may_shrink;     /* A full table accepts a smaller value for a key, from its reserve. */
+    /* An index follows its primary table in the remaining two. */
+    bool limits_overdraft; /* Puts fail while the table exceeds KV_POOL_OVERDRAFT_BYTES. */
+    bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
+};
+
 struct kv_table {
     /* `visible_end` has its own cache line: every reader loads it, and every write updates it. */
     /* Versions below this are visible to readers. */
@@ -51,24 +65,24 @@ struct kv_table {
     struct kv_order order;
     bool is_ordered;
     bool is_order_deferred; /* The table is being loaded, and becomes ordered at the end. */
+    struct kv_rules rules;
     struct kv_live live;
-    struct kv_table *primary;
+    struct kv_table *primary; /* The table itself, unless it is an index. */
     /* Caches only: why keys were removed, by key hash, to explain later misses; see cache.c. */
     _Atomic uint16_t *removed;
     size_t removed_count;
     const char *name;
-    struct kv_values *values; /* NULL unless the table is larger than memory. */
+    struct kv_values *values; /* NULL unless the table evicts values. */
     _Atomic uint32_t period;  /* Read frequencies are halved each time that this advances. */
 
     /* Only the writing thread uses this and the following fields. */
     alignas(KV_CACHE_LINE) struct kv_pool pool;
-    /* Holds the entries if this key-value table is configured as a cache; otherwise unused. */
+    /* Holds the entries that can be evicted. */
     struct kv_pages pages;
     /* Entries whose older versions have yet to be freed, in version order. */
     struct kv_queue prune_queue;
     bool is_version_half_pruned; /* Pruning has stopped between two entries of one version. */
-    bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
-    uint32_t staged;  /* Number of writes that are in the table but not yet accepted by the log. */
+    uint32_t staged; /* Number of writes that are in the table but not yet accepted by the log. */
     struct kv_expiry expiry;
     uint64_t evicted;    /* Keys chosen for eviction. */
     uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
@@ -81,6 +95,12 @@ struct kv_table {
 
     struct kv_epochs epochs;
 };
+
+/** Return whether @table evicts keys or values. */
+static inline bool kv_table_evicts(const struct kv_table *table)
+{
+    return table->rules.eviction != KV_EVICTS_NOTHING;
+}
 
 /** Return the reader's visibility limit: it may see only writes whose log offset is below it. Call
  * this before looking up a key. If the lookup came first, a concurrent write could replace the

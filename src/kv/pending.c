@@ -113,6 +113,7 @@ static enum pyr_err create_rows(struct kv_engine *engine, struct pyr_error *rete
                                              .seed = engine->table->seed,
                                              .bytes_max = engine->table->pool.bytes_max,
                                              .is_ordered = true,
+                                             .kind = KV_TABLE_INDEX,
                                              .primary = engine->table};
 
     kv_pending_free(engine);

@@ -134,6 +134,7 @@ enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
                                              .seed = seed,
                                              .bytes_max = table->pool.bytes_max,
                                              .is_ordered = true,
+                                             .kind = KV_TABLE_INDEX,
                                              .primary = table};
     secondary->field_number = kv_values_add_field(table, &secondary->field);
     secondary->scratch = io_alloc_raw(table->io, 2 * SECONDARY_KEY_BYTES_MAX, 1);

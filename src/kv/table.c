@@ -13,12 +13,45 @@ enum {
     RETIRED_PER_STAGE = 2 * KV_INDEX_DEPTH_MAX + KV_ORDER_RETIRED_MAX,
 };
 
+static const struct kv_rules rules_of_kind[] = {
+    [KV_TABLE_PLAIN] = {KV_KEY_BYTES_MAX, KV_EVICTS_NOTHING, .may_shrink = true,
+                        .limits_overdraft = true},
+    /* Its puts allocate pages, which have no reserve. */
+    [KV_TABLE_CACHE] = {KV_KEY_BYTES_MAX, KV_EVICTS_KEYS, .limits_overdraft = true},
+    [KV_TABLE_LARGER_THAN_MEMORY] = {KV_KEY_BYTES_MAX, KV_EVICTS_VALUES, .may_shrink = true,
+                                     .limits_overdraft = true},
+    /* Its limit moves, so its host decides which writes to accept (table/memory.c). It must accept
+     * overwrites when it is full. An overwrite adds a link to the older version, and spare space
+     * for that link keeps both entries in the same size class. */
+    [KV_TABLE_SERVED] = {KV_KEY_BYTES_MAX, KV_EVICTS_VALUES, .spare_bytes = sizeof(void *),
+                         .can_discard = true},
+    /* Its keys consist of a field and a key of the primary table. */
+    [KV_TABLE_INDEX] = {KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX, KV_EVICTS_NOTHING},
+};
+
 /* -- Lifecycle -- */
+
+/* Allocate what the new @table needs while it is empty. Return false if out of memory. */
+static bool allocate_parts(struct kv_table *table, const char *name)
+{
+    if (!kv_index_init(&table->index, &table->pool, &table->epochs)) {
+        return false;
+    }
+    if (table->rules.eviction == KV_EVICTS_VALUES && !kv_values_init(table)) {
+        return false;
+    }
+    if (kv_table_evicts(table) && !kv_table_init_lookups(table, name)) {
+        return false;
+    }
+    return !table->is_ordered || kv_order_init(&table->order, &table->pool, &table->epochs);
+}
 
 enum pyr_err kv_table_create(const struct kv_table_options *options,
                              struct kv_table **ret_table,
                              struct pyr_error *reterr)
 {
+    ASSERT((options->kind == KV_TABLE_INDEX) == (options->primary != nullptr));
+
     struct kv_table *table = io_alloc(options->io, sizeof *table, alignof(struct kv_table));
     if (!table) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
@@ -26,26 +59,21 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->io = options->io;
     table->seed = options->seed;
     table->is_ordered = options->is_ordered;
-    table->can_discard = options->can_discard;
-    table->primary = options->primary;
+    table->rules = rules_of_kind[options->kind];
+    table->primary = options->primary ? options->primary : table;
     kv_expiry_init(&table->expiry, options->io);
     kv_pool_init(&table->pool, options->io, options->bytes_max);
     table->pool.loaded_bytes = options->is_loading ? UINT64_MAX : 0;
     if (options->primary) {
         kv_pool_set_parent(&table->pool, &options->primary->pool);
     }
-    bool has_pages = options->is_cache || options->is_larger_than_memory;
-    if (has_pages) {
-        ASSERT(!options->primary);
+    if (kv_table_evicts(table)) {
         kv_pages_init(&table->pages, &table->pool);
     }
     kv_epochs_init(&table->epochs, &table->pool, &table->pages);
     table->prune_queue = (struct kv_queue){.pool = &table->pool};
     atomic_init(&table->visible_end, 0);
-    bool is_created = kv_index_init(&table->index, &table->pool, &table->epochs) &&
-                      (!options->is_larger_than_memory || kv_values_init(table));
-    if (!is_created || (has_pages && !kv_table_init_lookups(table, options->name)) ||
-        (options->is_ordered && !kv_order_init(&table->order, &table->pool, &table->epochs))) {
+    if (!allocate_parts(table, options->name)) {
         kv_table_destroy(table);
         return err_set(
             reterr, PYR_ERR_NO_MEMORY,
@@ -83,41 +111,44 @@ void kv_table_prefetch(const struct kv_table *table, struct bytes key)
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
 
-static struct kv_table *primary_of(struct kv_table *table)
+/* Return whether @table can leave a value of @bytes on disk. */
+static bool can_evict_value(const struct kv_table *table, size_t bytes)
 {
-    return table->primary ? table->primary : table;
+    return table->rules.eviction == KV_EVICTS_VALUES && bytes > KV_VALUE_BYTES_RESIDENT;
 }
 
 /* KV-21: return the least memory that a key of @key_bytes needs in @table, with a value of
  * @value_bytes. This must not depend on the table's history. */
 static uint64_t data_bytes_of(const struct kv_table *table, size_t key_bytes, size_t value_bytes)
 {
-    bool can_be_on_disk = table->values && value_bytes > KV_VALUE_BYTES_RESIDENT;
-    size_t bytes = sizeof(struct kv_entry) + key_bytes + (can_be_on_disk ? 0 : value_bytes);
+    size_t resident_bytes = can_evict_value(table, value_bytes) ? 0 : value_bytes;
+    size_t bytes = sizeof(struct kv_entry) + key_bytes + resident_bytes;
     return align_up(bytes, sizeof(struct kv_entry)) + sizeof(void *);
 }
 
 /* KV-21: return whether the data of @table stays within its limit with the put @change. */
-static bool fits_limit(struct kv_table *table, const struct kv_change *change)
+static bool fits_limit(const struct kv_table *table, const struct kv_change *change)
 {
-    const struct kv_table *primary = primary_of(table);
-    /* The limit of a served table moves, so its host makes this check (table/memory.c). */
-    if (!primary->can_discard && kv_pool_is_overdrawn(&primary->pool, KV_POOL_OVERDRAFT_BYTES)) {
+    const struct kv_table *primary = table->primary;
+    if (primary->rules.limits_overdraft &&
+        kv_pool_is_overdrawn(&primary->pool, KV_POOL_OVERDRAFT_BYTES)) {
         return false;
     }
     size_t value_bytes = change->is_on_disk ? get_le32(change->value.data) : change->value.count;
     uint64_t bytes = primary->data_bytes + data_bytes_of(table, change->key.count, value_bytes);
-    /* Compaction may have removed the records that shrank some values of a snapshot. A load can
-     * then hold those and a later state of the table at once, until it reaches their last
-     * records. */
     bool is_loading = primary->pool.loaded_bytes == UINT64_MAX;
-    return (is_loading ? bytes / 2 : bytes) <= primary->pool.bytes_max;
+    if (is_loading) {
+        /* Compaction may have removed the records that shrank some values of a snapshot. Until a
+         * load reaches their last records, it holds parts of two states, each within the limit. */
+        return bytes / 2 <= primary->pool.bytes_max;
+    }
+    return bytes <= primary->pool.bytes_max;
 }
 
 void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, int sign)
 {
     if (!entry->is_deleted) {
-        primary_of(table)->data_bytes +=
+        table->primary->data_bytes +=
             (uint64_t)sign * data_bytes_of(table, entry->key_bytes, kv_entry_value_bytes(entry));
     }
     if (table->values && entry->is_on_disk) {
@@ -133,8 +164,11 @@ void kv_table_count_entry(struct kv_table *table, const struct kv_entry *entry, 
  * leave holes in the pages of a cache, so they always come from table->pool. */
 static bool is_evictable(const struct kv_table *table, const struct kv_change *change)
 {
-    return table->pages.pool && !change->is_deletion &&
-           (!table->values || change->is_on_disk || change->value.count > KV_VALUE_BYTES_RESIDENT);
+    if (change->is_deletion) {
+        return false;
+    }
+    return table->rules.eviction == KV_EVICTS_KEYS || change->is_on_disk ||
+           can_evict_value(table, change->value.count);
 }
 
 struct kv_entry *kv_table_make_entry(struct kv_table *table,
@@ -149,9 +183,7 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     size_t total_bytes = sizeof(struct kv_entry) + expiry_at +
                          (change->expiry_ms != 0 ? sizeof(int64_t) : 0) +
                          (change->has_offset ? sizeof(int64_t) : 0);
-    /* A served table must still accept overwrites when it is full. An overwrite adds a link, so
-     * allocate space for one now, which keeps both entries in the same size class. */
-    size_t spare_bytes = table->can_discard && !older ? sizeof(void *) : 0;
+    size_t spare_bytes = older ? 0 : table->rules.spare_bytes;
     struct kv_entry *entry =
         has_uses && !change->is_on_disk
             ? kv_pages_alloc(&table->pages, total_bytes, use_reserve)
@@ -191,14 +223,14 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     return entry;
 }
 
-/* Return whether @change replaces @older with a smaller value, for which the reserve has space. The
- * host of a served table decides for itself which overwrites to accept. */
+/* Return whether @change replaces @older with a smaller value, for which the reserve has space. */
 static bool may_shrink(const struct kv_table *table,
                        const struct kv_change *change,
                        const struct kv_entry *older)
 {
-    if (!older || older->is_deleted || change->value.count >= kv_entry_value_bytes(older) ||
-        table->primary || table->can_discard || is_evictable(table, change)) {
+    bool is_smaller =
+        older && !older->is_deleted && change->value.count < kv_entry_value_bytes(older);
+    if (!is_smaller || !table->rules.may_shrink || is_evictable(table, change)) {
         return false;
     }
     uint64_t bytes = data_bytes_of(table, change->key.count, change->value.count);
@@ -217,10 +249,11 @@ static struct kv_entry *make_entry(struct kv_table *table,
     if (!use_reserve && !fits_limit(table, change)) {
         return nullptr;
     }
-    struct kv_entry *entry = table->values && is_evictable(table, change)
-                                 ? kv_values_make_entry(table, change, older)
-                                 : kv_table_make_entry(table, change, older, use_reserve);
-    struct kv_values *values = table->primary ? table->primary->values : table->values;
+    struct kv_entry *entry =
+        table->rules.eviction == KV_EVICTS_VALUES && is_evictable(table, change)
+            ? kv_values_make_entry(table, change, older)
+            : kv_table_make_entry(table, change, older, use_reserve);
+    struct kv_values *values = table->primary->values;
     if (values && entry) {
         values->allocated_bytes += kv_entry_bytes(entry);
     }
@@ -233,7 +266,7 @@ static enum pyr_err check_change(const struct kv_table *table,
 {
     ASSERT(change->value.data || change->value.count == 0);
 
-    size_t key_bytes_max = KV_KEY_BYTES_MAX + (table->primary ? KV_FIELD_BYTES_MAX : 0);
+    size_t key_bytes_max = table->rules.key_bytes_max;
     if (change->key.count > key_bytes_max) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
                        change->key.count, key_bytes_max);
@@ -383,12 +416,12 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     if (!entry) {
         /* Retry: readers may have finished with memory that is waiting to be freed. */
         kv_epochs_collect_all(&table->epochs);
-        kv_pages_trim(table->primary ? &table->primary->pages : &table->pages);
+        kv_pages_trim(&table->primary->pages);
         entry = stage(table, change);
     }
     if (!entry) {
-        primary_of(table)->defragment.is_urgent = true;
-        return kv_table_fail_full(primary_of(table), reterr);
+        table->primary->defragment.is_urgent = true;
+        return kv_table_fail_full(table->primary, reterr);
     }
     table->staged++;
     *ret_entry = entry;
@@ -406,7 +439,7 @@ enum pyr_err kv_table_restore(struct kv_table *table,
         return PYR_ERR_CORRUPT; /* KV-8 */
     }
     kv_epochs_collect(&table->epochs, false);
-    if (table->values) {
+    if (table->rules.eviction == KV_EVICTS_VALUES) {
         kv_values_make_space(table, 0);
         kv_pages_trim(&table->pages);
     }
@@ -446,8 +479,8 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
     if (MUTANT(kv_shows_confirmed)) {
         kv_table_publish(table, version + 1);
     }
-    const struct kv_table *primary = table->primary ? table->primary : table;
-    bool is_discardable = primary->can_discard && version >= kv_table_visible_end(primary);
+    const struct kv_table *primary = table->primary;
+    bool is_discardable = primary->rules.can_discard && version >= kv_table_visible_end(primary);
     if (entry->is_deleted || entry->has_older || is_discardable) {
         kv_queue_push(&table->prune_queue, entry, version);
     }
@@ -477,7 +510,7 @@ bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_lef
 {
     ASSERT(version >= kv_table_visible_end(table));
     ASSERT(table->staged == 0);
-    ASSERT((table->primary ? table->primary : table)->can_discard);
+    ASSERT(table->primary->rules.can_discard);
     /* The loop below tells by an entry's version whether it has been pruned. */
     if (table->is_version_half_pruned) {
         kv_table_prune_some(table, work_left);
@@ -572,7 +605,7 @@ void kv_table_prune_some(struct kv_table *table, int64_t *work_left)
     ASSERT(table->staged == 0);
 
     /* Readers of a secondary index also hold a snapshot of its primary table. */
-    int64_t offset = kv_table_horizon(table->primary ? table->primary : table);
+    int64_t offset = kv_table_horizon(table->primary);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
     while (item && *work_left > 0 && item->number < offset &&
            kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
@@ -586,7 +619,7 @@ void kv_table_prune_some(struct kv_table *table, int64_t *work_left)
         item = kv_queue_first(&table->prune_queue);
         table->is_version_half_pruned = item && item->number == version;
     }
-    if (table->values) {
+    if (table->rules.eviction == KV_EVICTS_VALUES) {
         kv_values_make_space(table, 0);
     }
 }
@@ -702,7 +735,7 @@ __attribute__((noinline)) const struct kv_entry *kv_table_get_slow(const struct 
     int64_t limit = kv_table_limit(table, slot);
     const struct kv_entry *newest = kv_index_search(&table->index, hash, key);
     const struct kv_entry *entry = kv_table_visible_version(table, newest, limit);
-    if (table->pages.pool) {
+    if (kv_table_evicts(table)) {
         kv_table_count_use(table, slot, hash, newest, entry);
     }
     kv_epochs_read_end(slot, epoch, entry);
@@ -744,7 +777,7 @@ size_t kv_table_get_group(const struct kv_table *table,
             entry && kv_entry_is_plain(entry, keys[index].count) && kv_entry_version(entry) < limit;
         ret_entries[index] = is_done ? entry : kv_table_visible_version(table, entry, limit);
         found += ret_entries[index] != nullptr;
-        if (table->pages.pool) {
+        if (kv_table_evicts(table)) {
             kv_table_count_use(table, slot, hashes[index], entry, ret_entries[index]);
         }
     }

@@ -45,21 +45,28 @@
 
 struct kv_table;
 
-struct kv_table_options {
-    struct io *io;
-    uint64_t seed;              /* Hash seed. Keep it secret to prevent collision attacks. */
-    uint64_t bytes_max;         /* Memory limit for the whole table. */
-    bool is_ordered;            /* Also maintain an ordered index. */
-    bool is_cache;              /* Allow eviction; see kv_table_find_cold. */
-    bool can_discard;           /* Allow kv_table_discard. */
-    bool is_larger_than_memory; /* Evict values, but keep their keys; see kv/values.h. */
-    bool is_loading;   /* Apply KV-21 instead of the memory limit, until kv_table_end_load. */
-    const char *name;  /* Names a cache in traces, and must outlive it. May be NULL. */
-    struct log_id log; /* For an engine: the table's log. */
-    /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
+/* One table in table.c has the rules of each kind. */
+enum kv_table_kind : uint8_t {
+    KV_TABLE_PLAIN,              /* Keeps all keys and values in memory. */
+    KV_TABLE_CACHE,              /* Evicts keys; see kv_table_find_cold. */
+    KV_TABLE_LARGER_THAN_MEMORY, /* Evicts values, but keeps their keys; see kv/values.h. */
+    KV_TABLE_SERVED,             /* On a node: larger than memory, and allows kv_table_discard. */
+    /* A secondary index, or other rows that belong to a primary table. It shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
      * while a reader of the primary still needs them. */
-    struct kv_table *primary;
+    KV_TABLE_INDEX,
+};
+
+struct kv_table_options {
+    struct io *io;
+    enum kv_table_kind kind;
+    uint64_t seed;      /* Hash seed. Keep it secret to prevent collision attacks. */
+    uint64_t bytes_max; /* Memory limit for the whole table. */
+    bool is_ordered;    /* Also maintain an ordered index. */
+    bool is_loading;    /* Apply KV-21 instead of the memory limit, until kv_table_end_load. */
+    const char *name;   /* Names a cache in traces, and must outlive it. May be NULL. */
+    struct log_id log;  /* For an engine: the table's log. */
+    struct kv_table *primary; /* For KV_TABLE_INDEX, the primary table; otherwise NULL. */
 };
 
 /* A put or delete of one key. */
@@ -175,7 +182,7 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end);
 
 /** Undo the confirmed writes from @version on, which must not be visible, newest first. Each one
  * decrements *@work_left, and the call stops at 0. Returns false if it runs out of memory. The
- * table, or its primary, must have the option can_discard. */
+ * table, or its primary, must be of the kind KV_TABLE_SERVED. */
 [[nodiscard]] bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left);
 
 /** Check the next @group_count groups of keys for expiry (kv/expiry.h). Stores up to KV_SWEEP_MAX

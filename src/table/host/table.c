@@ -158,8 +158,7 @@ static void engine_create(struct table_host *table, struct table_position start)
         .seed = prng_next(&broker->prng),
         .bytes_max = MAX(table->memory.bytes_max, TABLE_MEMORY_BYTES_MIN),
         .is_ordered = true,
-        .can_discard = true,
-        .is_larger_than_memory = true,
+        .kind = KV_TABLE_SERVED,
         .name = table->hosted->name,
         .log = table->hosted->partition->id};
 

@@ -236,8 +236,7 @@ TEST(kv_defragment, keeps_value_pages_in_proportion_to_their_values)
     setup(&fixture,
           (struct kv_table_options){.bytes_max = 256 * MIB,
                                     .is_ordered = true,
-                                    .can_discard = true,
-                                    .is_larger_than_memory = true},
+                                    .kind = KV_TABLE_SERVED},
           0);
     struct prng prng = prng_of(case_seed(1), 0);
     uint64_t bytes_max = 0;

@@ -35,7 +35,7 @@ static void open_engine(struct fixture *fixture)
     const struct kv_table_options options = {.io = fixture->io,
                                              .bytes_max = 64 * MIB,
                                              .is_ordered = true,
-                                             .can_discard = true};
+                                             .kind = KV_TABLE_SERVED};
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     CHECK_INT(kv_engine_init(&fixture->engine, &options, &index, 1, nullptr), PYR_OK);
     fixture->slot = kv_table_add_reader(fixture->engine.table);

@@ -167,7 +167,7 @@ TEST(kv_pending, table_equals_the_committed_records)
     const struct kv_table_options options = {.io = io,
                                              .bytes_max = 64 * MIB,
                                              .is_ordered = true,
-                                             .can_discard = true};
+                                             .kind = KV_TABLE_SERVED};
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
 
     for (uint64_t seed = 0; seed < LOGS; seed++) {

@@ -38,7 +38,7 @@ static struct kv_table *make(struct io *io, uint64_t bytes_max, bool is_cache)
                                              .seed = 7,
                                              .bytes_max = bytes_max,
                                              .is_ordered = true,
-                                             .is_cache = is_cache};
+                                             .kind = is_cache ? KV_TABLE_CACHE : KV_TABLE_PLAIN};
     struct kv_table *table = nullptr;
     CHECK_INT(kv_table_create(&options, &table, nullptr), PYR_OK);
     return table;

@@ -31,7 +31,7 @@ static void open_table(struct fixture *fixture, uint64_t limit, size_t field_byt
     const struct kv_table_options options = {.io = io,
                                              .bytes_max = limit,
                                              .is_ordered = true,
-                                             .is_larger_than_memory = true};
+                                             .kind = KV_TABLE_LARGER_THAN_MEMORY};
     CHECK_INT(kv_table_create(&options, &fixture->table, nullptr), PYR_OK);
     fixture->slot = kv_table_add_reader(fixture->table);
     fixture->index.field = (struct kv_field){.kind = PYR_KV_INDEX_BYTES, .bytes = field_bytes};
