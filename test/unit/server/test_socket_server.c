@@ -536,6 +536,43 @@ TEST(socket_server, responds_after_the_client_has_closed_its_end)
     node_stop(0, nullptr);
 }
 
+/* Let the protocol drop the client of the oldest parked request, and release the requests. */
+static void disconnect_parked(void)
+{
+    const struct call *call = LIST_FRONT(&node.parked, struct call, link);
+    call->session->host->disconnect(call->session->connection, "bad request");
+    respond_to_parked();
+    step();
+}
+
+TEST(socket_server, drops_a_client_at_once_if_it_has_closed_its_end)
+{
+    node_start(1, 10);
+    node.parks = true;
+    int fd = connect_from(HOST_ONE);
+    send_frame(fd, 100, 100);
+    CHECK_INT(shutdown(fd, SHUT_WR), 0);
+    RUN_UNTIL(counters().connections == 0);
+    disconnect_parked();
+    CHECK_INT(node.sessions, 0);
+    CHECK_INT(close(fd), 0);
+    node_stop(1, "bad request");
+}
+
+TEST(socket_server, waits_for_the_end_of_a_client_that_is_dropped_while_the_node_stops)
+{
+    node_start(1, 10);
+    node.parks = true;
+    int fd = connect_from(HOST_ONE);
+    send_frame(fd, 100, 100);
+    processor_stop(processor_at(0));
+    disconnect_parked();
+    CHECK_INT(node.sessions, 1);
+    CHECK_INT(close(fd), 0);
+    RUN_UNTIL(node.sessions == 0);
+    node_stop(1, "bad request");
+}
+
 /* -- Slow and invalid clients -- */
 
 TEST(socket_server, silent_client_is_dropped)
