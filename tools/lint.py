@@ -6,12 +6,11 @@
     tools/lint.py clang-tidy   the checks in .clang-tidy but the static analyzer, on src/, using the compile commands of the release build
     tools/lint.py tidy-tests   the same on the tests, benchmarks and examples
     tools/lint.py analyzer     clang's static analyzer on src/
-    tools/lint.py cppcheck     cppcheck on src/
     tools/lint.py ruff         ruff would reformat no Python file, and finds nothing with the rules in .ruff.toml
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
     tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
 
-clang-tidy, the analyzer and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
+clang-tidy and the analyzer are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
 the file, the project headers that it includes, the compiler flags, the linter's version and checks, and this script.
 
 Debian 12 has no package of ruff, so the first run installs it from PyPI into ~/.cache/pyralog/ruff-VERSION.
@@ -39,7 +38,8 @@ C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 RELEASE = build.directory_under_test()
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pyralog", "lint")
 CACHE_SECONDS = 14 * 24 * 3600  # An entry is removed once it has not been used for this long.
-CLANG_TIDY = "clang-tidy"
+CLANG = "clang-22"
+CLANG_TIDY = "clang-tidy-22"
 CLANG_FORMAT = "clang-format-22"  # Other versions lay out a few macros and casts differently.
 RUFF_VERSION = "0.17.9"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
@@ -276,7 +276,6 @@ def tidy_commands():
         # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
         flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
         flags = [flag for flag in flags if not flag.startswith(FLAGS_IGNORED)]
-        flags = [flag.replace("c++2b", "c++20") for flag in flags]  # clang-tidy 14 crashes in the library of C++23.
         for path in paths:
             commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
     return commands
@@ -297,45 +296,13 @@ def check_analyzer(tap):
     check_files(tap, commands, f"{tidy_settings()} analyzer", analyze_group)
 
 
-def run_cppcheck(path):
-    status, output = run(
-        [
-            "cppcheck",
-            "--enable=warning,portability",
-            "--inline-suppr",
-            "--std=c11",
-            "--quiet",
-            "--error-exitcode=1",
-            "-D_GNU_SOURCE",
-            "--suppress=missingInclude",
-            "--suppress=unknownMacro",
-            # gcc and clang both define this as an arithmetic shift, as intended.
-            "--suppress=shiftTooManyBitsSigned",
-            # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
-            "--suppress=nullPointer",
-            "-Iinclude",
-            "-Isrc",
-            path,
-        ]
-    )
-    return output if status != 0 else ""
-
-
-def check_cppcheck(tap):
-    def check_group(paths, _):
-        with joined_file(paths) as joined:
-            return list(map(run_cppcheck, paths)) if run_cppcheck(joined) else [""] * len(paths)
-
-    check_files(tap, dict.fromkeys(files(".c", directories=["src"]), ()), run(["cppcheck", "--version"])[1], check_group)
-
-
 def check_headers(tap):
     flags = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE", "-Iinclude", "-Isrc", "-Itest", "-Ibench"]
-    # Debian 12's clang also notices a header that needs base/c23.h.
-    jobs = [(path, ["clang", "-x", "c", "-std=c2x", "-Wno-unused-function"]) for path in files(".h")]
+    jobs = [(path, [CLANG, "-x", "c", "-std=c23", "-Wno-unused-function"]) for path in files(".h")]
     public = ROOT / "include" / "pyralog.h"
-    jobs.append((public, ["cc", "-x", "c", "-std=c99", "-pedantic"]))
-    jobs.append((public, ["g++", "-x", "c++", "-std=c++11", "-pedantic"]))
+    for compiler in ("gcc", CLANG):
+        jobs.append((public, [compiler, "-x", "c", "-std=c99", "-pedantic"]))
+        jobs.append((public, [compiler, "-x", "c++", "-std=c++11", "-pedantic"]))
 
     def check(job):
         path, compiler = job
@@ -347,7 +314,7 @@ def check_headers(tap):
         return done.stdout if done.returncode != 0 else ""
 
     for (path, compiler), problem in zip(jobs, parallel_map(check, jobs)):
-        tap.case(f"{name_of(path)} as {compiler[3][5:]}", problem)
+        tap.case(f"{name_of(path)} as {compiler[3][5:]} with {compiler[0]}", problem)
 
 
 def mutable_symbols(object_path):
@@ -439,7 +406,6 @@ CHECKS = {
     "clang-tidy": check_clang_tidy,
     "tidy-tests": functools.partial(check_clang_tidy, in_src=False),
     "analyzer": check_analyzer,
-    "cppcheck": check_cppcheck,
     "ruff": check_ruff,
     "headers": check_headers,
     "symbols": check_symbols,

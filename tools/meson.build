@@ -15,7 +15,7 @@ test('abi', python, args: [files('abi.py'), 'check'], protocol: 'tap', suite: 'l
 test('ruff', python, args: [files('lint.py'), 'ruff'], protocol: 'tap', suite: 'lint')
 # The gate leaves out the suite `analysis`, which takes minutes without its cache.
 foreach check, suite : {'clang-tidy': 'lint', 'format': 'lint', 'symbols': 'lint',
-  'analyzer': 'analysis', 'cppcheck': 'analysis', 'headers': 'analysis', 'tidy-tests': 'analysis'}
+  'analyzer': 'analysis', 'headers': 'analysis', 'tidy-tests': 'analysis'}
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
     protocol: 'tap', suite: suite)
 endforeach

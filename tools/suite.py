@@ -33,7 +33,7 @@ Part = collections.namedtuple("Part", "kind setup suites summary")
 # The parts of each mode. They run one after the other, so that no compiler or simulator runs beside real nodes.
 MODES = {
     "default": {"default": Part("release", "default", "", "the default tests")},
-    "lint": {"lint": Part("release", "full", "lint analysis", "the style checks, linters and static analyzers")},
+    "lint": {"lint": Part("release", "full", "lint analysis", "the style checks, linters and static analyzer")},
     "ci": {
         "lint": Part("release", "full", "lint", "the style checks and linters"),
         "asan": Part("asan", "default", "unit fuzz", "the default unit tests and the fuzzers' corpus under ASan and UBSan"),
@@ -51,7 +51,7 @@ MODES = {
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
         "coverage": Part("release", "full", "coverage", "the check that the tests reach 85% of the storage engine's branches"),
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
-        "analysis": Part("release", "full", "analysis", "the static analyzers, and the other checks that are too slow for the gate"),
+        "analysis": Part("release", "full", "analysis", "the static analyzer, and the other checks that are too slow for the gate"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
         "manual": Part("release", "full", "manual", "the documentation site, its links and its search"),
         "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),
@@ -226,7 +226,7 @@ def parse_arguments():
             help=f"{text} (default: all parts)",
         )
     for mode, text in (
-        ("lint", "run only the style checks, linters and static analyzers"),
+        ("lint", "run only the style checks, linters and static analyzer"),
         ("guest", "test the packages on real kernels, under systemd and under Docker, in QEMU"),
         ("interop", "run third-party Kafka clients, tools and test suites, and test the packages"),
     ):

@@ -478,7 +478,6 @@ void metadata_record_encode(const struct metadata_record *record,
                             struct metadata_encoded_record *ret_encoded)
 {
     struct metadata_record copy = *record;
-    /* cppcheck-suppress ctuuninitvar ; the buffer is only written. */
     struct codec key = {.out = ret_encoded->key};
     struct codec value = {.out = ret_encoded->value};
     ASSERT(record->kind != METADATA_RECORD_UNKNOWN);

@@ -113,7 +113,6 @@ const struct wire_access *access_find_quota(struct access_table table,
         if (entry->name.count == 0 || (client_id && is_any(entry->name))) {
             found = entry;
         } else if (client_id && bytes_equal(entry->name, bytes_of_text(client_id))) {
-            /* cppcheck-suppress returnDanglingLifetime ; the entries outlive this view of them. */
             return entry;
         }
     }

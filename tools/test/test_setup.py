@@ -149,7 +149,7 @@ class Setup(unittest.TestCase):
         _, platforms = self.run_setup("--list", "platforms")
         for word in ("clang", "cmocka", "rocksdb", "spin"):
             self.assertNotIn(word, run)
-        for word in ("clang", "cppcheck", "spin", "chromium", "prometheus", "rocksdb"):
+        for word in ("clang", "spin", "chromium", "prometheus", "rocksdb"):
             self.assertNotIn(word, test)
         self.assertLess(set(run.split()), set(test.split()))
         self.assertLess(set(test.split()), set(peers.split()))
