@@ -67,7 +67,8 @@ static enum pyr_err expand_operations(struct wire_access acl,
                                       struct acl_list *list,
                                       struct pyr_error *reterr)
 {
-    for (acl.operation = ACL_ALL; acl.operation < ACL_OPERATION_END; acl.operation++) {
+    for (enum acl_operation operation = ACL_ALL; operation < ACL_OPERATION_END; operation++) {
+        acl.operation = (uint8_t)operation;
         bool is_wanted = (operations & BIT(acl.operation)) != 0;
         if (!is_wanted || (stored && !acl_is_stored(*stored, &acl))) {
             continue;

@@ -263,6 +263,18 @@ static bool is_unreachable(struct bytes value, struct bytes name)
            (memchr(name.data, '.', name.count) && find_path(value, name, true, &nested));
 }
 
+/* Write the JSON string @key to @out without its escapes, and with a NUL. Return its length. */
+static size_t decode_name(struct bytes key, uint8_t *out)
+{
+    size_t bytes = 0;
+
+    for (struct cursor name = {key.data, key.data + key.count}; name.at < name.end;) {
+        bytes += decode_char(&name, out + bytes);
+    }
+    out[bytes] = '\0';
+    return bytes;
+}
+
 void kv_field_walk(struct bytes value,
                    void (*visit)(void *ctx, const char *path, bool is_nested),
                    void *ctx)
@@ -285,10 +297,7 @@ void kv_field_walk(struct bytes value,
             skip_value(&cursor);
             continue;
         }
-        for (struct cursor name = {key.data, key.data + key.count}; name.at < name.end;) {
-            end += decode_char(&name, path + end);
-        }
-        path[end] = '\0';
+        end += decode_name(key, path + end);
         bool has_path = depth > 1 || !is_unreachable(value, (struct bytes){path, end});
         visit(ctx, has_path ? (const char *)path : "", depth > 1);
         if (depth == 1 &&

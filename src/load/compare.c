@@ -146,9 +146,9 @@ static double change_percent(double before, double now)
 static struct formatted format_change(double before, double now)
 {
     struct formatted show;
-    if (now >= CHANGE_FACTOR_MIN * before) {
+    if (now >= (double)CHANGE_FACTOR_MIN * before) {
         (void)snprintf(show.text, sizeof show.text, "x %.3g", now / before);
-    } else if (now > 0 && before >= CHANGE_FACTOR_MIN * now) {
+    } else if (now > 0 && before >= (double)CHANGE_FACTOR_MIN * now) {
         (void)snprintf(show.text, sizeof show.text, "/ %.3g", before / now);
     } else {
         (void)snprintf(show.text, sizeof show.text, "%+.1f%%", change_percent(before, now));

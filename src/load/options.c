@@ -451,7 +451,7 @@ static enum pyr_err parse_fail_over(struct load_options *options, struct pyr_err
     double percent = strtod(options->fail_over, &end);
     bool is_number = end != options->fail_over && strspn(options->fail_over, "0123456789") > 0;
     end += *end == '%' ? 1 : 0;
-    if (!is_number || *end != '\0' || !(percent >= 0 && percent <= WORSE_MAX)) {
+    if (!is_number || *end != '\0' || !(percent >= 0 && percent <= (double)WORSE_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--fail-over: '%s' is not a percentage such as 10%%", options->fail_over);
     }

@@ -47,7 +47,7 @@ static struct setting_row row_of(enum cluster_config_key key)
 /* The node's configuration counts cleanup policies from 0, and a topic from PYR_CLEANUP_DELETE. */
 static int64_t first_choice(enum cluster_config_key key)
 {
-    return key == CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_CLEANUP ? PYR_CLEANUP_DELETE : 0;
+    return key == cluster_config_key_of(TOPIC_CONFIG_CLEANUP) ? PYR_CLEANUP_DELETE : 0;
 }
 
 const char *cluster_config_name(enum cluster_config_key key, bool for_kafka)

@@ -22,9 +22,15 @@ enum cluster_config_key {
 
 #define CLUSTER_CONFIG(key, ...) CLUSTER_CONFIG_##key,
 #include "metadata/cluster_config.def"
-    CLUSTER_CONFIG_TOPIC, /* Add an enum topic_config to get the key of its default. */
-    CLUSTER_CONFIG_COUNT = CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_COUNT
+    CLUSTER_CONFIG_TOPIC, /* The first of the defaults of topic settings. */
+    CLUSTER_CONFIG_COUNT = (int)CLUSTER_CONFIG_TOPIC + (int)TOPIC_CONFIG_COUNT
 };
+
+/** Return the cluster setting that is the default of the topic setting @key. */
+static inline enum cluster_config_key cluster_config_key_of(enum topic_config key)
+{
+    return (enum cluster_config_key)((int)CLUSTER_CONFIG_TOPIC + (int)key);
+}
 
 /* Values by key. Topic defaults have the numbers of wire/topic_config.h. */
 struct cluster_config {

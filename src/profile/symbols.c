@@ -67,7 +67,8 @@ static void read_symbol_table(struct symbols symbols,
     if (!rows || !names || strings->sh_size == 0 || names[strings->sh_size - 1] != '\0') {
         return;
     }
-    for (const Elf64_Sym *row = rows; row < rows + table->sh_size / sizeof *row; row++) {
+    size_t count = table->sh_size / sizeof *rows;
+    for (const Elf64_Sym *row = rows; row < rows + count; row++) {
         if (ELF64_ST_TYPE(row->st_info) == STT_FUNC && row->st_name < strings->sh_size) {
             name_function(symbols_within(symbols, base + row->st_value, row->st_size),
                           names + row->st_name);

@@ -19,8 +19,10 @@ enum {
     RSA_BITS_MIN = 2048,
     RSA_BITS_MAX = 16384,
     CURVE_BYTES_MAX = 66,
-    SKEW_MS = 60000
 };
+
+/* How far the clock of the issuer may be from that of the node. */
+static constexpr int32_t SKEW_MS = 60000;
 
 #define MALFORMED "the token is not a signed JWT of at most 16 KiB"
 

@@ -112,7 +112,7 @@ static bool parse_extension(struct bytes tail,
                             enum segment_kind *ret_kind,
                             enum segment_suffix *ret_suffix)
 {
-    for (int index = 0; index < SEGMENT_KIND_COUNT * SEGMENT_SUFFIX_COUNT; index++) {
+    for (int index = 0; index < (int)SEGMENT_KIND_COUNT * (int)SEGMENT_SUFFIX_COUNT; index++) {
         enum segment_kind kind = (enum segment_kind)(index / SEGMENT_SUFFIX_COUNT);
         enum segment_suffix suffix = (enum segment_suffix)(index % SEGMENT_SUFFIX_COUNT);
         struct bytes first = bytes_of_text(kind_text[kind]);

@@ -191,6 +191,19 @@ static void plan_list(struct sql_plan *plan, sqlite3_index_info *info)
     }
 }
 
+/* Return whether a scan by @column, which uses @index or else the key, has the order that the
+ * statement wants. */
+static bool scan_is_sorted(const sqlite3_index_info *info,
+                           int column,
+                           const struct pyr_kv_index *index)
+{
+    if (info->nOrderBy == 0 || info->aOrderBy[0].iColumn != column) {
+        return false;
+    }
+    /* A text index does not order long texts, since it truncates them. */
+    return !index || (index->kind == PYR_KV_INDEX_NUMBER && info->nOrderBy == 1);
+}
+
 static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan best = {.cost = INFINITY};
@@ -215,9 +228,7 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
         /* An index scan also looks up each key that it finds. */
         plan.rows = estimate_rows(vtab, &plan);
         plan.cost = 2 * SQL_REQUEST_COST + plan.rows * (index ? 2 : 1);
-        /* A text index does not order long texts, since it truncates them. */
-        plan.is_sorted = info->nOrderBy > 0 && info->aOrderBy[0].iColumn == column &&
-                         (!index || (index->kind == PYR_KV_INDEX_NUMBER && info->nOrderBy == 1));
+        plan.is_sorted = scan_is_sorted(info, column, index);
         plan.is_backward = plan.is_sorted && info->aOrderBy[0].desc;
         best = plan.cost < best.cost && check_types(vtab, &plan) ? plan : best;
     }

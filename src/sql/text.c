@@ -69,7 +69,7 @@ bool sql_has_row_value_in(const char *text)
     struct {
         bool is_call;
         bool has_comma;
-    } levels[SQL_DEPTH_MAX + 1] = {{false}}; /* For each level of parentheses. */
+    } levels[SQL_DEPTH_MAX + 1] = {}; /* For each level of parentheses. */
 
     bool follows_function = false;
     bool follows_row = false;

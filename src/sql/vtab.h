@@ -36,8 +36,10 @@ enum {
     SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
     SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
     SQL_BOUND_BYTES_MAX = 1000, /* Less than the length at which an index truncates a text. */
-    SQL_REQUEST_COST = 50,      /* The cost of a request to a node, in rows. */
 };
+
+/* The cost of a request to a node, in rows. */
+constexpr double SQL_REQUEST_COST = 50;
 
 /* The notes of a result. The extension has no result, and writes them to SQLite's error log. */
 #define SQL_NOTE_HELD_BACK "an open transaction holds back later records; see pyralog txn list"

@@ -263,7 +263,7 @@ void controller_list_config(struct broker_shard *broker, struct op *op)
     struct cluster_config defaults = broker->node->config;
     const struct cluster_topic topic = service_default_topic(broker);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        defaults.numbers[CLUSTER_CONFIG_TOPIC + key] = topic_config_number(&topic, key);
+        defaults.numbers[cluster_config_key_of(key)] = topic_config_number(&topic, key);
     }
     *result = cluster_config_list(broker->manager->meta, &defaults, service_kafka_address(broker),
                                   &op->results);

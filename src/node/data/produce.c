@@ -158,6 +158,26 @@ static void await_copies(struct hosted_partition *hosted, const struct produce_o
     hosted_wake_at(hosted, broker->heartbeats.due_ns);
 }
 
+/* Fail @produce, whose batch was lost or has not been committed by its deadline. */
+static void fail_uncommitted(struct hosted_partition *hosted,
+                             struct produce_op *produce,
+                             enum replica_commit_status fate)
+{
+    struct op *op = &produce->op;
+
+    op->leader = hosted_leader(hosted);
+    /* If the batch was a duplicate, do not tell the producer that it was not written. The
+     * original batch may still be in the log. */
+    enum replica_append_result result = produce->response.result;
+    if (fate == COMMIT_STATUS_LOST && result != REPLICA_REPEATED && result != REPLICA_OLD) {
+        op_fail_as(hosted->broker, op, STATUS_NOT_LEADER,
+                   "the leader changed and the batch was not written");
+    } else {
+        op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                   "timed out waiting for the commit; the write may still succeed");
+    }
+}
+
 /* Respond to completed appends in order (NOD-2). */
 static void respond_to_committed_appends(struct hosted_partition *hosted)
 {
@@ -203,17 +223,7 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
             produce_complete(hosted, produce);
             continue;
         }
-        op->leader = hosted_leader(hosted);
-        /* If the batch was a duplicate, do not tell the producer that it was not written. The
-         * original batch may still be in the log. */
-        enum replica_append_result result = produce->response.result;
-        if (fate == COMMIT_STATUS_LOST && result != REPLICA_REPEATED && result != REPLICA_OLD) {
-            op_fail_as(hosted->broker, op, STATUS_NOT_LEADER,
-                       "the leader changed and the batch was not written");
-        } else {
-            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
-                       "timed out waiting for the commit; the write may still succeed");
-        }
+        fail_uncommitted(hosted, produce, fate);
     }
 }
 

@@ -126,7 +126,7 @@ static void describe_topic(const struct description *description, const struct c
         const struct topic_config_info *info = topic_config_info(key);
         const char *name = is_broker ? info->broker_name : info->name;
         int8_t source = 0;
-        if (is_broker && cluster->is_set[CLUSTER_CONFIG_TOPIC + key]) {
+        if (is_broker && cluster->is_set[cluster_config_key_of(key)]) {
             continue; /* describe_broker adds it. */
         }
         if (!name || !kafka_config_source(topic, key, &source)) {
@@ -137,7 +137,7 @@ static void describe_topic(const struct description *description, const struct c
         if (!config) {
             continue;
         }
-        const enum cluster_config_key setting = CLUSTER_CONFIG_TOPIC + key;
+        const enum cluster_config_key setting = cluster_config_key_of(key);
         config->config_source = source;
         config->read_only = is_broker && !cluster_config_name(setting, true);
         if (request->include_synonyms) {

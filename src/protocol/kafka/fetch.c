@@ -285,6 +285,31 @@ static void skip_gap(struct kafka_call *call, const struct partition_read *read,
     kafka_submit(call, &next->fetch.op, on_read, row);
 }
 
+static void fill_failed_row(struct kafka_call *call,
+                            struct partition_read *read,
+                            struct kafka_fetch_response_partition *row)
+{
+    const struct fetch *fetch = call->state;
+    const struct op *op = &read->fetch.op;
+
+    /* A read may time out or be canceled only because the Fetch response is already due. The
+     * client then gets no records for this partition, but no error either. */
+    bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
+                        (fetch->is_ready || call->is_interrupted);
+    if (read->previous) { /* Return the data read so far; the next Fetch hits the error. */
+        fill_row(call, read->previous, row);
+    } else if (read->fetch.has_diverged && read->fetch.divergence.epoch != EPOCH_NONE) {
+        *KAFKA_ROWS(call, row, diverging_epoch, 1) = (struct kafka_diverging_epoch){
+            read->fetch.divergence.epoch, read->fetch.divergence.offset.value};
+    } else if (!is_cut_short) {
+        row->error_code = fetch_error(call, &read->fetch);
+        row->current_leader =
+            kafka_leader_hint(call, op, row->error_code, &call->response.fetch.node_endpoints,
+                              &call->response.fetch.node_endpoints_count);
+        row->current_leader_count = row->current_leader != nullptr;
+    }
+}
+
 static void on_read(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct partition_read *read = container_of(op, struct partition_read, fetch.op);
@@ -292,22 +317,7 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     struct fetch *fetch = call->state;
 
     if (op->status != STATUS_OK) {
-        /* A read may time out or be canceled only because the Fetch response is already due. The
-         * client then gets no records for this partition, but no error either. */
-        bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
-                            (fetch->is_ready || call->is_interrupted);
-        if (read->previous) { /* Return the data read so far; the next Fetch hits the error. */
-            fill_row(call, read->previous, row);
-        } else if (read->fetch.has_diverged && read->fetch.divergence.epoch != EPOCH_NONE) {
-            *KAFKA_ROWS(call, row, diverging_epoch, 1) = (struct kafka_diverging_epoch){
-                read->fetch.divergence.epoch, read->fetch.divergence.offset.value};
-        } else if (!is_cut_short) {
-            row->error_code = fetch_error(call, &read->fetch);
-            row->current_leader =
-                kafka_leader_hint(call, op, row->error_code, &call->response.fetch.node_endpoints,
-                                  &call->response.fetch.node_endpoints_count);
-            row->current_leader_count = row->current_leader != nullptr;
-        }
+        fill_failed_row(call, read, row);
         set_ready(call);
         return;
     }

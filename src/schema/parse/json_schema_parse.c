@@ -268,6 +268,14 @@ static bool is_name_map(const struct json_node *map)
     return is_valid;
 }
 
+/* Draft 4 of JSON Schema has booleans for the exclusive bounds. */
+static bool is_number_for(const struct json_node *value, enum shape shape)
+{
+    bool is_boolean = value->kind == JSON_TRUE || value->kind == JSON_FALSE;
+
+    return value->kind == JSON_NUMBER || (shape == SHAPE_BOUND && is_boolean);
+}
+
 /* Return what @value must be instead, or NULL if it has @shape. Its schemas are not checked. */
 static const char *expectation_of(const struct json_node *value, enum shape shape)
 {
@@ -280,8 +288,7 @@ static const char *expectation_of(const struct json_node *value, enum shape shap
         return is_boolean ? nullptr : "true or false";
     case SHAPE_NUMBER:
     case SHAPE_BOUND:
-        return value->kind == JSON_NUMBER || (shape == SHAPE_BOUND && is_boolean) ? nullptr
-                                                                                  : "a number";
+        return is_number_for(value, shape) ? nullptr : "a number";
     case SHAPE_LIST:
     case SHAPE_SCHEMA_LIST:
         return value->kind == JSON_ARRAY ? nullptr : "an array";
