@@ -432,7 +432,7 @@ static double measure_idle(struct application *application, double seconds)
 
     uint64_t before_ns = cpu_ns();
     uint64_t begin_ns = bench_now_ns();
-    int timeout_ms = (int)(1000 * MAX(seconds, IDLE_SECONDS_MIN));
+    int timeout_ms = (int)(1000 * MAX(seconds, (double)IDLE_SECONDS_MIN));
     while (bench_now_ns() - begin_ns < (uint64_t)timeout_ms * NS_PER_MS) {
         (void)application->library->consume(application, timeout_ms);
     }

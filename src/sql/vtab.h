@@ -39,7 +39,7 @@ enum {
 };
 
 /* The cost of a request to a node, in rows. */
-constexpr double SQL_REQUEST_COST = 50;
+constexpr int SQL_REQUEST_COST = 50;
 
 /* The notes of a result. The extension has no result, and writes them to SQLite's error log. */
 #define SQL_NOTE_HELD_BACK "an open transaction holds back later records; see pyralog txn list"

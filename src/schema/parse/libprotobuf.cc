@@ -25,13 +25,13 @@ namespace
 
 using namespace google::protobuf;
 
-constexpr int nesting_max = 24;
-constexpr const char *descriptor_file = "google/protobuf/descriptor.proto";
-constexpr const char *confluent_options_file = "confluent/meta.proto";
-constexpr const char *editions_error = "Protobuf editions are not supported; use proto2 or proto3";
+constexpr int NESTING_MAX = 24;
+constexpr const char *DESCRIPTOR_FILE = "google/protobuf/descriptor.proto";
+constexpr const char *CONFLUENT_OPTIONS_FILE = "confluent/meta.proto";
+constexpr const char *EDITIONS_ERROR = "Protobuf editions are not supported; use proto2 or proto3";
 
 /* The options that descriptor.proto has gained since libprotobuf 3.21. */
-constexpr const char *newer_options = R"(syntax = "proto2";
+constexpr const char *NEWER_OPTIONS = R"(syntax = "proto2";
     message FieldOptions {
         enum OptionRetention { RETENTION_UNKNOWN = 0; RETENTION_RUNTIME = 1; RETENTION_SOURCE = 2; }
         enum OptionTargetType {
@@ -98,13 +98,13 @@ bool is_shallow(const std::string &text, error_list &errors)
     io::Tokenizer tokens(&input, &errors);
     int depth = 0;
 
-    while (depth <= nesting_max && tokens.Next()) {
+    while (depth <= NESTING_MAX && tokens.Next()) {
         const std::string &token = tokens.current().text;
         depth =
             std::max(0, depth + (token == "{" || token == "<") - (token == "}" || token == ">"));
     }
-    if (depth > nesting_max) {
-        errors.add("the schema is nested more than " + std::to_string(nesting_max) +
+    if (depth > NESTING_MAX) {
+        errors.add("the schema is nested more than " + std::to_string(NESTING_MAX) +
                    " levels deep");
     }
     return errors.first.empty();
@@ -120,7 +120,7 @@ bool parse_text(const std::string &text, FileDescriptorProto *file, error_list &
     }
     io::Tokenizer tokens(&input, &errors);
     if (tokens.Next() && tokens.current().text == "edition") {
-        errors.add(errors.file + editions_error);
+        errors.add(errors.file + EDITIONS_ERROR);
         return false;
     }
     parser.RecordErrorsTo(&errors);
@@ -146,7 +146,7 @@ void add_newer_options(FileDescriptorProto *file, error_list &errors)
 {
     FileDescriptorProto newer;
 
-    (void)parse_text(newer_options, &newer, errors);
+    (void)parse_text(NEWER_OPTIONS, &newer, errors);
     for (const auto &added : newer.message_type()) {
         for (auto &message : *file->mutable_message_type()) {
             merge_options(&message, added);
@@ -160,8 +160,8 @@ void import_confluent_options(const std::string &text, FileDescriptorProto *file
     const auto &imports = file->dependency();
 
     if (text.find("(confluent.") != std::string::npos &&
-        std::find(imports.begin(), imports.end(), confluent_options_file) == imports.end()) {
-        file->add_dependency(confluent_options_file);
+        std::find(imports.begin(), imports.end(), CONFLUENT_OPTIONS_FILE) == imports.end()) {
+        file->add_dependency(CONFLUENT_OPTIONS_FILE);
     }
 }
 
@@ -318,7 +318,7 @@ struct file_source : DescriptorDatabase {
             errors.add(errors.file +
                        "the text is neither a .proto file nor a descriptor in base64");
         } else if (given.is_descriptor && file->syntax() == "editions") {
-            errors.add(errors.file + editions_error);
+            errors.add(errors.file + EDITIONS_ERROR);
         }
         if (given.is_descriptor) {
             return errors.first.empty();
@@ -349,7 +349,7 @@ struct file_source : DescriptorDatabase {
         file->set_name(name);
         if (linked) {
             linked->CopyTo(file);
-            if (fixes.supplies_options && name == descriptor_file) {
+            if (fixes.supplies_options && name == DESCRIPTOR_FILE) {
                 add_newer_options(file, errors);
             }
         } else if (built_in == built_in_files().end()) {
@@ -419,7 +419,7 @@ bool try_compile(const protobuf_request &request, const option_fixes &fixes, err
     FileDescriptorProto descriptor;
 
     if (fixes.supplies_options) { /* The pool takes the options from this file only if it has it. */
-        (void)pool.FindFileByName(descriptor_file);
+        (void)pool.FindFileByName(DESCRIPTOR_FILE);
     }
     const FileDescriptor *schema = pool.FindFileByName(std::string(last.name, last.name_bytes));
     if (!schema) {

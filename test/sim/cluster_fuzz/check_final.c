@@ -329,8 +329,8 @@ bool checker_read_log(struct fuzz *fuzz,
         bool is_answered =
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
-        const char *outcome = is_answered ? err_name(fetch->error) : "no response";
-        bool is_out_of_range = is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE;
+        enum pyr_err err = is_answered ? fetch->error : PYR_ERR_TIMEOUT;
+        bool is_out_of_range = err == PYR_ERR_OUT_OF_RANGE;
         if (is_out_of_range && offset < fetch->offset_start &&
             may_start_at(fuzz, log, fetch->offset_start)) {
             batches.count = 0;
@@ -349,10 +349,9 @@ bool checker_read_log(struct fuzz *fuzz,
             cluster_sim_run(fuzz->cluster, NS_PER_S / 10);
             continue;
         }
-        if (!is_answered || fetch->error != PYR_OK ||
-            (fetch->offset_next <= offset && offset < fetch->offset_committed)) {
+        if (err != PYR_OK || (fetch->offset_next <= offset && offset < fetch->offset_committed)) {
             fuzz_violate(fuzz, "node %d: fetch from offset %lld failed: %s", number + 1,
-                         (long long)offset, outcome);
+                         (long long)offset, err_name(err));
             free(batches.data);
             return false;
         }

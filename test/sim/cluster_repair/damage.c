@@ -311,7 +311,7 @@ static void try_strike(struct run *run, const struct strike *strike)
     run_trace(run, "DAMAGE node %d (%s): %s %s, bytes %" PRId64 " to %" PRId64 " of %" PRId64,
               wound->node + 1, is_up ? "up" : "down", harm_names[strike->harm], wound->path,
               wound->position, MIN(wound->position_end, bytes), bytes);
-    run->result->counts[FUZZ_COUNT_damage_flips + strike->harm]++;
+    run->result->counts[FUZZ_COUNT_damage_flips + (int)strike->harm]++;
     copies_note_wound(run, *wound);
     if (strike->harm >= SEGMENT_LOSS) {
         note_deleted_files(run, strike);

@@ -624,8 +624,8 @@ void faults_run_event(struct world *world);
 /** End all faults. */
 void faults_end(struct world *world);
 
-/** Return whether @node may be impaired without exceeding the limit. */
-bool faults_may_impair(const struct world *world, int32_t node);
+/** Return whether the node @number may be impaired without exceeding the limit. */
+bool faults_may_impair(const struct world *world, int32_t number);
 
 /* -- log_reader.c -- */
 

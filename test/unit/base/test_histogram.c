@@ -48,7 +48,7 @@ TEST(histogram_percentile, is_within_one_part_in_128_of_the_sorted_values)
 
     for (size_t rank = 1; rank <= VALUES; rank++) {
         uint64_t truth = values[rank - 1];
-        uint64_t shown = histogram_percentile(histogram, 100.0 * (double)rank / VALUES);
+        uint64_t shown = histogram_percentile(histogram, 100.0 * (double)rank / (double)VALUES);
         CHECK(shown >= truth);
         CHECK(shown - truth <= truth / 128);
     }

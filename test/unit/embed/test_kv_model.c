@@ -327,6 +327,21 @@ static int64_t rank_of(const struct entry_list *list, int key)
     return list->value[key] == 0 ? 0 : first_byte * KEYS + key + 1;
 }
 
+/* Return the rank in @list that follows @last, or else 0 or INT64_MAX. */
+static int64_t next_rank(const struct entry_list *list, int64_t last, bool is_backward)
+{
+    int64_t next = is_backward ? 0 : INT64_MAX;
+
+    for (int key = 0; key < KEYS; key++) {
+        int64_t rank = rank_of(list, key);
+        bool is_ahead = is_backward ? rank < last && rank > next : rank > last && rank < next;
+        if (rank != 0 && is_ahead) {
+            next = rank;
+        }
+    }
+    return next;
+}
+
 /* Scan the index, and return whether it is ordered by the values' first byte. Halfway through, the
  * scan is resumed from its saved position. */
 static bool check_index_scan(const struct run *run, const struct entry_list *list, bool is_backward)
@@ -336,12 +351,7 @@ static bool check_index_scan(const struct run *run, const struct entry_list *lis
     int64_t last = is_backward ? INT64_MAX : 0;
     bool is_good = pyr_kv_scan(run->reader, &range, nullptr) == PYR_OK;
     for (int left = KEYS; is_good && left > 0; left--) {
-        int64_t next = is_backward ? 0 : INT64_MAX;
-        for (int key = 0; key < KEYS; key++) {
-            int64_t rank = rank_of(list, key);
-            bool is_ahead = is_backward ? rank < last && rank > next : rank > last && rank < next;
-            next = rank != 0 && is_ahead ? rank : next;
-        }
+        int64_t next = next_rank(list, last, is_backward);
         if (left == KEYS / 2) {
             range.after = pyr_kv_scan_position(run->reader);
             is_good = pyr_kv_scan(run->reader, &range, nullptr) == PYR_OK;

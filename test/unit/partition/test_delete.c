@@ -680,6 +680,15 @@ static void workload(struct sim_disk *disk)
     sim_record_stop(disk);
 }
 
+/* Return whether a log that ends at @end has all the records that the outcome @what requires. */
+static bool is_whole(enum outcome what, int64_t end)
+{
+    if (what == OUTCOME_LIVE || what == OUTCOME_DELETING) {
+        return end == RECORDS;
+    }
+    return what != OUTCOME_NEW || end == NEW_RECORDS;
+}
+
 /* Check that the store on @image is consistent with the reported outcome @what. */
 static bool check_image(struct sim_disk *image,
                         enum outcome what,
@@ -700,10 +709,7 @@ static bool check_image(struct sim_disk *image,
     if (is_good && log) {
         open_log(&life);
         life.ends[LOG] = life.logs[LOG]->offset_end;
-        int64_t end = life.logs[LOG]->offset_end;
-        bool is_whole = what == OUTCOME_LIVE || what == OUTCOME_DELETING ? end == RECORDS : true;
-        is_whole &= what != OUTCOME_NEW || end == NEW_RECORDS;
-        is_good = is_whole && shard_case_check(&life, LOG, false);
+        is_good = is_whole(what, life.ends[LOG]) && shard_case_check(&life, LOG, false);
     } else if (is_good && what == OUTCOME_DELETING) {
         is_good = restore_log(&life, nullptr) == PYR_OK;
         if (is_good) {

@@ -275,7 +275,7 @@ TEST(kafka_admin, alters_configurations_incrementally)
               PYR_CLEANUP_COMPACT_DELETE);
     CHECK_INT(cluster_config_or(&view->shared_config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
     CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_LEADER_THROTTLE, -1), 1000);
-    CHECK(!view->config.is_set[CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_RETENTION_MS]);
+    CHECK(!view->config.is_set[cluster_config_key_of(TOPIC_CONFIG_RETENTION_MS)]);
     cluster_sim_destroy(cluster);
 }
 

@@ -283,7 +283,7 @@ static double interquartile_mean(uint32_t *samples)
     for (int32_t index = REQUESTS / 4; index < 3 * REQUESTS / 4; index++) {
         sum += samples[index];
     }
-    return 2 * sum / REQUESTS;
+    return 2 * sum / (double)REQUESTS;
 }
 
 /* The partitions get their first records one after the other, so that their segments roll and
@@ -313,7 +313,7 @@ static void measure_light_load(struct shape shape, double *ret_counts)
     }
     const struct cluster_sim_costs end = cluster_sim_costs(run.cluster);
     cluster_sim_destroy(run.cluster);
-    double replica_seconds = 3.0 * LIGHT_PARTITIONS * LIGHT_SECONDS;
+    double replica_seconds = 3 * LIGHT_PARTITIONS * LIGHT_SECONDS;
     ret_counts[COUNT_light_file_ops] = (double)(end.file_ops - start.file_ops) / replica_seconds;
     ret_counts[COUNT_light_syncs] = (double)(end.syncs - start.syncs) / replica_seconds;
 }
@@ -421,7 +421,7 @@ static int32_t count_regressions(struct shape shape, const double *actual, const
     int32_t regressions = 0;
     for (int32_t count = 0; count < COUNT_END; count++) {
         bool is_exact = strstr(count_names[count], "_copies") != nullptr;
-        double tolerance = (is_exact ? 0 : expected[count] * TOLERANCE_PERCENT / 100) + 0.3;
+        double tolerance = (is_exact ? 0 : expected[count] * (double)TOLERANCE_PERCENT / 100) + 0.3;
         bool has_grown = actual[count] > expected[count] + tolerance;
         if (has_grown || actual[count] < expected[count] - tolerance) {
             (void)printf("# %d nodes with %u shards: %s has %s from %.1f to %.1f; see costs.txt\n",

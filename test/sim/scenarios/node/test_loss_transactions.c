@@ -42,6 +42,14 @@ static void lose_snapshot(struct fixture *fixture, const char *path)
     sim_destroy(sim);
 }
 
+static void damage_segment(struct workload *load, const char *path, bool has_snapshot)
+{
+    damage_anywhere(load, path);
+    if (!has_snapshot) { /* LOS-6 */
+        (void)sim_damage_rescue(cluster_sim_disk(load->fixture.cluster, 0), path);
+    }
+}
+
 /* LOS-2, LOS-3 */
 TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_record)
 {
@@ -68,10 +76,7 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
         }
 
         for (size_t index = 0; index <= turn % 2; index++) {
-            damage_anywhere(&load, paths[index]);
-            if (!has_snapshot) { /* LOS-6 */
-                (void)sim_damage_rescue(cluster_sim_disk(load.fixture.cluster, 0), paths[index]);
-            }
+            damage_segment(&load, paths[index], has_snapshot);
         }
         if (!is_running) {
             fixture_resume(&load.fixture);
