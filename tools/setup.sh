@@ -119,7 +119,8 @@ level_packages() {
     esac
 }
 
-# Print the package of a C23 compiler, unless the machine has one. It is the newest clang that apt knows, which is older on Ubuntu.
+# Print the package of a C23 compiler, unless the machine has one. It is the newest clang that apt knows.
+# Debian 12 has clang-22 only among its security updates.
 compiler_package() {
     if ! bash "$(dirname "${BASH_SOURCE[0]}")/compiler.sh" >/dev/null 2>&1; then
         apt-cache pkgnames clang- 2>/dev/null | grep -xE 'clang-(19|2[0-2])' | sort | tail -n 1 | grep . || echo clang-22
@@ -277,6 +278,10 @@ main() {
     # Check again after taking the lock: a concurrent run may have installed the packages.
     exec 9>"$lock"
     flock 9
+    if [ -n "$(compiler_package)" ]; then
+        run_apt update 1>&2 9>&- || true # Without lists, apt cannot tell which clang it has.
+    fi
+    mapfile -t wanted < <(level_packages "$level" && compiler_package)
     mapfile -t missing < <(missing_of "${wanted[@]}")
     [ "${#missing[@]}" -eq 0 ] || install_as_root "${missing[@]}" 1>&2 9>&-
 

@@ -84,16 +84,27 @@ class Setup(unittest.TestCase):
         self.assertIn("DPkg::Lock::Timeout", self.apt()[0])
 
     def test_compiler(self):
-        """without a C23 compiler, the newest clang that apt knows is installed, or Debian's if apt has no lists yet"""
+        """without a C23 compiler, the newest clang that apt knows is installed, or else version 22"""
         self.put("c23", "")
         self.put("known", self.run_setup("--list", "run")[1] + "clang-20\nclang-22\n")
         for known, expected in (("clang-20\nclang-9\nclang-19\nclang-tidy-21\n", "clang-20"), ("clang-14\n", "clang-22"), ("", "clang-22")):
             self.put("clangs", known)
             self.put("missing", "clang-20\nclang-22\n")
-            self.assertEqual(self.run_setup("run"), (0, f"setup: installing {expected}\n"))
+            self.assertEqual(self.run_setup("run")[0], 0)
+            self.assertIn(f"--no-install-recommends {expected}", self.apt()[-1])
         self.put("c23", "clang-19\n")
         self.put("missing", "clang-20\nclang-22\n")
         self.assertEqual(self.run_setup("run"), (0, ""))
+
+    def test_compiler_without_lists(self):
+        """the package lists are fetched before the version of clang is chosen"""
+        self.put("c23", "")
+        self.put("known", self.run_setup("--list", "run")[1] + "clang-19\n")
+        self.put("missing", "clang-19\n")
+        self.put("stale", "")
+        self.put("bin/apt-cache", '#!/bin/sh\n[ -e "$STATE/stale" ] || echo clang-19\n')
+        self.assertEqual(self.run_setup("run")[0], 0)
+        self.assertIn("--no-install-recommends clang-19", self.apt()[-1])
 
     def test_no_service(self):
         """services cannot start during the installation, and policy-rc.d is removed afterward"""
