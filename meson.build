@@ -36,8 +36,8 @@ is_for_users = not has_sanitizer and get_option('optimization') not in ['0', 'g'
 has_slow_assertions = get_option('assert_slow').disable_auto_if(is_for_users).allowed()
 is_hardened = get_option('hardening').disable_auto_if(not is_for_users or get_option('buildtype') == 'plain').allowed()
 if is_for_users
-  # Each frame on s390x also has space for the registers of the functions that it calls.
-  frame_bytes_max = host_machine.cpu_family() == 's390x' ? '9216' : '8192'
+  # Unlike GCC, clang inlines functions even if that makes a frame much larger.
+  frame_bytes_max = cc.get_id() == 'clang' ? '16384' : '8192'
   add_project_arguments(cc.get_supported_arguments('-Wframe-larger-than=' + frame_bytes_max), language: 'c')
 endif
 

@@ -14,19 +14,28 @@ enum {
 };
 
 static const struct kv_rules rules_of_kind[] = {
-    [KV_TABLE_PLAIN] = {KV_KEY_BYTES_MAX, KV_EVICTS_NOTHING, .may_shrink = true,
+    [KV_TABLE_PLAIN] = {.key_bytes_max = KV_KEY_BYTES_MAX,
+                        .eviction = KV_EVICTS_NOTHING,
+                        .may_shrink = true,
                         .limits_overdraft = true},
     /* Its puts allocate pages, which have no reserve. */
-    [KV_TABLE_CACHE] = {KV_KEY_BYTES_MAX, KV_EVICTS_KEYS, .limits_overdraft = true},
-    [KV_TABLE_LARGER_THAN_MEMORY] = {KV_KEY_BYTES_MAX, KV_EVICTS_VALUES, .may_shrink = true,
+    [KV_TABLE_CACHE] = {.key_bytes_max = KV_KEY_BYTES_MAX,
+                        .eviction = KV_EVICTS_KEYS,
+                        .limits_overdraft = true},
+    [KV_TABLE_LARGER_THAN_MEMORY] = {.key_bytes_max = KV_KEY_BYTES_MAX,
+                                     .eviction = KV_EVICTS_VALUES,
+                                     .may_shrink = true,
                                      .limits_overdraft = true},
     /* Its limit moves, so its host decides which writes to accept (table/memory.c). It must accept
      * overwrites when it is full. An overwrite adds a link to the older version, and spare space
      * for that link keeps both entries in the same size class. */
-    [KV_TABLE_SERVED] = {KV_KEY_BYTES_MAX, KV_EVICTS_VALUES, .spare_bytes = sizeof(void *),
+    [KV_TABLE_SERVED] = {.key_bytes_max = KV_KEY_BYTES_MAX,
+                         .eviction = KV_EVICTS_VALUES,
+                         .spare_bytes = sizeof(void *),
                          .can_discard = true},
     /* Its keys consist of a field and a key of the primary table. */
-    [KV_TABLE_INDEX] = {KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX, KV_EVICTS_NOTHING},
+    [KV_TABLE_INDEX] = {.key_bytes_max = KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX,
+                        .eviction = KV_EVICTS_NOTHING},
 };
 
 /* -- Lifecycle -- */

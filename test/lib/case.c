@@ -167,7 +167,7 @@ bool case_has_fixed_seeds(void)
 {
     (void)printf(SKIP_MARK "%s\n", reason);
     skip();
-    abort();
+    unreachable();
 }
 
 /* Redirect stdout to @memory_fd. Return a duplicate of the original stdout. */

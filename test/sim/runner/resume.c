@@ -50,7 +50,7 @@ static uint32_t program_checksum(void)
 
 void sim_put_build_id(struct strbuf *text)
 {
-    static const char commit[] = EMBED_COMMIT;
+    const char *commit = EMBED_COMMIT;
     bool is_clean = strcmp(commit, "unknown") != 0 && !strchr(commit, '-');
     strbuf_format(text, PYR_VERSION " %s", commit);
     if (!is_clean) {
