@@ -75,7 +75,7 @@ struct world {
 static enum wire_kind outer_kind(uint32_t kind)
 {
     for (size_t index = 0; index < COUNT_OF(calls); index++) {
-        if (kind == calls[index] || kind == calls[index] + 1) {
+        if (kind == calls[index] || kind == calls[index] + 1U) {
             return kind == calls[index] ? WIRE_LEADER_CALL : WIRE_LEADER_CALL_RESPONSE;
         }
     }
