@@ -63,7 +63,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* The protocol versions that a handshake can agree on. */
 #define WIRE_VERSION_MIN 11
-#define WIRE_VERSION     12
+#define WIRE_VERSION     13
 
 /* The generation of a commit that resets a group's offsets. Older nodes take it for a commit from
  * outside the group, and only do not log it. */
