@@ -8,6 +8,7 @@ import subprocess
 import unittest
 
 import harness
+import rdkafka
 
 BLOCK_BYTES = 4096
 ROUNDS = 5
@@ -27,6 +28,14 @@ def zero_wal(node, value, blocks=1):
                 file.write(bytes(blocks * BLOCK_BYTES))
             return
     raise ValueError(f"{value} is in no WAL file")
+
+
+def flip_wal(node, value):
+    """Damage one byte of @value in the WAL of the stopped @node."""
+    (path,) = (path for path in node.data.glob("wal/*/*.wal") if value.encode() in path.read_bytes())
+    with path.open("r+b") as file:
+        file.seek(path.read_bytes().find(value.encode()))
+        file.write(b"#")
 
 
 def segments_of(node):
@@ -108,6 +117,44 @@ class WalDamage(unittest.TestCase):
         self.cluster.start()
 
         self.check_possible_loss()
+
+    def check_open_transaction(self, damaged, accept_loss):
+        """Damage the record @damaged while a transaction is open in two topics, and check that none of it commits."""
+        cluster = self.enterContext(harness.Cluster(1, {"storage.accept_loss": accept_loss}))
+        cluster.start()
+        node, topics = cluster.nodes[1], ("debits", "credits")
+        for topic in topics:
+            cluster.type("topic", "create", topic)
+        producer = self.enterContext(rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "transfer"))
+        producer.begin()
+        for topic in reversed(topics):
+            producer.produce(topic, f"half of a transfer in {topic}".encode())
+            producer.flush()
+        for round_ in range(ROUNDS):
+            cluster.type("produce", "debits", lines=value_of(round_) + "\n")
+        cluster.kill(1)
+        for path in node.data.glob("debits-0/*.log"):  # No checkpoint has synced them, so a power failure could empty them.
+            path.write_bytes(b"")
+        flip_wal(node, damaged)
+        cluster.start()
+        if not accept_loss:
+            harness.wait_for("the finding", lambda: "accept-loss debits-0" in cluster.type("why").stdout)
+            self.assertEqual(cluster.type("topic", "accept-loss", "debits-0").returncode, 0)
+        harness.wait_for("the loss is accepted", lambda: "records_lost" in node.log.read_text())
+
+        self.assertRaisesRegex(rdkafka.KafkaError, "(?i)fenced|epoch", producer.commit)
+
+        self.assertIn("aborted the transaction 'transfer'", node.log.read_text())
+        for topic in topics:
+            cluster.type("produce", topic, lines="last\n")
+            consumed = harness.wait_for("the abort", lambda: "last" in (text := cluster.type("consume", topic).stdout) and text)
+            self.assertNotIn("half", consumed)
+
+    def test_open_transaction(self):
+        """WAL damage: a transaction that is open at the loss is aborted in all of its partitions, and its producer learns it"""
+        for damaged, accept_loss in (value_of(2), False), ("half of a transfer in debits", True):
+            with self.subTest(damaged=damaged, accept_loss=accept_loss):
+                self.check_open_transaction(damaged, accept_loss)
 
     def test_only_copy(self):
         """WAL damage: without another copy, readers get an error at the lost record, and the others keep their offsets"""

@@ -270,6 +270,19 @@ int64_t features_snapshot_space_bytes(const struct hosted_partition *hosted)
 
 /* -- The path of a write -- */
 
+bool features_allow_loss(const struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->allows_loss &&
+            !list.rows[index]->allows_loss(hosted, hosted->features[index])) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce)
 {
     const struct feature_list list = hosted->broker->node->features;

@@ -96,6 +96,9 @@ struct feature {
                      struct reported_replica *replica);
     /** Return the free disk space that the feature needs to save the replica's state. */
     int64_t (*snapshot_space_bytes)(const void *state);
+    /** Return whether the damaged records of the replica may be given up now. A feature that says
+     * no calls damage_accept_by_setting() when it is ready. */
+    bool (*allows_loss)(const struct hosted_partition *hosted, const void *state);
 
     /* -- The path of a read -- */
 
@@ -193,6 +196,9 @@ enum pyr_err features_configure(struct hosted_partition *hosted,
 /** Call the `poll` hook of each feature that has state for @hosted. Return whether any of them is
  * waiting for a resource of the whole shard. */
 bool features_poll(struct hosted_partition *hosted);
+
+/** Return whether every feature allows giving up the damaged records of @hosted now. */
+bool features_allow_loss(const struct hosted_partition *hosted);
 
 /** Make the features fail the operations that wait on the closing replica @hosted, and end its
  * tasks. */

@@ -50,6 +50,21 @@ static struct loss_text describe_loss(const struct segment_loss *loss)
     return phrase;
 }
 
+/* Return, for example, "2 transactions (producers 7, 12)". */
+static struct loss_text describe_txns(const struct segment_txn_list *txns)
+{
+    struct loss_text phrase = {""};
+    struct strbuf text = strbuf_of(phrase.text, sizeof phrase.text);
+
+    strbuf_format(&text, "%s (producer%s", plural(txns->count, "transaction").text,
+                  txns->count == 1 ? "" : "s");
+    for (uint32_t index = 0; index < MIN(txns->count, COUNT_OF(txns->producers)); index++) {
+        strbuf_format(&text, "%s %" PRId64, index > 0 ? "," : "", txns->producers[index]);
+    }
+    strbuf_put(&text, txns->count > COUNT_OF(txns->producers) ? " and more)" : ")");
+    return phrase;
+}
+
 /* -- Dropping damaged records -- */
 
 /* Check that the topic of @hosted is one whose damaged records may be dropped. */
@@ -77,7 +92,24 @@ static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr
     if (replica_loss(hosted->replica)->record_count == 0) {
         return PYR_OK;
     }
-    return check_topic(hosted, reterr);
+    TRY(check_topic(hosted, reterr));
+    if (!features_allow_loss(hosted)) {
+        return err_set(reterr, PYR_ERR_BUSY, "the open transactions of log '%s' are being aborted",
+                       hosted->name);
+    }
+    return PYR_OK;
+}
+
+void damage_accept_by_setting(struct hosted_partition *hosted)
+{
+    /* Only an operator may give up offsets, transactions or schemas. */
+    bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
+
+    if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS) &&
+        check_loss(hosted, nullptr) == PYR_OK) {
+        IGNORE_ERROR(replica_accept_loss(hosted->replica, nullptr),
+                     "the next report of the loss tries again");
+    }
 }
 
 void accept_loss_start(struct hosted_partition *hosted, struct op *op)
@@ -200,12 +232,7 @@ static void report_loss(struct hosted_partition *hosted,
         return;
     }
     record_problem(hosted, CAUSE_LOSS, problem.message);
-    /* Only an operator may give up offsets, transactions or schemas. */
-    bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
-    if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
-        IGNORE_ERROR(replica_accept_loss(hosted->replica, nullptr),
-                     "the next call of this function tries again");
-    }
+    damage_accept_by_setting(hosted);
 }
 
 static void report_unrepaired(struct hosted_partition *hosted)
@@ -253,12 +280,17 @@ static void report_repair(struct hosted_partition *hosted, const struct logged_e
                      "log '%s': dropped %s, because the loss was accepted; any damaged bytes that "
                      "could be read are in the log's quarantine directory",
                      hosted->name, describe_loss(&counts->last_loss).text);
-    if (counts->last_aborts.count > 0) {
+    if (counts->last_txns.aborted.count > 0) {
         broker_log_error(broker, "transactions_lost",
-                         "log '%s': aborted %s whose outcome may have been among the lost records, "
-                         "from offset %" PRId64 " on; other partitions may have committed them",
-                         hosted->name, plural(counts->last_aborts.count, "transaction").text,
-                         counts->last_aborts.first.value);
+                         "log '%s': aborted %s here, because the outcome may have been among the "
+                         "lost records; other partitions may have the rest committed",
+                         hosted->name, describe_txns(&counts->last_txns.aborted).text);
+    }
+    if (counts->last_txns.committed.count > 0) {
+        broker_log_error(broker, "transactions_incomplete",
+                         "log '%s': the lost records may have been part of %s; the rest stays "
+                         "committed; 'pyralog txn list' shows the transactional id of a producer",
+                         hosted->name, describe_txns(&counts->last_txns.committed).text);
     }
 }
 

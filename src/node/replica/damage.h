@@ -16,6 +16,9 @@
  * and update the node's health status. */
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged);
 
+/** If storage.accept_loss is set, give up the damaged records of @hosted that have no copy. */
+void damage_accept_by_setting(struct hosted_partition *hosted);
+
 /** Run OP_ACCEPT_LOSS, with which an operator agrees to drop the damaged records of which no
  * replica has an intact copy. */
 void accept_loss_start(struct hosted_partition *hosted, struct op *op);

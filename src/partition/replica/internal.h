@@ -263,7 +263,7 @@ struct replica {
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
     /* The transactions that were aborted because their markers may be among corrupt records. They
      * are reported to the operator once those records have been removed from the log. */
-    struct segment_aborts unreported_aborts;
+    struct segment_txn_list unreported_aborts;
     /* List of local segment reads on behalf of other replicas, at most one for each. They serve
      * peers that are repairing their logs, and observers (non-member replicas). */
     struct peer_read *repair_sources;

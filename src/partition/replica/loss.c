@@ -601,7 +601,7 @@ static void abort_unmarked_transactions(struct replica *replica)
             return;
         }
         ASSERT(response.result == REPLICA_APPENDED); /* Neither epoch is below the producer's. */
-        segment_aborts_add(&replica->unreported_aborts, 1, row.txn.first.record);
+        segment_txn_list_add(&replica->unreported_aborts, row.id);
         row = producers_oldest_open(producers);
     }
 }
@@ -719,11 +719,11 @@ static void finish_drop(struct replica *replica)
     }
     ASSERT(report->lost.record_count <= loss->drop.permission.accepted.record_count); /* LOS-1 */
     if (report->lost.record_count > 0) {
-        segment_aborts_add(&replica->unreported_aborts, report->aborts.count, report->aborts.first);
         replica->counts.losses++;
         replica->counts.last_loss = report->lost;
-        replica->counts.last_aborts = replica->unreported_aborts;
-        replica->unreported_aborts = (struct segment_aborts){0};
+        replica->counts.last_txns = report->txns;
+        segment_txn_list_join(&replica->counts.last_txns.aborted, &replica->unreported_aborts);
+        replica->unreported_aborts = (struct segment_txn_list){0};
         partition->loss_ms = expiry_clock_now_ms(partition->shard->io);
         shard_checkpoint_request(partition->shard);
     }

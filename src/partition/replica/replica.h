@@ -160,9 +160,7 @@ struct replica_counts {
      * without a snapshot, and so without the effects of the removed batches. */
     uint64_t states_lost;
     struct segment_loss last_loss;
-    /* The transactions that were aborted when corrupt records (`last_loss`) were last removed from
-     * the log. */
-    struct segment_aborts last_aborts;
+    struct segment_lost_txns last_txns; /* Those that `last_loss` has touched. */
     /* Times that an unreadable membership configuration was recovered from a peer's snapshot. */
     uint64_t configs_recovered;
     uint64_t repairs_failed; /* Repair attempts that failed. */

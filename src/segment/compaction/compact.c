@@ -75,12 +75,13 @@ static bool next_markers(struct segment_compact *compact)
     if (segment_error_is_damage(compact->err) || compact->err == PYR_ERR_IO) {
         compact->report.offset_damaged = search->offset;
     }
+    struct segment_lost_txns *txns = &compact->report.txns;
+    txns->committed = search->commits;
     for (size_t index = 0; index < search->count; index++) {
         const struct unmarked_txn *txn = &search->rows[index];
         compact->group_next = MIN(compact->group_next, txn->raw_first);
-        if (txn->may_be_aborted) {
-            segment_aborts_add(&compact->report.aborts, 1, txn->first);
-        }
+        segment_txn_list_add(txn->may_be_aborted ? &txns->aborted : &txns->committed,
+                             txn->producer_id);
     }
     return false;
 }

@@ -71,11 +71,11 @@ struct segment_compact_report {
     uint64_t bytes_after;
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
-    uint64_t batches_undecodable; /* Kept unchanged; see compact_filter.h. */
-    int64_t offset_damaged;       /* Where the compaction found damaged or missing input, or -1. */
-    struct segment_loss lost;     /* The records of the gaps that no copy has filled. */
-    int64_t filled_count;         /* The records of the gaps that copies have filled. */
-    struct segment_aborts aborts; /* When gaps are dropped. */
+    uint64_t batches_undecodable;  /* Kept unchanged; see compact_filter.h. */
+    int64_t offset_damaged;        /* Where the compaction found damaged or missing input, or -1. */
+    struct segment_loss lost;      /* The records of the gaps that no copy has filled. */
+    int64_t filled_count;          /* The records of the gaps that copies have filled. */
+    struct segment_lost_txns txns; /* When gaps are dropped. */
 };
 
 /* The caller's next action. */

@@ -262,7 +262,7 @@ enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact)
     segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
     const struct segment_compact_report *report = &compact->report;
     bool has_records =
-        report->lost.record_count > 0 || report->filled_count > 0 || report->aborts.count > 0;
+        report->lost.record_count > 0 || report->filled_count > 0 || report->txns.aborted.count > 0;
     int errnum = has_records ? io_remove(compact->io, path) : 0;
     TRY(err_check_errno(&compact->error, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
     return segment_gap_sync(&compact->group.views[0], &compact->gap_file, &compact->error);

@@ -732,12 +732,22 @@ enum pyr_err segment_gap_sync(const struct segment_view *view,
     return io_dir_sync(view->io, view->dir, reterr);
 }
 
-void segment_aborts_add(struct segment_aborts *aborts, uint32_t count, struct record_offset first)
+void segment_txn_list_add(struct segment_txn_list *list, int64_t producer_id)
 {
-    if (count > 0 && (aborts->count == 0 || first.value < aborts->first.value)) {
-        aborts->first = first;
+    if (list->count < COUNT_OF(list->producers)) {
+        list->producers[list->count] = producer_id;
     }
-    aborts->count += count;
+    list->count++;
+}
+
+void segment_txn_list_join(struct segment_txn_list *list, const struct segment_txn_list *more)
+{
+    uint32_t named_count = MIN(more->count, (uint32_t)COUNT_OF(more->producers));
+
+    for (uint32_t index = 0; index < named_count; index++) {
+        segment_txn_list_add(list, more->producers[index]);
+    }
+    list->count += more->count - named_count;
 }
 
 void segment_loss_add(struct segment_loss *loss,

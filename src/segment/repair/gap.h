@@ -50,10 +50,15 @@ struct segment_loss_ranges {
     } rows[SEGMENT_LOSS_RANGES_MAX];
 };
 
-/* The transactions that were aborted because their outcomes were lost. */
-struct segment_aborts {
+struct segment_txn_list {
     uint32_t count;
-    struct record_offset first; /* Where the earliest one begins. */
+    int64_t producers[8]; /* The producer ids of the first transactions. */
+};
+
+/* The transactions that a loss has touched. */
+struct segment_lost_txns {
+    struct segment_txn_list aborted;   /* They were aborted because their outcomes were lost. */
+    struct segment_txn_list committed; /* They are committed, but may have lost batches. */
 };
 
 /* The permission to drop the gaps of a segment. */
@@ -131,8 +136,11 @@ enum pyr_err segment_gap_sync(const struct segment_view *view,
                               const struct segment_gap_file *saved,
                               struct pyr_error *reterr);
 
-/** Add @count transactions to @aborts. The earliest of them begins at @first. */
-void segment_aborts_add(struct segment_aborts *aborts, uint32_t count, struct record_offset first);
+/** Add the transaction of @producer_id to @list. */
+void segment_txn_list_add(struct segment_txn_list *list, int64_t producer_id);
+
+/** Add the transactions of @more to @list. */
+void segment_txn_list_join(struct segment_txn_list *list, const struct segment_txn_list *more);
 
 /** Add to @loss the part of @gap that is not below @start, the log's first record. */
 void segment_loss_add(struct segment_loss *loss,

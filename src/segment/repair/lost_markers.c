@@ -56,7 +56,6 @@ static enum pyr_err split_txn(struct lost_markers *search, size_t index, struct 
     ASSERT(later.meets_gap && later.raw_first < stable.raw && stable.raw < later.raw_end);
 
     later.raw_first = stable.raw;
-    later.first = stable.record;
     end_txn(search, index, stable.raw);
     return add_txn(search, later);
 }
@@ -65,6 +64,10 @@ static enum pyr_err on_marker(struct lost_markers *search, const struct marker *
 {
     search->is_start_confirmed |= marker->stable.raw >= search->start;
 
+    /* A marker without a first offset may be one whose batches were all lost. */
+    if (marker->is_commit && search->gap_end > 0 && marker->first.raw < search->gap_end) {
+        segment_txn_list_add(&search->commits, marker->producer_id);
+    }
     for (size_t index = search->count; index-- > 0;) {
         const struct unmarked_txn *txn = &search->rows[index];
         if (txn->is_lost) {
@@ -82,8 +85,7 @@ static enum pyr_err on_marker(struct lost_markers *search, const struct marker *
 }
 
 static enum pyr_err on_transactional_batch(struct lost_markers *search,
-                                           const struct batch_header *header,
-                                           int64_t internal_count)
+                                           const struct batch_header *header)
 {
     for (size_t index = 0; index < search->count; index++) {
         struct unmarked_txn *txn = &search->rows[index];
@@ -92,28 +94,23 @@ static enum pyr_err on_transactional_batch(struct lost_markers *search,
             return PYR_OK;
         }
     }
-    return add_txn(search, (struct unmarked_txn){
-                               .producer_id = header->producer_id,
-                               .raw_first = header->base_offset,
-                               .raw_end = batch_offset_end(header),
-                               .first = record_offset_of(header->base_offset, internal_count)});
+    return add_txn(search, (struct unmarked_txn){.producer_id = header->producer_id,
+                                                 .raw_first = header->base_offset,
+                                                 .raw_end = batch_offset_end(header)});
 }
 
 /* -- Reading -- */
 
 static enum pyr_err on_batches(struct lost_markers *search, const struct segment_run *run)
 {
-    int64_t internal_count = run->internal_count;
-
     for (struct batch_iter iter = {.rest = run->data}; batch_iter_next(&iter);) {
         struct marker marker;
         if (marker_read(iter.data, &iter.header, &marker)) {
             TRY(on_marker(search, &marker));
         } else if (batch_is_transactional(&iter.header) &&
                    iter.header.base_offset < search->damaged_end) {
-            TRY(on_transactional_batch(search, &iter.header, internal_count));
+            TRY(on_transactional_batch(search, &iter.header));
         }
-        internal_count += batch_internal_count(iter.data.data);
     }
     search->offset = run->offset_next;
     return PYR_OK;
@@ -132,7 +129,11 @@ static void on_gap(struct lost_markers *search, const struct segment_gap *gap)
         search->start = MAX(search->start - distance, search->log_start);
         search->offset = search->start;
         search->count = 0;
+        ASSERT(search->gap_end == 0); /* This is the first gap. */
         return;
+    }
+    if (is_dropped) {
+        search->gap_end = gap->offset_end;
     }
     for (size_t index = 0; index < search->count; index++) {
         struct unmarked_txn *txn = &search->rows[index];

@@ -28,8 +28,7 @@
 struct unmarked_txn {
     int64_t producer_id;
     int64_t raw_first;
-    int64_t raw_end; /* The end of its last batch. */
-    struct record_offset first;
+    int64_t raw_end;     /* The end of its last batch. */
     bool meets_gap;      /* It was open at a gap of the damaged segment. */
     bool may_be_aborted; /* It was open at a gap that may hold an abort marker. */
     bool is_lost;        /* It is known to have ended in a gap. */
@@ -39,7 +38,8 @@ struct unmarked_txn {
 struct lost_markers {
     struct unmarked_txn *rows; /* When the search has ended, these are all lost. */
     size_t count;
-    struct pyr_error error; /* If set, the search has failed at `offset`. */
+    struct segment_txn_list commits; /* Intact commit markers whose batches may be in a gap. */
+    struct pyr_error error;          /* If set, the search has failed at `offset`. */
     int64_t offset;
 
     /* Private. */
@@ -49,6 +49,7 @@ struct lost_markers {
     int64_t damaged_end;
     int64_t log_start;
     int64_t start;
+    int64_t gap_end; /* Of the last gap that the search has passed in that segment, or 0. */
     bool is_start_confirmed;
     struct segment_view view;
     struct bytes_mut buffer;

@@ -386,6 +386,41 @@ static enum txn_action action_of(const struct message_op *op)
     }
 }
 
+/* Run OP_TXN_LOSS: abort each ongoing transaction that includes a partition of @op (TXC-5). */
+static enum status abort_after_loss(struct txn_host *txns, struct message_op *op)
+{
+    const struct wire_txn *args = &op->args.txn;
+    int64_t *state_end = &op->result.txn_response.state_end;
+
+    if (args->partition_count != 1) {
+        op->op.message = "the request must name exactly one partition";
+        return STATUS_INVALID_REQUEST;
+    }
+    /* A deposed coordinator could miss transactions. */
+    if (!replica_barrier_holds(txns->host.hosted->replica, op->op.since_ns)) {
+        return STATUS_BUSY;
+    }
+    for (struct txn_cursor cursor = {.order = TXN_ORDER_OPEN};
+         txn_table_next(&txns->table, &cursor);) {
+        if (!txn_table_is_current(&txns->table)) {
+            return STATUS_BUSY;
+        }
+        const struct txn latest = txn_table_latest(&txns->table, cursor.txn.id);
+        if (latest.state == TXN_ONGOING && txn_has_partition(&latest, &args->partitions->log)) {
+            if (!txn_host_run(txns, TXN_ACTION_TIME_OUT, cursor.txn.id)) {
+                return STATUS_BUSY;
+            }
+            broker_log_warning(txns->host.hosted->broker, "transaction_aborted",
+                               "aborted the transaction '%.*s', because one of its partitions has "
+                               "lost records; its producer gets an error",
+                               (int)cursor.txn.id.count, (const char *)cursor.txn.id.data);
+        }
+        /* Until an outcome is committed, a failover could make the transaction ongoing again. */
+        *state_end = MAX(*state_end, txn_table_pending_end(&txns->table, cursor.txn.id));
+    }
+    return STATUS_OK;
+}
+
 static enum status run_op(struct txn_host *txns, struct message_op *op)
 {
     enum { CLIENT_ID_BYTES_MAX = 192 };
@@ -438,7 +473,7 @@ static void respond_to_txn_op(struct coordinator_host *host, struct op *op)
 static bool serve_change(struct txn_host *txns, struct message_op *op)
 {
     uint64_t now_ns = txns->host.hosted->broker->now_ns;
-    enum status status = run_op(txns, op);
+    enum status status = op->op.kind == OP_TXN_LOSS ? abort_after_loss(txns, op) : run_op(txns, op);
 
     /* Markers take less time than a client's backoff. But waiting does not help a version 1 batch,
      * which is late if it finds its transaction prepared. */
@@ -632,7 +667,7 @@ static bool process_txn_op(struct coordinator_host *host, struct op *op)
             status = list_remainders(txns, message);
         }
         op_complete(broker, op, status);
-    } else if (check_id(message, &error) != PYR_OK) {
+    } else if (op->kind != OP_TXN_LOSS && check_id(message, &error) != PYR_OK) {
         op_fail(broker, op, &error, (struct node_id){0});
     } else if (op->kind == OP_TXN_DESCRIBE) {
         op_complete(broker, op, describe_id(txns, message));

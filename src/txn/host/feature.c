@@ -4,6 +4,7 @@
  */
 #include "node/data/produce.h"
 #include "txn/host/coordinator.h"
+#include "txn/host/loss.h"
 #include "txn/host/partition.h"
 
 /* -- Operations -- */
@@ -44,6 +45,7 @@ static const struct op_handler txn_handlers[] = {
     {OP_TXN_ABORT, ON_COORDINATOR},
     {OP_TXN_DELETE, ON_COORDINATOR},
     {OP_TXN_LIST, .start_on = txn_enqueue},
+    {OP_TXN_LOSS, .start_on = txn_enqueue},
     {OP_TXN_MARKER, .start_on = txn_marker_start},
     {OP_PRODUCER_LIST, .start_on = producer_list_start},
 };
@@ -100,7 +102,13 @@ static bool poll_txns(struct hosted_partition *hosted, void *state)
     struct txn_partition *txns = state;
     bool needs_poll = txn_partition_poll(hosted, txns);
 
+    needs_poll |= txn_loss_poll(hosted, txns);
     return (txns->coordinator && coordinator_host_poll(&txns->coordinator->host)) || needs_poll;
+}
+
+static bool allows_loss(const struct hosted_partition *hosted, const void *state)
+{
+    return !txn_loss_is_pending(hosted, state); /* TXC-5 */
 }
 
 static void stop_txns(struct hosted_partition *hosted, void *state)
@@ -116,7 +124,7 @@ static void stop_txns(struct hosted_partition *hosted, void *state)
 static void close_txns(struct hosted_partition *hosted, void *state)
 {
     struct txn_partition *txns = state;
-    ASSERT(list_is_empty(&txns->verifications) && !txns->suspect);
+    ASSERT(list_is_empty(&txns->verifications) && !txns->suspect && !txns->notice);
     ASSERT(list_is_empty(&txns->markers_to_append) && list_is_empty(&txns->markers_to_commit));
 
     if (txns->coordinator) {
@@ -146,6 +154,7 @@ const struct feature txn_feature = {
     .poll = poll_txns,
     .stop = stop_txns,
     .close = close_txns,
+    .allows_loss = allows_loss,
     .report = report_txns,
     .admit_write = admit_txn_write,
     .between_writes = append_waiting_markers,

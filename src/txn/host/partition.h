@@ -23,8 +23,10 @@ struct txn_partition {
     struct list verifications;    /* One for each producer whose writes wait. */
     struct list markers_to_append;
     struct list markers_to_commit;
-    struct suspect *suspect;  /* NULL unless the replica leads, and has an open transaction. */
-    int32_t next_coordinator; /* The coordinator to ask next about a suspect. */
+    struct suspect *suspect;    /* NULL unless the replica leads, and has an open transaction. */
+    int32_t next_coordinator;   /* The coordinator to ask next about a suspect. */
+    struct loss_notice *notice; /* NULL unless the coordinators are being told of a loss. */
+    struct record_offset noticed_end; /* They have been told of all losses below this offset. */
     uint64_t hash_seed;
     struct txn_lease *leases; /* A hash table that may lose entries. */
     uint32_t lease_count;     /* Including those that are unused or have ended. */

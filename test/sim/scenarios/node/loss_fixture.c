@@ -16,9 +16,13 @@ static void on_log(void *ctx, int32_t, const char *event, const char *text)
     struct fixture *fixture = ctx;
 
     fixture->has_aborted |= strcmp(event, "transactions_lost") == 0;
+    fixture->has_fenced |= strcmp(event, "transaction_aborted") == 0;
     fixture->has_lost_wal |= strcmp(event, "wal_lost") == 0;
     fixture->has_rejected_files |= strstr(text, "may be from before a compaction") != nullptr;
     fixture->has_lost_state |= strcmp(event, "producer_state_lost") == 0;
+    if (strcmp(event, "transactions_incomplete") == 0) {
+        (void)snprintf(fixture->incomplete, sizeof fixture->incomplete, "%s", text);
+    }
     if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
         (void)snprintf(fixture->message, sizeof fixture->message, "%s", text);
     }

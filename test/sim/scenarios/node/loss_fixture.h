@@ -22,6 +22,8 @@ struct fixture {
     int64_t start_ms;     /* The wall clock before the first record. */
     char message[512];    /* The last one about damage in the node's log. */
     bool has_aborted;     /* The node has logged that it aborted transactions. */
+    char incomplete[512]; /* The last report of committed transactions that lack records. */
+    bool has_fenced;      /* A coordinator has aborted a transaction because of a loss. */
     bool has_lost_wal;
     bool has_rejected_files; /* The node has logged that segments were outdated. */
     bool has_lost_state;     /* The node has logged producer_state_lost. */

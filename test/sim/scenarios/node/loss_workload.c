@@ -60,7 +60,11 @@ void write_record(struct workload *load, struct writer *writer)
 void end_transaction(struct workload *load, struct writer *writer, bool is_commit)
 {
     writer->request.is_commit = is_commit;
-    CHECK(renew_writer(load, writer, KAFKA_API_EndTxn));
+    if (!renew_writer(load, writer, KAFKA_API_EndTxn)) {
+        CHECK(load->fixture.has_fenced); /* TXC-5 */
+        writer->has_failed = true;
+        return;
+    }
     for (uint32_t number = writer->first; number <= load->count; number++) {
         if (load->records[number].first == writer->first) {
             load->records[number].is_committed = is_commit;

@@ -169,6 +169,75 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_unreadable_at_startup)
     }
 }
 
+/* Return the response to a commit of the transaction of @writer. */
+static int16_t try_commit(struct workload *load, struct writer *writer)
+{
+    writer->request.api = KAFKA_API_EndTxn;
+    writer->request.is_commit = true;
+    return txn_client_call(&load->client, &writer->request);
+}
+
+/* TXC-5. Without its snapshot, the log does not even know the transaction. */
+TEST(loss, an_open_transaction_that_has_lost_its_batch_cannot_be_committed)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+
+    for (int turn = 0; turn < 4; turn++) {
+        bool has_snapshot = turn % 2 == 0;
+        bool is_accepted = turn >= 2;
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        fixture->end++;
+        int64_t position = find_batch(&load, BATCH_DATA, path);
+        fixture_produce(fixture, 3 * BLOCK_RECORDS);
+        fixture_stop(fixture);
+        if (!has_snapshot) {
+            lose_snapshot(fixture, path);
+        }
+        fixture_inflict(fixture, path, DAMAGE_BIT, position);
+        fixture_resume(fixture);
+        CHECK(read_committed(&load, 0, 1) <= 0);
+        replica_check_log(fixture_partition(fixture)->replica);
+        fixture_run_s(fixture, 3);
+        if (is_accepted) {
+            CHECK_INT(fixture_accept_loss(fixture), 1);
+        }
+
+        CHECK_INT(try_commit(&load, &load.writers[0]), KAFKA_PRODUCER_FENCED);
+
+        load.writers[0].has_failed = true;
+        workload_finish(&load, 0);
+        CHECK_TEXT(fixture->incomplete, "");
+    }
+}
+
+TEST(loss, the_report_names_a_committed_transaction_that_has_lost_its_batch)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+    char expected[64];
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[1]);
+    end_transaction(&load, &load.writers[1], true);
+    load.fixture.end += 2;
+    damage_after_checkpoint(&load.fixture, path, find_batch(&load, BATCH_DATA, path), false);
+    CHECK_INT(read_committed(&load, 0, 1), 0);
+    write_record(&load, &load.writers[0]);
+    fixture_run_s(&load.fixture, 3);
+    end_transaction(&load, &load.writers[0], true); /* It began after the gap, and goes on. */
+
+    CHECK_INT(fixture_accept_loss(&load.fixture), 1);
+
+    (void)snprintf(expected, sizeof expected, "1 transaction (producer %lld)",
+                   (long long)load.writers[1].request.producer);
+    CHECK(strstr(load.fixture.incomplete, expected));
+    CHECK(!load.fixture.has_fenced);
+    txn_client_deinit(&load.client);
+    cluster_sim_destroy(load.fixture.cluster);
+}
+
 /* What happens between the report of a gap and the moment at which it is readable again. */
 enum interlude { INTERLUDE_NONE, INTERLUDE_RESTART, INTERLUDE_OTHER_GAP, INTERLUDE_COUNT };
 
