@@ -178,9 +178,9 @@ struct pyr_table_options {
 /* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */
 struct pyr_topic_options {
     uint32_t partitions;   /* Can be increased later, which remaps some keys. */
-    uint32_t replicas;     /* Replication factor; 0 means min(3, number of nodes). */
-    uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: a majority. */
-    uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: a majority. */
+    uint32_t replicas;     /* Replication factor; 0: the cluster's default. */
+    uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: the default. */
+    uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: the default. */
     /* Let a failover lose acknowledged records instead of waiting for more replicas. Applies only
      * if write_quorum + read_quorum <= replicas. */
     bool unclean_election;
@@ -266,6 +266,7 @@ PYR_API enum pyr_err pyr_topic_create(struct pyr_client *client,
 
 /**
  * Change the options of the topic @name. Read @options with pyr_cluster_read and modify them.
+ * If `replicas` changes, the quorums that the caller has not changed follow it, as for a new topic.
  * If this adds partitions, wait until they accept appends. Thread-safe. Blocks.
  *
  * PYR_ERR_CONDITION: the topic has changed since it was read. PYR_ERR_UNSUPPORTED: an option cannot

@@ -608,6 +608,23 @@ enum pyr_err view_find_http_address(struct client *client,
     return err;
 }
 
+uint32_t metadata_count_active_nodes(const struct wire_metadata_response *cluster)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        if (!cluster->nodes[index].is_leaving) {
+            count++;
+        }
+    }
+    return count;
+}
+
+struct quorum_rules metadata_default_rules(const struct wire_metadata_response *cluster)
+{
+    return (struct quorum_rules){.voter_count = (int32_t)cluster->replication_factor,
+                                 .write_quorum = (int32_t)cluster->write_quorum};
+}
+
 const struct reported_peer *node_find_peer(const struct view_node *node, struct node_id other)
 {
     const struct stats_cluster *cluster = &node->counters.cluster;

@@ -16,6 +16,7 @@
 #include "base/json.h"
 #include "base/time_units.h"
 #include "client/client.h"
+#include "quorum/sizes.h"
 #include "stats/snapshot.h"
 
 /* How long to wait for a node before treating it as down. */
@@ -109,6 +110,13 @@ struct view {
     struct node_id voters[METADATA_VOTERS_MAX];
     uint32_t voter_count;
 };
+
+/** Return the number of nodes in @cluster that can take new replicas. */
+uint32_t metadata_count_active_nodes(const struct wire_metadata_response *cluster);
+
+/** Return the default replication factor and write quorum of @cluster. Nodes before version 0.6.0
+ * do not report them; every topic then seems to get majorities. */
+struct quorum_rules metadata_default_rules(const struct wire_metadata_response *cluster);
 
 /** Return what @node reports about its connection to the node @other, or NULL if it reports
  * nothing. */

@@ -238,6 +238,20 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
 
 /* -- Changing the replication factor -- */
 
+enum pyr_err cluster_topic_check_in_sync_min(const struct cluster_topic *topic,
+                                             int32_t count,
+                                             struct pyr_error *reterr)
+{
+    if (count < topic_config_quorum_min(topic)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "min.insync.replicas=%" PRId64 " cannot be met with %s; lower it, or "
+                       "assign more replicas",
+                       topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC),
+                       plural((uint64_t)count, "replica").text);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,
                                                int32_t count,
                                                struct pyr_error *reterr)
@@ -246,13 +260,7 @@ enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic
     bool has_own_quorum = topic_config_override(topic, TOPIC_CONFIG_WRITE_QUORUM) ||
                           rules->write_quorum > rules->voter_count / 2 + 1;
 
-    if (count < topic_config_quorum_min(topic)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "min.insync.replicas=%" PRId64 " cannot be met with %s; lower it, or "
-                       "assign more replicas",
-                       topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC),
-                       plural((uint64_t)count, "replica").text);
-    }
+    TRY(cluster_topic_check_in_sync_min(topic, count, reterr));
     if (has_own_quorum && count != rules->voter_count) {
         return err_set(
             reterr, PYR_ERR_INVALID,

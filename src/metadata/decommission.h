@@ -52,6 +52,11 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
                          const bool *is_lost,
                          struct controller_result *ret_result);
 
+/** Return PYR_ERR_INVALID if @count replicas are too few for min.insync.replicas of @topic. */
+enum pyr_err cluster_topic_check_in_sync_min(const struct cluster_topic *topic,
+                                             int32_t count,
+                                             struct pyr_error *reterr);
+
 /** Fail with PYR_ERR_INVALID if a partition of @topic with @count replicas would not honor the
  * min.insync.replicas or the write quorum that was chosen for the topic. */
 enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,

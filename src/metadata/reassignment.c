@@ -171,7 +171,8 @@ static uint8_t encode_rate(uint64_t bytes_per_s)
 }
 
 /* If the other partitions of result->topic have the new replica count of @resized, make that the
- * replication factor, which partitions that are added later get. */
+ * replication factor, which partitions that are added later get. Until then, @resized has majority
+ * quorums, so refuse a count for which the configured write quorum is higher (TCF-3). */
 __attribute__((noinline)) static enum pyr_err adopt_replica_count(
     const struct controller_ctx *ctx,
     const struct cluster_partition *resized,
@@ -180,16 +181,28 @@ __attribute__((noinline)) static enum pyr_err adopt_replica_count(
 {
     struct cluster_topic *topic = &result->topic;
     struct cluster_partition other = {.topic = topic->id, .number = -1};
+    const struct quorum_rules configured = cluster_default_rules(ctx);
+    const struct quorum_rules wanted = quorum_rules_inherit(configured, resized->replica_count);
+    bool is_last = true;
 
-    while (metadata_image_next_partition(ctx->meta, &other)) {
-        if (other.number != resized->number && other.replica_count != resized->replica_count) {
-            return PYR_OK;
-        }
+    while (is_last && metadata_image_next_partition(ctx->meta, &other)) {
+        is_last = other.number == resized->number || other.replica_count == resized->replica_count;
+    }
+    if (!is_last && wanted.write_quorum > quorum_majority(&wanted)) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "with %s, a partition needs the write quorum %" PRId32 ", which only a whole "
+            "topic can have; use 'pyralog topic alter --replication-factor'",
+            plural((uint64_t)resized->replica_count, "replica").text, wanted.write_quorum);
+    }
+    if (!is_last) {
+        return PYR_OK;
     }
     if (topic->initial_rules.voter_count == 0) {
         topic->initial_rules = topic->rules;
     }
-    topic_set_replication_factor(topic, resized->replica_count);
+    topic_set_replication_factor(topic, configured, resized->replica_count);
+    TRY(topic_note_chosen_factor(topic, configured, reterr));
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
     return controller_result_add(result, &record, reterr);
 }

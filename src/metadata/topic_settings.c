@@ -248,23 +248,48 @@ struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
 
 /* -- Defaults -- */
 
-void topic_set_replication_factor(struct cluster_topic *topic, int32_t count)
+void topic_set_replication_factor(struct cluster_topic *topic,
+                                  struct quorum_rules configured,
+                                  int32_t count)
 {
+    const struct quorum_rules inherited = quorum_rules_inherit(configured, count);
+    bool keeps_own = topic_config_override(topic, TOPIC_CONFIG_WRITE_QUORUM) &&
+                     topic->rules.write_quorum >= inherited.write_quorum;
+
     topic->rules.voter_count = count;
-    topic->rules.write_quorum = topic->rules.read_quorum = count / 2 + 1;
-    remove_override(topic, TOPIC_CONFIG_WRITE_QUORUM);
+    topic->rules.read_quorum = inherited.read_quorum;
     remove_override(topic, TOPIC_CONFIG_READ_QUORUM);
+    if (!keeps_own) {
+        topic->rules.write_quorum = inherited.write_quorum; /* TCF-3 */
+        remove_override(topic, TOPIC_CONFIG_WRITE_QUORUM);
+    }
+}
+
+enum pyr_err topic_note_chosen_factor(struct cluster_topic *topic,
+                                      struct quorum_rules configured,
+                                      struct pyr_error *reterr)
+{
+    if (topic->rules.voter_count >= configured.voter_count) {
+        remove_override(topic, TOPIC_CONFIG_FEWER_REPLICAS);
+        return PYR_OK;
+    }
+    return put_override(topic, TOPIC_CONFIG_FEWER_REPLICAS, "true", reterr);
+}
+
+struct quorum_rules topic_default_rules(const struct topic_defaults *defaults, uint32_t node_count)
+{
+    if (defaults->rules.voter_count > 0) {
+        return defaults->rules;
+    }
+    return quorum_rules_for(defaults->rules, MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT));
 }
 
 struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults, uint32_t node_count)
 {
     struct cluster_topic topic = {.partition_count = 1,
-                                  .rules = defaults->rules,
+                                  .rules = topic_default_rules(defaults, node_count),
                                   .state = CLUSTER_TOPIC_ACTIVE};
 
-    if (topic.rules.voter_count == 0) {
-        topic_set_replication_factor(&topic, MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT));
-    }
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         int64_t built_in = parse_override(&topic, key);
         int64_t number = defaults->is_set[key] ? defaults->numbers[key] : built_in;
@@ -433,16 +458,19 @@ static enum pyr_err derive_retention(struct editor *editor,
     return PYR_OK;
 }
 
-/* Give the topic the default write quorum, unless pyralog.write.quorum is set. */
-static enum pyr_err derive_write_quorum(struct editor *editor, struct pyr_error *reterr)
+/* Make the read quorum and min.insync.replicas agree with a write quorum that the topic has set. */
+static enum pyr_err follow_write_quorum(struct editor *editor, struct pyr_error *reterr)
 {
     struct quorum_rules *rules = &editor->topic->rules;
     int32_t least = topic_config_quorum_min(editor->topic);
 
     if (!topic_config_override(editor->topic, TOPIC_CONFIG_WRITE_QUORUM)) {
-        int32_t usual = editor->edit->defaults->rules.write_quorum;
-        rules->write_quorum = MAX(usual, rules->voter_count / 2 + 1); /* TCF-2 */
-        return PYR_OK;
+        return PYR_OK; /* TCF-2 */
+    }
+    /* A default read quorum below a majority was chosen for the default write quorum. */
+    if (rules->write_quorum < editor->edit->defaults->rules.write_quorum &&
+        !topic_config_override(editor->topic, TOPIC_CONFIG_READ_QUORUM)) {
+        rules->read_quorum = MAX(rules->read_quorum, rules->voter_count / 2 + 1);
     }
     if (least <= rules->write_quorum) {
         return PYR_OK;
@@ -477,7 +505,7 @@ static enum pyr_err derive_numbers(struct editor *editor, struct pyr_error *rete
     TRY(derive_retention(editor, TOPIC_CONFIG_RETENTION_BYTES, reterr));
     if (editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] ||
         editor->is_changed[TOPIC_CONFIG_WRITE_QUORUM]) {
-        TRY(derive_write_quorum(editor, reterr));
+        TRY(follow_write_quorum(editor, reterr));
     }
     return PYR_OK;
 }
@@ -554,8 +582,45 @@ static enum pyr_err check_settings(const struct cluster_topic *topic,
                        "compression codec %d (%s) is not built into this node; use lz4 or gzip",
                        (int)codec, batch_codec_name(codec));
     }
+    if (topic->rules.write_quorum > topic->rules.voter_count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "pyralog.write.quorum (%" PRId32 ") must not exceed the replication factor "
+                       "(%" PRId32 "); set a lower write quorum in the same request",
+                       topic->rules.write_quorum, topic->rules.voter_count);
+    }
     TRY(quorum_rules_check(&topic->rules, reterr));
     return compaction_settings_check(&compaction, reterr);
+}
+
+/* Pyralog ignores three settings of Kafka for durability, because it normally gives more than they
+ * ask for. Refuse an edit after which it would give less. */
+static enum pyr_err check_ignored_settings(const struct editor *editor, struct pyr_error *reterr)
+{
+    const struct cluster_topic *topic = editor->topic;
+    const bool *is_changed = editor->is_changed;
+    bool changes_sync =
+        is_changed[TOPIC_CONFIG_SYNC] || is_changed[TOPIC_CONFIG_SYNC_INTERVAL_MS] ||
+        is_changed[TOPIC_CONFIG_FLUSH_MESSAGES] || is_changed[TOPIC_CONFIG_FLUSH_MS];
+    int64_t interval_ms = topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS);
+    bool asks_for_sync = topic_config_number(topic, TOPIC_CONFIG_FLUSH_MESSAGES) == 1 ||
+                         topic_config_number(topic, TOPIC_CONFIG_FLUSH_MS) < interval_ms;
+
+    if (changes_sync && asks_for_sync &&
+        topic_config_number(topic, TOPIC_CONFIG_SYNC) != PYR_SYNC_ALWAYS) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "flush.messages or flush.ms asks for an earlier fsync than pyralog.sync=%s "
+                       "gives; set pyralog.sync=always, or delete that setting",
+                       topic_config_value(topic, TOPIC_CONFIG_SYNC).text);
+    }
+    bool asks_for_clean = is_changed[TOPIC_CONFIG_UNCLEAN_ELECTION] &&
+                          topic_config_override(topic, TOPIC_CONFIG_UNCLEAN_ELECTION) &&
+                          parse_override(topic, TOPIC_CONFIG_UNCLEAN_ELECTION) == 0;
+    if (asks_for_clean && quorum_may_lose(&topic->rules)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "unclean.leader.election.enable=false cannot turn off the unclean elections "
+                       "of this topic; set pyralog.write.quorum to a majority instead");
+    }
+    return PYR_OK;
 }
 
 enum pyr_err topic_settings_change(struct cluster_topic *topic,
@@ -573,5 +638,6 @@ enum pyr_err topic_settings_change(struct cluster_topic *topic,
     }
     TRY(derive_numbers(&editor, reterr));
     TRY(derive_tiering(&editor, reterr));
-    return check_settings(topic, &editor.before, reterr);
+    TRY(check_settings(topic, &editor.before, reterr));
+    return check_ignored_settings(&editor, reterr);
 }

@@ -12,7 +12,9 @@
  *
  * Invariants:
  *   TCF-1  The numbers in a topic's record agree with its overrides.
- *   TCF-2  Setting min.insync.replicas never makes the write quorum smaller than a majority.
+ *   TCF-2  Setting min.insync.replicas never changes the write quorum.
+ *   TCF-3  A topic that is created, or gets another replication factor, has at least the write
+ *          quorum of quorum_rules_inherit(), unless the request names a lower one.
  *
  * Threads: pure functions.
  */
@@ -27,13 +29,25 @@ struct topic_defaults {
     int64_t numbers[TOPIC_CONFIG_COUNT];
 };
 
+/** Return the default replication factor and quorums of a cluster of @node_count nodes. */
+struct quorum_rules topic_default_rules(const struct topic_defaults *defaults, uint32_t node_count);
+
 /** Return a nameless topic that has the @defaults, in a cluster of @node_count nodes. This is the
  * only function that resolves defaults. */
 struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults,
                                          uint32_t node_count);
 
-/** Give @topic @count replicas, and majority quorums. */
-void topic_set_replication_factor(struct cluster_topic *topic, int32_t count);
+/** Give @topic @count replicas, and the quorums that follow from the @configured ones (TCF-3). If
+ * the topic has set a higher write quorum, that stays, even if it is now too high to be valid. */
+void topic_set_replication_factor(struct cluster_topic *topic,
+                                  struct quorum_rules configured,
+                                  int32_t count);
+
+/** Record whether the replication factor of @topic, which a request has just chosen, is below the
+ * @configured one. Fails if the topic's overrides are full. */
+enum pyr_err topic_note_chosen_factor(struct cluster_topic *topic,
+                                      struct quorum_rules configured,
+                                      struct pyr_error *reterr);
 
 /** Return the account that pays for @topic, its partitions and its table: that of its owner, or the
  * shared one if it has none or has been purged. */

@@ -156,6 +156,40 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
     return PYR_OK;
 }
 
+struct quorum_rules cluster_default_rules(const struct controller_ctx *ctx)
+{
+    return topic_default_rules(&ctx->defaults, cluster_active_node_count(ctx->meta));
+}
+
+/* Return the rules of the cluster's own topics. They are at least as safe as the configured ones,
+ * and never have fewer replicas or smaller quorums than the built-in ones. */
+static struct quorum_rules own_topic_rules(const struct controller_ctx *ctx)
+{
+    const struct quorum_rules configured = cluster_default_rules(ctx);
+    int32_t wanted = MAX(configured.voter_count, REPLICATION_FACTOR_DEFAULT);
+    int32_t count = MIN(wanted, (int32_t)cluster_active_node_count(ctx->meta));
+    int32_t majority = count / 2 + 1;
+    int32_t write_quorum = quorum_rules_inherit(configured, count).write_quorum;
+
+    return (struct quorum_rules){.voter_count = count,
+                                 .write_quorum = MAX(write_quorum, majority),
+                                 .read_quorum = majority};
+}
+
+/* Give @topic the replication factor @count, which a request has chosen. */
+static enum pyr_err choose_factor(const struct controller_ctx *ctx,
+                                  struct cluster_topic *topic,
+                                  int32_t count,
+                                  struct pyr_error *reterr)
+{
+    const struct quorum_rules configured = cluster_default_rules(ctx);
+
+    if (count != topic->rules.voter_count) {
+        topic_set_replication_factor(topic, configured, count);
+    }
+    return topic_note_chosen_factor(topic, configured, reterr);
+}
+
 /* Apply @edit, whose `defaults` and `has_store` this function supplies, to @topic. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
@@ -163,9 +197,8 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct pyr_error *reterr)
 {
     struct cluster_topic defaults = cluster_default_topic(ctx);
-    if (defaults.rules.voter_count != topic->rules.voter_count) {
-        topic_set_replication_factor(&defaults, topic->rules.voter_count);
-    }
+
+    defaults.rules = quorum_rules_inherit(defaults.rules, topic->rules.voter_count);
     edit.defaults = &defaults;
     edit.has_store = ctx->has_store;
     return blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr));
@@ -338,12 +371,18 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     return id;
 }
 
-/* Return whether @creation, the request of a native client, sets a quorum. */
-static bool names_quorums(const struct cluster_create_request *creation)
+/* Return whether the topic that @creation describes may have unclean elections. The default holds
+ * only together with the configured quorums. */
+static bool allows_unclean_elections(const struct cluster_create_request *creation,
+                                     struct quorum_rules configured)
 {
-    return topic_config_is_named(&creation->configs, TOPIC_CONFIG_WRITE_QUORUM) ||
-           topic_config_is_named(&creation->configs, TOPIC_CONFIG_READ_QUORUM) ||
-           creation->unclean_election;
+    bool has_other_factor =
+        creation->replication_factor != 0 && creation->replication_factor != configured.voter_count;
+    bool names_quorum = topic_config_is_named(&creation->configs, TOPIC_CONFIG_WRITE_QUORUM) ||
+                        topic_config_is_named(&creation->configs, TOPIC_CONFIG_READ_QUORUM);
+
+    return creation->unclean_election ||
+           (configured.unclean_election && !has_other_factor && !names_quorum);
 }
 
 /* Kafka's clients remember leader epochs by topic name, and hang or skip records if they fall. */
@@ -368,12 +407,11 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     struct cluster_topic topic = creation->is_internal ? topic_from_defaults(&built_in, node_count)
                                                        : cluster_default_topic(ctx);
 
-    /* The configured quorums were chosen together, so they apply either all or not at all. */
-    if (creation->replication_factor != 0 || (creation->is_native && names_quorums(creation))) {
-        int32_t usual = MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT);
-        topic_set_replication_factor(
-            &topic, creation->replication_factor != 0 ? creation->replication_factor : usual);
-        topic.rules.unclean_election = creation->unclean_election;
+    topic.rules.unclean_election = allows_unclean_elections(creation, topic.rules);
+    if (creation->replication_factor != 0) {
+        TRY(choose_factor(ctx, &topic, creation->replication_factor, reterr));
+    } else if (topic_is_own(bytes_of_text(creation->name))) {
+        topic.rules = own_topic_rules(ctx);
     }
     if (creation->partition_count != 0) {
         topic.partition_count = creation->partition_count;
@@ -556,6 +594,12 @@ static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+static bool have_same_sizes(const struct quorum_rules *left, const struct quorum_rules *right)
+{
+    return left->voter_count == right->voter_count && left->write_quorum == right->write_quorum &&
+           left->read_quorum == right->read_quorum;
+}
+
 /* Add the records that apply @alteration to the topic @before to @result. If the quorums change,
  * each partition's leader then changes its log's configuration (partition/replica/replica.h). */
 static enum pyr_err alter_topic(const struct controller_ctx *ctx,
@@ -568,16 +612,17 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
                                     .configs = alteration->configs};
     struct cluster_topic topic = *before;
 
-    TRY(check_replication_factor(ctx, alteration->replication_factor, reterr));
-    if (alteration->replication_factor != 0 &&
-        alteration->replication_factor != topic.rules.voter_count) {
-        topic_set_replication_factor(&topic, alteration->replication_factor);
+    if (alteration->replication_factor != 0) {
+        TRY(check_replication_factor(ctx, alteration->replication_factor, reterr));
+        TRY(choose_factor(ctx, &topic, alteration->replication_factor, reterr));
     }
     TRY(configure(ctx, &topic, edit, reterr));
-    bool is_same = topic.rules.voter_count == before->rules.voter_count &&
-                   topic.rules.write_quorum == before->rules.write_quorum &&
-                   topic.rules.read_quorum == before->rules.read_quorum;
-    if (!is_same && topic.initial_rules.voter_count == 0) {
+    if (topic_config_override(before, TOPIC_CONFIG_MIN_IN_SYNC) &&
+        !topic_config_is_named(&alteration->configs, TOPIC_CONFIG_MIN_IN_SYNC)) {
+        TRY(blame(ctx, REQUEST_PART_REPLICATION_FACTOR,
+                  cluster_topic_check_in_sync_min(before, topic.rules.voter_count, reterr)));
+    }
+    if (!have_same_sizes(&topic.rules, &before->rules) && topic.initial_rules.voter_count == 0) {
         topic.initial_rules = before->rules;
     }
     TRY(blame(ctx, REQUEST_PART_PARTITIONS, alter_partitions(ctx, &topic, alteration, reterr)));
@@ -612,18 +657,23 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,
                                       struct controller_result *ret_result)
 {
+    struct quorum_rules rules = own_topic_rules(ctx);
     struct cluster_topic topic;
 
-    uint32_t nodes = cluster_active_node_count(ctx->meta);
-    int32_t count = MIN((int32_t)nodes, REPLICATION_FACTOR_DEFAULT);
-    if (count == 0 || !metadata_image_topic_by_name(ctx->meta, name, &topic) ||
-        topic.rules.voter_count == count || (topic.rules.voter_count == 1 && count == 2)) {
+    if (rules.voter_count == 0 || !metadata_image_topic_by_name(ctx->meta, name, &topic) ||
+        have_same_sizes(&topic.rules, &rules)) {
+        return;
+    }
+    /* A second replica would tolerate no failure either, unless the operator has asked for it. */
+    if (topic.rules.voter_count == 1 && rules.voter_count == 2 &&
+        ctx->defaults.rules.voter_count < 2) {
         return;
     }
     if (topic.initial_rules.voter_count == 0) {
         topic.initial_rules = topic.rules;
     }
-    topic_set_replication_factor(&topic, count);
+    rules.unclean_election = topic.rules.unclean_election; /* It cannot change. */
+    topic.rules = rules;
     init_result(ctx, ret_result);
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
     if (controller_result_add(ret_result, &record, nullptr) == PYR_OK &&

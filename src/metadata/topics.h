@@ -122,6 +122,9 @@ struct cluster_alter_request {
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
 #define OFFSETS_PARTITIONS 16
 
+/** Return the default replication factor and quorums of topics. */
+struct quorum_rules cluster_default_rules(const struct controller_ctx *ctx);
+
 /** Return whether the topic @name has coordinators. Any user may create it and look it up. */
 bool cluster_topic_has_coordinators(struct bytes name);
 
@@ -164,8 +167,8 @@ bool cluster_topic_try_reset(const struct controller_ctx *ctx,
                              struct cluster_topic *topic,
                              struct topic_config_changes resets);
 
-/** Give the internal topic @name the default replication factor, or one replica per active node if
- * that is less. A single replica is not raised to two, which would tolerate no failure either.
+/** Give the cluster's own topic @name at least three replicas and at least the configured factor
+ * and write quorum, as far as the cluster has nodes.
  * No batch is stored in @ret_result if there is nothing to do, or if too few nodes are up. */
 void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,

@@ -60,6 +60,16 @@ struct quorum_rules quorum_rules_for(struct quorum_rules rules, int32_t count)
     return rules;
 }
 
+struct quorum_rules quorum_rules_inherit(struct quorum_rules configured, int32_t count)
+{
+    struct quorum_rules rules = quorum_rules_for(configured, count);
+
+    if (configured.write_quorum > configured.voter_count / 2 + 1) {
+        rules.write_quorum = MAX(rules.write_quorum, MIN(configured.write_quorum, count));
+    }
+    return rules;
+}
+
 int32_t quorum_majority(const struct quorum_rules *rules)
 {
     assert_valid(rules);

@@ -78,6 +78,11 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
  * differ, both quorums are majorities. */
 struct quorum_rules quorum_rules_for(struct quorum_rules rules, int32_t count);
 
+/** Return the quorums that a topic with @count replicas gets if @configured are the defaults. With
+ * the configured count, those are the defaults themselves. With another, both are majorities, but a
+ * write quorum above a majority asks for that many copies, and is kept as far as @count allows. */
+struct quorum_rules quorum_rules_inherit(struct quorum_rules configured, int32_t count);
+
 /** Return the size of a majority, N / 2 + 1. */
 int32_t quorum_majority(const struct quorum_rules *rules);
 

@@ -41,4 +41,4 @@ def parse_row(name, unit, allowed, group, flag):
 
 ROWS = [parse_row(*columns) for columns in ROW.findall(TABLE)]
 assert len(ROWS) == TABLE.count("\nTOPIC_CONFIG(")
-ROWS = [row for row in ROWS if not row.name.startswith("pyralog.remote.")]  # No front end shows the internal settings.
+ROWS = [row for row in ROWS if not row.name.startswith(("pyralog.remote.", "pyralog.fewer."))]  # No front end shows the internal settings.

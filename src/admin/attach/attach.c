@@ -8,6 +8,7 @@
 #include "admin/attach/scan.h"
 #include "admin/format.h"
 #include "admin/import/registry.h"
+#include "admin/import/topics.h"
 #include "client/admin/topics.h"
 #include "client/consumer/fetcher.h"
 #include "metadata/topics.h"
@@ -359,10 +360,17 @@ static enum pyr_err create_topic(struct attach *attach,
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const char *text = saved_tail_text(topic->tail, topic_config_info(key)->name);
-        bool needs_replicas = key >= TOPIC_CONFIG_MIN_IN_SYNC && key <= TOPIC_CONFIG_READ_QUORUM;
-        if (text[0] && (!needs_replicas || change.replication_factor == replicas)) {
+        bool is_quorum = key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM;
+        if (text[0] && (!is_quorum || change.replication_factor == replicas)) {
             client_topic_set(&change, key, text);
         }
+    }
+    uint32_t write_quorum = import_choose_write_quorum(
+        metadata_default_rules(attach->view->response), change.replication_factor, replicas,
+        (uint32_t)saved_tail_number(topic->tail,
+                                    topic_config_info(TOPIC_CONFIG_WRITE_QUORUM)->name));
+    if (write_quorum > 0) {
+        client_topic_set_number(&change, TOPIC_CONFIG_WRITE_QUORUM, write_quorum);
     }
     (void)snprintf(source, sizeof source, "%s:%u:%d:%d", topic->id_text, attach->generation, epoch,
                    count);

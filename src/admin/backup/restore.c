@@ -35,7 +35,8 @@ struct restore {
     struct importer *importer;
     struct backup_cut cut;
     uint32_t node_count;
-    bool is_same_cluster; /* The backup is of the cluster that it is restored into. */
+    struct quorum_rules defaults; /* Those of the cluster. */
+    bool is_same_cluster;         /* The backup is of the cluster that it is restored into. */
 
     /* The current partition. */
     struct import_partition part;
@@ -225,11 +226,14 @@ static enum pyr_err create_plain(const struct restore *restore,
                                                      saved_replicas, restore->node_count),
         .unclean_election = manifest_number(settings, "unclean_election") != 0,
         .may_exist = backup->options.may_resume};
+    uint32_t write_quorum =
+        import_choose_write_quorum(restore->defaults, change.replication_factor, saved_replicas,
+                                   (uint32_t)manifest_number(settings, "write_quorum"));
 
-    /* Keep the topic's saved write and read quorum sizes only if the replication factor is
-     * unchanged. Otherwise both default to a majority. */
+    if (write_quorum > 0) {
+        client_topic_ensure_number(&change, TOPIC_CONFIG_WRITE_QUORUM, write_quorum);
+    }
     if (change.replication_factor == saved_replicas) {
-        manifest_take_setting(topic, TOPIC_CONFIG_WRITE_QUORUM, &change);
         manifest_take_setting(topic, TOPIC_CONFIG_READ_QUORUM, &change);
     }
     manifest_take_setting(topic, TOPIC_CONFIG_SEGMENT_BYTES, &change);
@@ -470,7 +474,8 @@ static enum pyr_err check_cluster(struct restore *restore,
 
     enum pyr_err err = client_call_list(backup->client, &call, &request, reterr);
     if (err == PYR_OK) {
-        restore->node_count = import_count_nodes(cluster);
+        restore->node_count = metadata_count_active_nodes(cluster);
+        restore->defaults = metadata_default_rules(cluster);
         restore->is_same_cluster = manifest_has_id(backup->manifest, "cluster", cluster->cluster);
         err = check_topics(backup, cluster, old_name, reterr);
     }

@@ -24,7 +24,7 @@ static enum pyr_err check_declared_topic(const struct deployment_reader *reader,
     TRY(cluster_topic_name_check(topic->name, reterr));
     declared_topic_change(topic, &change);
     if (topic->replication_factor > 0) {
-        topic_set_replication_factor(&base, (int32_t)topic->replication_factor);
+        base.rules = quorum_rules_inherit(base.rules, (int32_t)topic->replication_factor);
     }
     struct cluster_topic created = base;
     const struct topic_edit edit = {

@@ -110,6 +110,7 @@ static void check_snapshots(const struct diagnosis *diagnosis)
     }
     diagnose_partitions(diagnosis);
     diagnose_requests(diagnosis);
+    diagnose_durability(diagnosis);
 }
 
 /* Diagnose the cluster's snapshots. While the problems found may be transient, take a new snapshot

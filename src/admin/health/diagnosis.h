@@ -223,6 +223,9 @@ void diagnose_nodes(const struct diagnosis *diagnosis);
 /** Find the problems of the selected partitions. */
 void diagnose_partitions(const struct diagnosis *diagnosis);
 
+/** Warn of the topics that have a single replica, or are weaker than the cluster's default. */
+void diagnose_durability(const struct diagnosis *diagnosis);
+
 /** Return whether @node reports a problem with @cause. */
 bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
 

@@ -882,33 +882,6 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
            format_printable(partition->topic->name).text);
 }
 
-/* Warn of the partitions that have one replica, although other nodes could hold more. */
-static void report_single_replicas(const struct diagnosis *diagnosis)
-{
-    const struct view *view = diagnosis->now;
-    struct partition_group group = {.count = 0};
-    uint32_t node_count = 0;
-
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        if (!view->response->nodes[index].is_leaving) {
-            node_count++;
-        }
-    }
-    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
-        const struct snapshot_partition *partition = &view->partitions[index];
-        /* The cluster adds replicas to its internal topics by itself. */
-        bool is_internal = topic_is_own(partition->topic->name);
-        if (partition->row->replica_count == 1 && !is_internal && !partition_is_lost(partition)) {
-            partition_group_add(&group, partition);
-        }
-    }
-    if (node_count > 1 && group.count > 0) {
-        REPORT(diagnosis, RULE_SINGLE_REPLICA, no_node, partition_group_name(&group).text,
-               group.count == 1 ? "has" : "have", format_count(node_count).text,
-               format_count(MIN(node_count, 3)).text);
-    }
-}
-
 /* Return whether the leader of @partition does not count the voter on @node, and the node is not
  * already replacing that voter with a new disk. */
 static bool awaits_new_disk(const struct snapshot_partition *partition, struct node_id node)
@@ -967,5 +940,4 @@ void diagnose_partitions(const struct diagnosis *diagnosis)
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         report_reduced_quorums(diagnosis, view->nodes[index].row->node);
     }
-    report_single_replicas(diagnosis);
 }

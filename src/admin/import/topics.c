@@ -3,20 +3,30 @@
 
 #include "base/limits.h"
 
-uint32_t import_count_nodes(const struct wire_metadata_response *cluster)
-{
-    uint32_t count = 0;
-    for (uint32_t index = 0; index < cluster->node_count; index++) {
-        if (!cluster->nodes[index].is_leaving) {
-            count++;
-        }
-    }
-    return count;
-}
-
 uint32_t import_choose_replicas(uint32_t requested, uint32_t original, uint32_t node_count)
 {
     return requested > 0 ? requested : MIN(MIN(original, node_count), REPLICATION_FACTOR_MAX);
+}
+
+uint32_t import_choose_write_quorum(struct quorum_rules defaults,
+                                    uint32_t count,
+                                    uint32_t original,
+                                    uint32_t write_quorum)
+{
+    const struct quorum_rules saved = {.voter_count = (int32_t)original,
+                                       .write_quorum = (int32_t)write_quorum};
+
+    if (write_quorum == 0) {
+        return 0;
+    }
+    int32_t kept = quorum_rules_inherit(saved, (int32_t)count).write_quorum;
+    /* Someone has chosen a write quorum below a majority on purpose. */
+    bool was_lowered = count == original && write_quorum <= original / 2;
+
+    if (was_lowered || kept > quorum_rules_inherit(defaults, (int32_t)count).write_quorum) {
+        return (uint32_t)kept;
+    }
+    return 0;
 }
 
 /* Remove @key from @change, and return whether it was there. */

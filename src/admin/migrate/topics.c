@@ -204,14 +204,33 @@ static void read_setting(struct migration *migration,
     settings->values[key] = value;
 }
 
+/* Add the write quorum to @change, which creates a copy with another number of @replicas than the
+ * @original has. */
+static void plan_write_quorum(const struct migration *migration,
+                              const struct copied_settings *settings,
+                              uint32_t replicas,
+                              uint32_t original,
+                              struct client_topic_change *change)
+{
+    const char *own = settings->values[TOPIC_CONFIG_WRITE_QUORUM];
+    uint32_t write_quorum =
+        import_choose_write_quorum(metadata_default_rules(target_metadata(migration)), replicas,
+                                   original, own ? (uint32_t)strtoul(own, nullptr, 10) : 0);
+
+    if (write_quorum > 0) {
+        client_topic_set_number(change, TOPIC_CONFIG_WRITE_QUORUM, write_quorum);
+    }
+}
+
 /* Add to @change the settings of @topic whose values in this cluster differ from those in the
- * source, which are in @resource. Return a hash of those changes. */
+ * source, which are in @resource. The copy has @replicas replicas. Return a hash of the changes. */
 static uint64_t plan_settings(struct migration *migration,
                               struct copy_topic *topic,
                               const rd_kafka_ConfigResource_t *resource,
-                              bool keeps_replicas,
+                              uint32_t replicas,
                               struct client_topic_change *change)
 {
+    uint32_t original_replicas = (uint32_t)topic->original->partitions->replica_cnt;
     struct copied_settings settings = {0};
     uint64_t hash = 0;
     size_t count = 0;
@@ -231,7 +250,10 @@ static uint64_t plan_settings(struct migration *migration,
     if (topic->is_tiering_refused) {
         settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] = false;
     }
-    if (!keeps_replicas) {
+    if (replicas != original_replicas) {
+        if (!topic->row) {
+            plan_write_quorum(migration, &settings, replicas, original_replicas, change);
+        }
         settings.is_known[TOPIC_CONFIG_WRITE_QUORUM] = false;
         settings.is_known[TOPIC_CONFIG_READ_QUORUM] = false;
     }
@@ -289,8 +311,7 @@ static enum pyr_err update_topic(struct migration *migration,
     uint32_t replicas = row ? row->replication_factor
                             : import_choose_replicas(migration->options.replicas, original_replicas,
                                                      listing->node_count);
-    uint64_t hash =
-        plan_settings(migration, topic, resource, replicas == original_replicas, &change);
+    uint64_t hash = plan_settings(migration, topic, resource, replicas, &change);
     bool needs_partitions = !row || count > row->partition_count;
     change.partition_count = needs_partitions ? count : 0;
     if (change.partition_count > 0) {
@@ -496,7 +517,7 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
     struct topic_listing listing = {0};
 
     TRY(list_copies(migration, reterr));
-    listing.node_count = import_count_nodes(target_metadata(migration));
+    listing.node_count = metadata_count_active_nodes(target_metadata(migration));
     TRY(source_check(
         source,
         source->rd.metadata(source->admin, 1, nullptr, &listing.metadata, source->timeout_ms),

@@ -235,33 +235,6 @@ static enum pyr_err create_run(struct cli_session *session, struct pyr_error *re
     return print_result(session, &change, reterr);
 }
 
-/* Warn if the new replication factor in @change has weakened a setting of the topic @before. */
-static void warn_about_factor(const struct client_topic_change *change,
-                              const struct wire_topic *before)
-{
-    static const enum topic_config keys[] = {TOPIC_CONFIG_MIN_IN_SYNC, TOPIC_CONFIG_WRITE_QUORUM};
-    const struct wire_topic named = {.configs = change->configs,
-                                     .config_count = change->config_count};
-    uint32_t count = change->replication_factor;
-
-    if (count == 0 || count == before->replication_factor) {
-        return;
-    }
-    for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
-        enum topic_config key = keys[index];
-        const struct topic_setting old = topic_setting_of(before, key);
-        uint32_t limit = key == TOPIC_CONFIG_MIN_IN_SYNC ? count : count / 2 + 1;
-        int64_t number = 0;
-        if (old.is_set && !topic_setting_of(&named, key).is_set &&
-            topic_config_parse(key, old.value.text, &number, nullptr) == PYR_OK && number > limit) {
-            (void)fprintf(
-                stderr,
-                "pyralog: warning: --replication-factor lowers the effective %s from %s to %u\n",
-                topic_config_info(key)->name, old.value.text, limit);
-        }
-    }
-}
-
 static bool may_delete_records(const struct client_topic_change *change)
 {
     for (uint32_t index = 0; index < change->config_count; index++) {
@@ -374,7 +347,6 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
                       "source's settings; change them there, or after the cutover\n",
                       change.name);
     }
-    warn_about_factor(&change, session->metadata->topics);
     bool has_undo =
         may_delete_records(&change) || replaces_indexes(&change, session->metadata->topics);
     if (has_undo && !session->is_json) {
@@ -494,7 +466,8 @@ static const struct args_option change_table[] = {
      "another partition",
      ARGS_NUMBER, FIELD(partitions), .range = {1, WIRE_PARTITIONS_MAX}, .short_name = 'p'},
     {"replication-factor", "N", nullptr,
-     "number of replicas of each partition; the quorums become majorities unless you give them too",
+     "number of replicas of each partition; the quorums follow from the cluster's unless you give "
+     "them",
      ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}, .aliases = {"replicas"},
      .short_name = 'r'},
     {"config", "NAME=VALUE", nullptr,

@@ -503,7 +503,17 @@ static enum pyr_err request_options(struct client *client,
             "topic '%s': changing unclean_election is not supported; create a new topic instead",
             name);
     }
-    TRY(take_topic_options(&change, options, false, reterr));
+    /* Quorums that the caller has only read back belong to the old replication factor. */
+    struct pyr_topic_options wanted = *options;
+    if (options->replicas != 0 && options->replicas != topic->replication_factor) {
+        if (options->write_quorum == topic->write_quorum) {
+            wanted.write_quorum = 0;
+        }
+        if (options->read_quorum == topic->read_quorum) {
+            wanted.read_quorum = 0;
+        }
+    }
+    TRY(take_topic_options(&change, &wanted, false, reterr));
     /* Send the replication factor only if the caller has changed it, or has set the write quorum
      * size to 0 to reset it. The caller may just be passing back the value that it read. Sending
      * that would undo any reassignment that gave a partition another replica count. */

@@ -278,6 +278,22 @@ static struct topic_op *as_topic_op(struct op *op)
     return op_rules_of(op)->is_forwardable ? (struct topic_op *)op : nullptr;
 }
 
+/* Log the quorums of the topic that is being changed, unless it has the @configured factor. */
+static void log_chosen_quorums(struct metadata_manager *manager, struct quorum_rules configured)
+{
+    const struct cluster_topic *topic = &manager->change.topic;
+
+    if (topic->rules.voter_count != configured.voter_count) {
+        broker_log(manager->broker, "topic_quorums",
+                   "topic '%s' gets %s, write quorum %" PRId32 " and read quorum %" PRId32
+                   "; the default is %s and write quorum %" PRId32,
+                   topic->name, plural((uint64_t)topic->rules.voter_count, "replica").text,
+                   topic->rules.write_quorum, topic->rules.read_quorum,
+                   plural((uint64_t)configured.voter_count, "replica").text,
+                   configured.write_quorum);
+    }
+}
+
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
                                      struct op *op,
                                      struct pyr_error *reterr)
@@ -293,6 +309,10 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     enum pyr_err err = op_handler_of(manager->broker, op)->evaluate(manager, &ctx, op, reterr);
     if (topic && topic->args.is_dry_run) {
         manager->change.batch.count = 0;
+    }
+    if (err == PYR_OK && topic && topic->args.replication_factor != 0 &&
+        manager->change.batch.count > 0) {
+        log_chosen_quorums(manager, cluster_default_rules(&ctx));
     }
     return err;
 }

@@ -103,11 +103,16 @@ static void response_fill(struct region *rows,
     uint32_t count = args->topic_count > 0 ? args->topic_count : view->topic_count;
     struct wire_node *nodes = region_alloc(rows, view->node_count, sizeof *nodes);
     struct wire_topic *topics = region_alloc(rows, count, sizeof *topics);
+    const struct quorum_rules defaults =
+        topic_default_rules(&broker_node_of(broker)->topic_defaults, view->node_count);
 
-    *response = (struct wire_metadata_response){.controller = view->controller,
-                                                .nodes = nodes,
-                                                .node_count = view->node_count,
-                                                .topics = topics};
+    *response =
+        (struct wire_metadata_response){.controller = view->controller,
+                                        .nodes = nodes,
+                                        .node_count = view->node_count,
+                                        .topics = topics,
+                                        .replication_factor = (uint32_t)defaults.voter_count,
+                                        .write_quorum = (uint32_t)defaults.write_quorum};
     memcpy(response->cluster.value, view->cluster.value, CLUSTER_ID_BYTES);
     for (uint32_t index = 0; nodes && index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];

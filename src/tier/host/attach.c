@@ -155,6 +155,10 @@ static bool is_saved(const struct cluster_topic *topic, enum topic_config key, c
         key == TOPIC_CONFIG_LOCAL_RETENTION_BYTES) {
         return true; /* The defaults of the new cluster must not delete records. */
     }
+    if (key == TOPIC_CONFIG_WRITE_QUORUM &&
+        topic->rules.write_quorum > quorum_majority(&topic->rules)) {
+        return true; /* Nor must they weaken the topic. */
+    }
     if (info->is_internal || info->group >= TOPIC_CONFIG_GROUP_TABLE ||
         key == TOPIC_CONFIG_MIGRATION_SOURCE) {
         return false;

@@ -249,7 +249,9 @@ TEST(topic_config, explains_invalid_values)
         {"leader.replication.throttled.replicas", "all",
          "invalid leader.replication.throttled.replicas: 'all' is not '*' or a list of "
          "partition:node pairs"},
-        {"pyralog.write.quorum", "4", "write_quorum 4 must not exceed the number of voters, 3"},
+        {"pyralog.write.quorum", "4",
+         "pyralog.write.quorum (4) must not exceed the replication factor (3); set a lower write "
+         "quorum in the same request"},
     };
     struct config_case test;
     case_begin(&test);
@@ -438,6 +440,61 @@ TEST(topic_config, holds_for_resized_partitions)
     CHECK_INT(alter(&test, same), PYR_OK);
     CHECK_INT(change(&test, set("pyralog.write.quorum", "3")), PYR_OK);
     CHECK_INT(resize(&test, 2), PYR_ERR_INVALID);
+    fixture_destroy(test.fixture);
+}
+
+/* TCF-3 */
+TEST(topic_config, inherits_the_configured_quorums_with_any_factor)
+{
+    static const struct {
+        struct quorum_rules configured;
+        struct quorum_rules expected;
+    } cases[] = {
+        {{3, 3, 1, false}, {3, 3, 1, false}}, {{3, 3, 1, false}, {2, 2, 2, false}},
+        {{3, 3, 1, false}, {5, 3, 3, false}}, {{5, 5, 3, false}, {3, 3, 2, false}},
+        {{5, 4, 2, false}, {4, 4, 3, false}}, {{5, 3, 3, false}, {3, 2, 2, false}},
+        {{3, 1, 1, true}, {3, 1, 1, true}},   {{3, 1, 1, true}, {5, 3, 3, false}},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        const struct quorum_rules *expected = &cases[index].expected;
+        struct config_case test;
+        case_begin(&test);
+        test.ctx.defaults.rules = cases[index].configured;
+
+        CHECK_INT(create(&test, (struct cluster_create_request){.replication_factor =
+                                                                    expected->voter_count}),
+                  PYR_OK);
+
+        CHECK_INT(test.topic.rules.write_quorum, expected->write_quorum);
+        CHECK_INT(test.topic.rules.read_quorum, expected->read_quorum);
+        CHECK_INT(test.topic.rules.unclean_election, expected->unclean_election);
+        enum pyr_err err = change(&test, set("unclean.leader.election.enable", "false"));
+        CHECK_INT(err, expected->unclean_election ? PYR_ERR_INVALID : PYR_OK);
+        fixture_destroy(test.fixture);
+    }
+}
+
+/* A partition with its own replica count has majority quorums. */
+TEST(topic_config, resizes_no_single_partition_below_the_configured_quorum)
+{
+    static const struct node_id nodes[] = {{1}, {2}, {3}};
+    struct config_case test;
+    struct controller_result result;
+    case_begin(&test);
+    test.ctx.defaults.rules = (struct quorum_rules){3, 3, 1, false};
+    CHECK_INT(create(&test, (struct cluster_create_request){.partition_count = 2,
+                                                            .replication_factor = 5}),
+              PYR_OK);
+    struct cluster_reassignment move = {.log = cluster_log_id(&test.topic.id, 0),
+                                        .node_count = 3,
+                                        .may_resize = true};
+    memcpy(move.nodes, nodes, sizeof nodes);
+
+    CHECK_INT(cluster_partition_reassign(&test.ctx, &move, 0, &result, &test.error),
+              PYR_ERR_INVALID);
+
+    CHECK(strstr(test.error.message, "needs the write quorum 3"));
     fixture_destroy(test.fixture);
 }
 

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Warns of topics that keep fewer copies than the operator probably expects.
+ */
+#include "admin/format.h"
+#include "admin/health/diagnosis.h"
+#include "base/own_topics.h"
+#include "client/admin/topics.h"
+
+/* Warn of the partitions that have one replica, although other nodes could hold more. */
+static void report_single_replicas(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
+    struct partition_group group = {.count = 0};
+    uint32_t node_count = metadata_count_active_nodes(view->response);
+
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        /* The cluster adds replicas to its internal topics by itself. */
+        bool is_internal = topic_is_own(partition->topic->name);
+        if (partition->row->replica_count == 1 && !is_internal && !partition_is_lost(partition)) {
+            partition_group_add(&group, partition);
+        }
+    }
+    if (node_count > 1 && group.count > 0) {
+        REPORT(diagnosis, RULE_SINGLE_REPLICA, (struct node_id){0},
+               partition_group_name(&group).text, group.count == 1 ? "has" : "have",
+               format_count(node_count).text, format_count(MIN(node_count, 3)).text);
+    }
+}
+
+/* Warn if @topic is weaker than the cluster's default, and no request has asked for that. It was
+ * then created before the default was raised or the cluster grew. */
+static void report_weak_topic(const struct diagnosis *diagnosis, const struct wire_topic *topic)
+{
+    const struct wire_metadata_response *cluster = diagnosis->now->response;
+    const struct quorum_rules defaults = metadata_default_rules(cluster);
+    const struct node_id no_node = {0};
+    uint32_t count = topic->replication_factor;
+    uint32_t write_quorum = (uint32_t)quorum_rules_inherit(defaults, (int32_t)count).write_quorum;
+    uint32_t count_wanted = MIN(cluster->replication_factor, metadata_count_active_nodes(cluster));
+
+    /* A single replica has its own finding. */
+    if (count > 1 && count < count_wanted &&
+        !topic_setting_of(topic, TOPIC_CONFIG_FEWER_REPLICAS).is_set) {
+        REPORT(diagnosis, RULE_FEWER_REPLICAS, no_node, format_printable(topic->name).text,
+               format_count(count).text, format_count(cluster->replication_factor).text,
+               format_count(count_wanted).text);
+    } else if (topic->write_quorum < write_quorum &&
+               !topic_setting_of(topic, TOPIC_CONFIG_WRITE_QUORUM).is_set) {
+        REPORT(diagnosis, RULE_LOWER_WRITE_QUORUM, no_node, format_printable(topic->name).text,
+               format_count(topic->write_quorum).text, format_count(write_quorum).text);
+    }
+}
+
+void diagnose_durability(const struct diagnosis *diagnosis)
+{
+    const struct wire_topic *previous = nullptr;
+
+    report_single_replicas(diagnosis);
+    if (diagnosis->now->response->replication_factor == 0) {
+        return; /* Nodes before version 0.6.0 do not report their defaults. */
+    }
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct wire_topic *topic = diagnosis->now->partitions[index].topic;
+        if (topic != previous && !topic_is_own(topic->name)) {
+            report_weak_topic(diagnosis, topic);
+        }
+        previous = topic;
+    }
+}
