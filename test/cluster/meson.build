@@ -65,7 +65,7 @@ modules = {
 nightly_modules = ['attach', 'config_effects', 'deployment', 'disk_errors', 'disk_replace', 'doctor', 'fill_compacted', 'owners', 'profiler']
 if dep_rdkafka.found()
   nightly_modules += 'migrate'
-  modules += {'forward': ['Forward.test_records'], 'schema_copies': []}
+  modules += {'forward': ['Forward.test_records'], 'schema_copies': [], 'settings_kept': []}
 endif
 if dep_sqlite.found()
   modules += {
@@ -91,6 +91,7 @@ helpers = {
   'event_loop': [example_programs.get('service', []),
     executable('event_loop', 'event_loop.c', dependencies: [embed_dep, fixture_dep, slow_resolver_dep], link_args: sleep_wrappers)],
   'object_store': [objstore_tests],
+  'settings_kept': [executable('topic_calls', 'topic_calls.c', dependencies: embed_dep)],
   'sql': [sql_extension],
   'table_watch': [executable('table_view', 'table_view.c', dependencies: embed_dep)],
   'users_cli': [sql_extension],

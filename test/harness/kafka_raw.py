@@ -114,8 +114,11 @@ def encode_request(api, version, /, **fields):
 
 
 class Connection:
-    def __init__(self, address):
-        self.socket = socket.create_connection(tuple(address.rsplit(":", 1)), 120)
+    def __init__(self, address, tls_context=None):
+        host, port = address.rsplit(":", 1)
+        self.socket = socket.create_connection((host, port), 120)
+        if tls_context:
+            self.socket = tls_context.wrap_socket(self.socket, server_hostname=host)
         self.input = self.socket.makefile("rb")
 
     def __enter__(self):
