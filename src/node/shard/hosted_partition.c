@@ -118,12 +118,13 @@ void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_
     /* Stop polling blocked partitions after this many have stayed blocked. In an overloaded shard,
      * thousands of partitions wait for the same space, and further attempts would only slow down
      * the work that frees it. */
-    enum { FAILURES_MAX = 32 };
+    enum { BLOCKED_POLLS_MAX = 32 };
 
     uint64_t count = event_count(broker);
     struct hosted_partition *hosted;
 
-    for (int failures = 0; failures < FAILURES_MAX && (hosted = first_unblocked(broker, count));) {
+    for (int failures = 0;
+         failures < BLOCKED_POLLS_MAX && (hosted = first_unblocked(broker, count));) {
         leave_blocked(hosted);
         if (poll_or_block(hosted, poll, count)) {
             failures++;
