@@ -16,7 +16,7 @@
  *
  * Invariants:
  *   NOD-1  every received frame is released exactly once
- *   NOD-2  produce responses for one log are sent in append order
+ *   NOD-2  produce responses for one log are sent in append order, except for duplicates
  *   NOD-3  only committed records are acknowledged as committed
  *   NOD-4  a replica is opened only if the metadata lists both the id of its log and the replica's
  *          own identity (its storage id)

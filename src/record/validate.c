@@ -119,6 +119,15 @@ enum pyr_err batch_validate_restored(struct bytes batch,
     return plan_validation(batch, validation, ret_validation, reterr);
 }
 
+enum pyr_err batch_validate_stored(struct bytes batch,
+                                   struct batch_validation *ret_validation,
+                                   struct pyr_error *reterr)
+{
+    struct batch_validation validation = {.is_restored = false};
+    TRY(read_header(batch, &validation.header, reterr));
+    return plan_validation(batch, validation, ret_validation, reterr);
+}
+
 int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_end)
 {
     ASSERT(batch.count == BATCH_HEADER_BYTES);

@@ -104,6 +104,12 @@ enum pyr_err batch_validate_restored(struct bytes batch,
                                      struct batch_validation *ret_validation,
                                      struct pyr_error *reterr);
 
+/** Like batch_validate_header, for a batch that a log may have stored, and so may have the
+ * LogAppendTime flag. */
+enum pyr_err batch_validate_stored(struct bytes batch,
+                                   struct batch_validation *ret_validation,
+                                   struct pyr_error *reterr);
+
 /** Write an empty batch into the BATCH_HEADER_BYTES of @batch. It covers the offsets from @offset
  * to @offset_end, or as many of them as one batch should. Returns the end offset of the batch. */
 int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_end);

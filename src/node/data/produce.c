@@ -6,6 +6,7 @@
 
 #include "io/expiry_clock.h"
 #include "io/grow.h"
+#include "node/data/duplicate.h"
 #include "node/data/validator.h"
 #include "node/internal.h"
 #include "node/peer/peer_memory.h"
@@ -70,6 +71,8 @@ enum status produce_status(const struct replica_response *response)
         return STATUS_OK;
     case REPLICA_REFUSED:
         return response->reason == CONDITION_TOKEN ? STATUS_TOKEN_FENCED : STATUS_UNEXPECTED_END;
+    case REPLICA_REUSED:
+        return STATUS_SEQUENCE_REUSED;
     case REPLICA_GAP:
         return STATUS_OUT_OF_ORDER_SEQUENCE;
     case REPLICA_FENCED:
@@ -118,8 +121,8 @@ static void fill_receipt(struct hosted_partition *hosted, struct produce_op *pro
     }
 }
 
-/* Complete @produce, whose append has committed or needs no commit. */
-static void produce_complete(struct hosted_partition *hosted, struct produce_op *produce)
+/* Complete @produce with the replica's response. */
+static void produce_respond(struct hosted_partition *hosted, struct produce_op *produce)
 {
     enum status status = produce_status(&produce->response);
 
@@ -142,6 +145,16 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
         handler->complete(hosted, produce, status);
     } else {
         op_complete(hosted->broker, &produce->op, status);
+    }
+}
+
+/* Complete @produce, whose append has committed or needs no commit. */
+static void produce_complete(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    if (produce->op.kind == OP_PRODUCE && produce->response.result == REPLICA_REPEATED) {
+        duplicate_compare(hosted, produce, produce_respond);
+    } else {
+        produce_respond(hosted, produce);
     }
 }
 

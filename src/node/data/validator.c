@@ -47,10 +47,17 @@ void validator_count_compression(struct broker_shard *broker,
     }
 }
 
-/* Validate the records of a batch, decompressing them if necessary. Any thread may call this. */
-static enum pyr_err validate(struct io *io,
-                             struct batch_validation *validation,
-                             struct pyr_error *reterr)
+uint8_t *validator_alloc(struct io *io, size_t bytes)
+{
+    bool fits =
+        bytes <= client_usual_bytes(io) || budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, bytes);
+
+    return fits ? io_alloc_raw(io, bytes, COMPRESS_WORKSPACE_ALIGNMENT) : nullptr;
+}
+
+enum pyr_err validator_run(struct io *io,
+                           struct batch_validation *validation,
+                           struct pyr_error *reterr)
 {
     if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
         return batch_validate_records(validation, nullptr, reterr);
@@ -64,12 +71,7 @@ static enum pyr_err validate(struct io *io,
     bool is_capped = validation->scratch_bytes > bytes_max;
     validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
 
-    /* The decompression buffer is freed again right after the validation. Even so, allocate a large
-     * one only if it fits into the node's memory budget. */
-    bool fits = validation->scratch_bytes <= client_usual_bytes(io) ||
-                budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, validation->scratch_bytes);
-    uint8_t *scratch =
-        fits ? io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT) : nullptr;
+    uint8_t *scratch = validator_alloc(io, validation->scratch_bytes);
     if (!scratch) {
         return err_set(
             reterr, PYR_ERR_NO_MEMORY,
@@ -121,7 +123,7 @@ enum pyr_err validator_check(struct broker_shard *broker,
                        "was not written");
     }
     validator->step_cost += validation->cost;
-    enum pyr_err err = validate(broker->io, validation, reterr);
+    enum pyr_err err = validator_run(broker->io, validation, reterr);
     produce->is_validated = err == PYR_OK;
     /* After an LZ4 failure, decompress nothing more in this event loop iteration. The failure may
      * have cost far more than was estimated: liblz4 can decode a block of 4 MiB before it finds
@@ -139,7 +141,7 @@ static void job_run(struct io_job *job)
     const struct bytes batch = validator->produce->batch;
     struct bytes_mut *out = &validator->hosted->compressed;
 
-    validator->err = validate(io, &validator->produce->validation, &validator->error);
+    validator->err = validator_run(io, &validator->produce->validation, &validator->error);
     if (validator->err != PYR_OK || validator->codec == BATCH_CODEC_NONE) {
         return;
     }

@@ -14,6 +14,7 @@
  */
 #pragma once
 
+#include "node/feature/task.h"
 #include "node/service/op.h"
 #include "node/service/partition_ops.h"
 #include "node/shard/hosted_partition.h"
@@ -34,6 +35,9 @@ struct validator {
     struct io_job job;
     enum pyr_err err;
     struct pyr_error error;
+
+    /* Limits how many batches are compared with their originals at a time (duplicate.h). */
+    struct task_gate comparisons;
 };
 
 /** Validate the records of @produce, unless that is already done. It must be the first request in
@@ -41,6 +45,16 @@ struct validator {
 enum pyr_err validator_check(struct broker_shard *broker,
                              struct produce_op *produce,
                              struct pyr_error *reterr);
+
+/** Validate the records of a batch now, decompressing them if necessary. Any thread may call
+ * this. */
+enum pyr_err validator_run(struct io *io,
+                           struct batch_validation *validation,
+                           struct pyr_error *reterr);
+
+/** Allocate a buffer that the caller soon frees with io_free. A large one must fit into the node's
+ * memory budget. Returns nullptr otherwise. Any thread may call this. */
+uint8_t *validator_alloc(struct io *io, size_t bytes);
 
 /** If the topic asks the node to compress the batch of @produce, add that work to the estimated
  * cost of validating the batch. */

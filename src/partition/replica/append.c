@@ -13,6 +13,8 @@
  *
  * A deposed leader may lack the newest batches, and so wrongly report a sequence gap. Responses
  * that report something missing therefore wait until a heartbeat round has confirmed leadership.
+ * So does the response to a transactional duplicate, because such a leader may also lack the marker
+ * that has aborted the original (PRD-11).
  *
  * A leader starts validating once the first batch of its epoch is committed. Any earlier response
  * would have to wait for that anyway.
@@ -66,6 +68,7 @@ static const enum replica_append_result append_results[] = {
     [PRODUCER_ACCEPTED] = REPLICA_APPENDED,
     [PRODUCER_DUPLICATE] = REPLICA_REPEATED,
     [PRODUCER_OLD] = REPLICA_OLD,
+    [PRODUCER_REUSED] = REPLICA_REUSED,
     [PRODUCER_GAP] = REPLICA_GAP,
     [PRODUCER_FENCED] = REPLICA_FENCED,
     [PRODUCER_UNKNOWN] = REPLICA_UNKNOWN,
@@ -105,6 +108,20 @@ static struct replica_response response_of(const struct replica *replica,
         response.result == REPLICA_GAP || response.result == REPLICA_UNKNOWN ||
         (!is_repeat && response.result == REPLICA_REFUSED && response.reason == CONDITION_END);
     ASSERT(response.result != REPLICA_APPENDED);
+    return response;
+}
+
+/* Like response_of, for the client's @batch. */
+static struct replica_response response_to_batch(const struct replica *replica,
+                                                 const struct batch_sequence *batch,
+                                                 const struct condition_response *result)
+{
+    struct replica_response response = response_of(replica, result);
+
+    response.needs_commit = batch->is_transactional;
+    if (batch->is_transactional && response.result == REPLICA_REPEATED) {
+        response.needs_barrier = !MUTANT(txn_deposed_repeats);
+    }
     return response;
 }
 
@@ -236,8 +253,7 @@ enum pyr_err replica_append_if(struct replica *replica,
     switch (result.action) {
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
-        *ret_response = response_of(replica, &result);
-        ret_response->needs_commit = batch.is_transactional;
+        *ret_response = response_to_batch(replica, &batch, &result);
         /* Reserving space may have appended a control batch with the current time, which must be
          * replicated. */
         replica_schedule(replica);
@@ -334,7 +350,7 @@ enum pyr_err replica_check_producer(struct replica *replica,
     TRY(replica_check_serving(replica, reterr));
     TRY(validate_batch(replica, batch, &request, &result, reterr));
     *ret_response = result.action == CONDITION_RESPONSE
-                        ? response_of(replica, &result)
+                        ? response_to_batch(replica, batch, &result)
                         : (struct replica_response){.result = REPLICA_APPENDED};
     return PYR_OK;
 }
@@ -354,7 +370,6 @@ bool replica_find_original(struct replica *replica,
         response.result != REPLICA_REPEATED) {
         return false;
     }
-    response.needs_commit = batch.is_transactional;
     *ret_response = response;
     return true;
 }

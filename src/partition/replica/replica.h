@@ -411,6 +411,7 @@ enum replica_append_result {
     /* The producer's sequence number is too old. This value and those below mean the same as their
      * namesakes in enum producer_result. */
     REPLICA_OLD,
+    REPLICA_REUSED,
     REPLICA_GAP,
     REPLICA_FENCED,
     REPLICA_UNKNOWN,

@@ -110,6 +110,21 @@ static struct producer_response check_unknown(const struct producers *producers,
     return (struct producer_response){.result = PRODUCER_ACCEPTED};
 }
 
+/* Return whether @batch is a retry of the batch @entry of the producer @row, as far as the producer
+ * state can tell. It does not know their records. */
+static bool is_retry_of(const struct producer_row *row,
+                        const struct producer_entry *entry,
+                        const struct batch_sequence *batch)
+{
+    bool has_same_count = entry->sequence_count == batch->sequence_count ||
+                          batch->sequence_count == PRODUCER_ANY_COUNT;
+    if (entry->sequence_first != batch->sequence_first || !has_same_count) {
+        return false;
+    }
+    bool is_in_open_txn = row->txn.is_open && entry->offset_first >= row->txn.first.raw;
+    return !batch->is_transactional || is_in_open_txn || MUTANT(txn_ended_repeated); /* PRD-11 */
+}
+
 /* Validate a batch in the current epoch of the producer @row, which is at @index. */
 static struct producer_response check_known(const struct producers *producers,
                                             uint32_t index,
@@ -123,9 +138,7 @@ static struct producer_response check_known(const struct producers *producers,
     }
     for (int position = 0; position < row->count; position++) {
         const struct producer_entry entry = entry_at(producers, index, row, position);
-        bool has_same_count = entry.sequence_count == batch->sequence_count ||
-                              batch->sequence_count == PRODUCER_ANY_COUNT;
-        if (entry.sequence_first == batch->sequence_first && has_same_count) { /* PRD-1 */
+        if (is_retry_of(row, &entry, batch)) { /* PRD-1 */
             return (struct producer_response){
                 .result = MUTANT(retry_appended_again) ? PRODUCER_ACCEPTED : PRODUCER_DUPLICATE,
                 .entry = entry,
@@ -134,11 +147,14 @@ static struct producer_response check_known(const struct producers *producers,
     }
     uint32_t behind = ((uint32_t)next - (uint32_t)batch->sequence_first) & SEQUENCE_MASK;
     ASSERT(behind > 0);
-    /* A client treats PRODUCER_OLD as success. Report a gap for a transactional batch instead,
-     * because its transaction must not commit without it. */
-    bool is_old = behind <= SEQUENCES_BEHIND_MAX && !batch->is_transactional;
-    return (struct producer_response){.result = is_old ? PRODUCER_OLD : PRODUCER_GAP,
-                                      .offset_end = newest.offset_end};
+    if (behind > SEQUENCES_BEHIND_MAX) {
+        return (struct producer_response){.result = PRODUCER_GAP, .offset_end = newest.offset_end};
+    }
+    /* A client treats PRODUCER_OLD as success, and would commit its transaction without the
+     * batch. */
+    return (struct producer_response){.result =
+                                          batch->is_transactional ? PRODUCER_REUSED : PRODUCER_OLD,
+                                      .offset_end = row->offset_end};
 }
 
 /* Validate the epoch and sequence of a batch whose producer @row is at @index. */
@@ -209,7 +225,7 @@ struct producer_response producers_check(const struct producers *producers,
                                                    : check_unknown(producers, batch);
     enum producer_result result = check_txn(&row, batch);
     if (result == PRODUCER_ACCEPTED || response.result == PRODUCER_DUPLICATE ||
-        response.result == PRODUCER_FENCED) {
+        response.result == PRODUCER_REUSED || response.result == PRODUCER_FENCED) {
         return response;
     }
     return (struct producer_response){.result = result, .offset_end = row.offset_end};

@@ -27,10 +27,14 @@
  * A producer's first transactional batch opens a transaction, and its next marker ends it. Under
  * Kafka's original protocol, consecutive transactions have the same producer epoch. They are told
  * apart by a number that the coordinator assigns, and that the log remembers from the last marker.
+ * Their sequence numbers continue, and librdkafka uses those of an unacknowledged batch again after
+ * an abort. A producer that ends a transaction has stopped retrying its batches, so a batch with
+ * their sequence numbers is not a duplicate, even if it has the same records.
  *
  * Invariants:
  *   PRD-1  if a producer resends one of the recent batches that the log remembers for it, the
- *          producer gets the original offsets and the batch is not appended again
+ *          batch is not appended again. The producer gets the original offsets, except as PRD-11
+ *          says
  *   PRD-2  the recent batches that a replica remembers for each producer, in order to detect
  *          duplicates, have consecutive sequence numbers and increasing offsets
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
@@ -46,6 +50,7 @@
  *   PRD-9  a producer with an open transaction does not expire
  *   PRD-10  a leader lets no producer expire that has written within PRODUCER_RETRY_MS. If memory
  *          is short, it refuses new producers instead
+ *   PRD-11  a transactional batch is a duplicate only of a batch in its producer's open transaction
  *
  * Not thread-safe. See docs/internals/replication.md.
  */
@@ -216,6 +221,7 @@ enum producer_result {
     PRODUCER_ACCEPTED,  /* The batch may be appended. */
     PRODUCER_DUPLICATE, /* Already appended; the response has its offsets. */
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
+    PRODUCER_REUSED,    /* A transactional batch has an old sequence number, but is no retry. */
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
     PRODUCER_FENCED,    /* The log has seen a higher epoch of this producer. */
     /* The log has no record of the producer, and cannot rule out that the batch is a duplicate or

@@ -181,6 +181,20 @@ static bool must_restart_sequence(const struct produce_op *produce)
            !produce->txn.adds_partition && !produce->is_strict;
 }
 
+/* Return the error for a batch with a reused sequence number. It must make the producer start a new
+ * epoch, and must not be retriable: the next batch may fit the log's sequence, and librdkafka takes
+ * its success as proof that all earlier batches were written. TRANSACTION_ABORTABLE is better if
+ * the client knows it, because Java can answer UNKNOWN_PRODUCER_ID by restarting at 0 in the same
+ * epoch. */
+static int16_t reused_sequence_error(struct kafka_call *call, const struct produce_op *produce)
+{
+    bool knows_abortable =
+        kafka_txn_downgrade(call, KAFKA_TRANSACTION_ABORTABLE) == KAFKA_TRANSACTION_ABORTABLE;
+
+    return produce->txn.id.count > 0 && knows_abortable ? KAFKA_TRANSACTION_ABORTABLE
+                                                        : KAFKA_UNKNOWN_PRODUCER_ID;
+}
+
 static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct partition_write *write = container_of(op, struct partition_write, produce.op);
@@ -196,6 +210,11 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     }
     if (must_restart_sequence(&write->produce)) {
         row->error_code = KAFKA_UNKNOWN_PRODUCER_ID;
+    }
+    if (op->status == STATUS_SEQUENCE_REUSED) {
+        row->error_code = reused_sequence_error(call, &write->produce);
+    }
+    if (row->error_code == KAFKA_UNKNOWN_PRODUCER_ID) {
         /* Java would retry after -1, and renumber its batches after an offset past its last one. */
         row->log_start_offset = 0;
     }

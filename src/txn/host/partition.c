@@ -228,7 +228,9 @@ static int32_t next_sequence(const struct hosted_partition *hosted, const struct
     return last == INT32_MAX ? 0 : last + 1;
 }
 
-/* The log alone decides about a duplicate, a fenced producer, and a live transaction. */
+/* The log alone decides about a reused sequence number, a fenced producer, and a live transaction.
+ * It cannot decide about a duplicate in a transaction that may be stale, because the original may
+ * have been aborted. */
 static bool needs_coordinator(struct hosted_partition *hosted,
                               const struct op *op,
                               const struct txn_write *write)
@@ -247,7 +249,7 @@ static bool needs_coordinator(struct hosted_partition *hosted,
     bool is_in_doubt = may_be_stale(hosted, &row, write->id);
     enum producer_result result = producers_check(producers_of(hosted), &batch).result;
     return result == PRODUCER_UNVERIFIED ||
-           (is_in_doubt && result != PRODUCER_DUPLICATE && result != PRODUCER_FENCED);
+           (is_in_doubt && result != PRODUCER_REUSED && result != PRODUCER_FENCED);
 }
 
 static struct write_wait *first_write(const struct verification *verification)

@@ -502,3 +502,8 @@ bool txn_client_is_retriable(int16_t error)
            error == KAFKA_KAFKA_STORAGE_ERROR || error == KAFKA_OFFSET_NOT_AVAILABLE ||
            error == KAFKA_UNSTABLE_OFFSET_COMMIT;
 }
+
+bool txn_client_is_reuse_error(int16_t error)
+{
+    return error == KAFKA_UNKNOWN_PRODUCER_ID || error == KAFKA_TRANSACTION_ABORTABLE;
+}

@@ -120,6 +120,9 @@ void txn_client_deinit(struct txn_client *client);
 /** Return whether Kafka's clients repeat a request after @error. */
 bool txn_client_is_retriable(int16_t error);
 
+/** Return whether @error is what some version of Produce gets for a reused sequence number. */
+bool txn_client_is_reuse_error(int16_t error);
+
 /** Replace the records of @response with those in @batches from @offset on, and set its `offset`.
  * If @row is not NULL, the transactions that it lists as aborted are left out. */
 void txn_client_consume(struct sim_txn_response *response,

@@ -232,6 +232,7 @@ static bool is_allowed(const struct world_proposal *proposal)
     case REPLICA_OLD:
     case REPLICA_FENCED:
         return offer->is_late_duplicate;
+    case REPLICA_REUSED:
     case REPLICA_FULL:
     case REPLICA_UNVERIFIED:
     case REPLICA_WRONG_TXN:

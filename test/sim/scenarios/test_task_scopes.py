@@ -24,6 +24,7 @@ from tidy.source import Source  # noqa: E402
 SCENARIOS = [
     ("share_invariants", ""),
     ("coordinator_memory", "settings_expire"),
+    ("cluster_sim", "duplicate_must_have"),
     ("groups", "time_lag"),
     ("txn_host", "no_coordinator_knows"),
     ("transactions_sim", "delet"),
@@ -79,7 +80,7 @@ def reachable_code(bodies, name):
 
 def read_tasks():
     """Yield the activity of each kind of task, and the name and code of each of its steps."""
-    for directory in sorted(ROOT.glob("src/*/host")):
+    for directory in [*sorted(ROOT.glob("src/*/host")), ROOT / "src/node/data"]:
         bodies = read_functions(directory)
         for path in sorted(directory.glob("*.c")):
             for fields in KIND.findall(path.read_text()):

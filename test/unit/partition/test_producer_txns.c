@@ -70,7 +70,6 @@ TEST(producer_txns, open_only_if_verified_and_not_ended)
     CHECK_INT(offer(7, 0, 2, -1), PRODUCER_WRONG_TXN);
     CHECK_INT(offer(7, 1, 0, 2), PRODUCER_UNVERIFIED);
     CHECK_INT(mark(7, 0, 1), PRODUCER_ACCEPTED);
-    CHECK_INT(offer(7, 0, 1, 0), PRODUCER_DUPLICATE);
     CHECK_INT(offer(7, 0, 2, 0), PRODUCER_UNVERIFIED);
     CHECK_INT(offer(7, 0, 2, 1), PRODUCER_WRONG_TXN);
     CHECK_INT(offer(7, 0, 2, 2), PRODUCER_ACCEPTED);
@@ -81,6 +80,28 @@ TEST(producer_txns, open_only_if_verified_and_not_ended)
     CHECK_INT(offer(8, 1, 0, 1), PRODUCER_WRONG_TXN);
     CHECK_INT(offer(8, 1, 1, 2), PRODUCER_UNKNOWN);
     CHECK_INT(offer(8, 1, 0, 2), PRODUCER_ACCEPTED);
+    end();
+}
+
+/* PRD-11 */
+TEST(producer_txns, have_duplicates_only_while_open)
+{
+    begin();
+    CHECK_INT(offer(7, 0, 0, 1), PRODUCER_ACCEPTED);
+    CHECK_INT(offer(7, 0, 0, 0), PRODUCER_DUPLICATE);
+    CHECK_INT(mark(7, 0, 1), PRODUCER_ACCEPTED);
+    CHECK_INT(offer(7, 0, 0, 0), PRODUCER_REUSED);
+    for (int32_t sequence = 1; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
+        CHECK_INT(offer(7, 0, sequence, 2), PRODUCER_ACCEPTED);
+        CHECK_INT(offer(7, 0, 1, 0), PRODUCER_DUPLICATE);
+        CHECK_INT(offer(7, 0, 0, 0), PRODUCER_REUSED);
+    }
+
+    int64_t offset_end = table.header.offset_end;
+    CHECK_INT(mark(7, 0, 2), PRODUCER_ACCEPTED);
+    CHECK_INT(offer(7, 0, 1, 0), PRODUCER_REUSED);
+    CHECK(producers_truncate(&table, offset_end));
+    CHECK_INT(offer(7, 0, 1, 0), PRODUCER_DUPLICATE);
     end();
 }
 
@@ -272,7 +293,7 @@ TEST(producer_txns, keep_their_producer_while_open)
     CHECK_INT(offer(7, 0, 1, 0), PRODUCER_ACCEPTED);
     /* A forgotten producer continues anywhere, and an overtaken batch does not count as written. */
     CHECK_INT(offer(8, 0, 5, 2), PRODUCER_ACCEPTED);
-    CHECK_INT(offer(8, 0, 4, 2), PRODUCER_GAP);
+    CHECK_INT(offer(8, 0, 4, 2), PRODUCER_REUSED);
     end();
 }
 

@@ -143,6 +143,95 @@ TEST(kafka_rules, unknown_producer_starts_anywhere)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* Produce @record as the batch of producer 7 with @sequence, several times at once so that some
+ * comparisons must wait. Return the last offset, or the negated error. */
+static int64_t produce_record(struct fixture *fixture, int32_t sequence, struct record record)
+{
+    uint8_t memory[KIB];
+    struct builder builder;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    stamp.producer_id = 7;
+    stamp.producer_epoch = 0;
+    stamp.base_sequence = sequence;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &record, nullptr), PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &stamp);
+
+    struct wire_message request = {.kind = WIRE_PRODUCE,
+                                   .shard = ASK_SHARD,
+                                   .correlation = CLUSTER_SIM_POSTED,
+                                   .payload = {batch.data, batch.count},
+                                   .as.produce = {.log = fixture->log,
+                                                  .acks = ACKS_ALL,
+                                                  .timeout_ms = 5000,
+                                                  .token = -1,
+                                                  .expected_end = -1}};
+    for (int count = 0; count < 4; count++) {
+        cluster_sim_post(fixture->cluster, fixture->leader, &request);
+    }
+    struct wire_produce_response receipt =
+        ask(fixture, fixture->leader, request).as.produce_response;
+    return receipt.error == PYR_OK ? receipt.offset : -(int64_t)receipt.error;
+}
+
+static void alter_topic(struct fixture *fixture, uint8_t id, const char *settings)
+{
+    struct wire_config_change changes[SIM_SETTINGS_MAX];
+    int32_t partition = 0;
+    struct wire_message request = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.request = {{9, id}},
+                           .timeout_ms = 5000,
+                           .configs = changes,
+                           .config_count = sim_parse_settings(settings, changes)}};
+    const struct topic_id topic = cluster_log_topic(&fixture->log, &partition);
+    memcpy(request.as.topic_alter.topic.value, topic.value, sizeof topic.value);
+    CHECK_INT(ask_topic_change(fixture->cluster, NODES, &request), PYR_OK);
+    cluster_sim_run(fixture->cluster, NS_PER_S);
+}
+
+/* DUP-1. The leader stores the second batch compressed and with its own time. After the restart,
+ * the originals are only in a segment. */
+TEST(kafka_rules, duplicate_must_have_the_same_records)
+{
+    static const uint8_t zeros[500];
+    const struct record record = {.timestamp = 1, .value = {zeros, sizeof zeros}};
+    const struct record later = {.timestamp = 2, .value = record.value};
+    const struct record others[] = {
+        {.timestamp = 1, .value = {zeros, sizeof zeros - 1}},
+        {.timestamp = 1, .key = {zeros, 0}, .value = record.value},
+        {.timestamp = 1, .key = record.value},
+        {.timestamp = 1,
+         .value = record.value,
+         .headers = &(struct record_header){.key = {zeros, 1}},
+         .header_count = 1},
+    };
+    struct fixture fixture = fixture_open(3);
+    CHECK_INT(produce_record(&fixture, 0, record), 0);
+    alter_topic(&fixture, 1, "compression.type=lz4 message.timestamp.type=LogAppendTime");
+    CHECK_INT(produce_record(&fixture, 1, record), 1);
+    alter_topic(&fixture, 2, "compression.type=gzip");
+
+    for (int round = 0; round < 2; round++) {
+        for (int32_t sequence = 0; sequence < 2; sequence++) {
+            CHECK_INT(produce_record(&fixture, sequence, record), sequence);
+            CHECK_INT(produce_record(&fixture, sequence, later), sequence);
+            for (size_t index = 0; index < COUNT_OF(others); index++) {
+                CHECK_INT(produce_record(&fixture, sequence, others[index]), -PYR_ERR_CONDITION);
+            }
+        }
+        for (int32_t number = 0; number < NODES; number++) {
+            cluster_sim_stop(fixture.cluster, number);
+        }
+        cluster_sim_run(fixture.cluster, 30 * NS_PER_S);
+        cluster_sim_start_nodes(fixture.cluster, NODES);
+        cluster_sim_run(fixture.cluster, 10 * NS_PER_S);
+        CHECK(ask_partition(fixture.cluster, 0, ASK_TOPIC, &fixture.log, &fixture.leader));
+    }
+    CHECK_INT(produce_record(&fixture, 2, record), 2);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* -- Readers -- */
 
 static struct wire_message fetch(struct fixture *fixture, int64_t offset, int32_t epoch)

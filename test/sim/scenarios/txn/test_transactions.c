@@ -780,6 +780,58 @@ TEST(transactions, commit_needs_a_quorum)
     stop();
 }
 
+/* -- Reused sequence numbers (PRD-11) -- */
+
+/* Send @batch in several versions of Produce. None may get a retriable error, not even from a new
+ * leader, which answers a sequence gap with one. */
+static void check_reused(const struct sim_txn_request *batch)
+{
+    for (int attempt = 0; attempt < 8; attempt++) {
+        CHECK(txn_client_is_reuse_error(send_once(&fixture.client, batch)));
+    }
+}
+
+/* librdkafka does this if it has missed the acknowledgment. */
+TEST(transactions, aborted_batch_has_no_duplicate)
+{
+    start(NODES);
+    for (enum sim_txn_log log = SIM_TXN_LEFT; log <= SIM_TXN_TABLE; log += SIM_TXN_TABLE) {
+        struct test_producer producer = init("one", V1, TIMEOUT_MS);
+        put(&producer, log, 0, 'a');
+        struct sim_txn_request batch = producer.request;
+        restart_all();
+        CHECK_INT(ask(&batch), KAFKA_NONE);
+        end(&producer, false);
+
+        CHECK_INT(call(&producer, KAFKA_API_AddPartitionsToTxn), KAFKA_NONE);
+        check_reused(&batch);
+        restart_all();
+        check_reused(&batch);
+        batch.record_count = 2;
+        check_reused(&batch);
+
+        CHECK_INT(call(&producer, KAFKA_API_InitProducerId), KAFKA_NONE);
+        put(&producer, log, 0, 'a');
+        end(&producer, true);
+        CHECK_TEXT(consume(log), "a");
+    }
+    stop();
+}
+
+/* The log has missed the marker, so the transaction still seems open. */
+TEST(transactions, batch_aborted_while_its_topic_was_deleted_has_no_duplicate)
+{
+    start(NODES);
+    struct test_producer producer = init("one", V1, TIMEOUT_MS);
+    put(&producer, SIM_TXN_LEFT, 0, 'X');
+    const struct sim_txn_request batch = producer.request;
+    end_while_deleted(&producer, false);
+
+    CHECK_INT(call(&producer, KAFKA_API_AddPartitionsToTxn), KAFKA_NONE);
+    check_reused(&batch);
+    stop();
+}
+
 /* -- The random workload -- */
 
 static bool covers_transactions(const uint64_t *counts)

@@ -165,11 +165,25 @@ TEST(txn_partition, delays_only_the_unverified_producer_and_responds_after_fsync
     }
     CHECK(cluster_sim_now_ns(world.cluster) - start_ns < 200 * NS_PER_MS);
     CHECK_INT(stable_offset(), 1);
+    CHECK_INT(wait_for(start_write(1)), STATUS_OK); /* A duplicate. */
+    CHECK_INT(world.writes[1].offset.value, 2);
     ask_coordinator(OP_TXN_END);
     run_ms(200);
     CHECK_INT(stable_offset(), WRITES + 2);
-    CHECK_INT(wait_for(start_write(1)), STATUS_OK); /* A duplicate. */
-    CHECK_INT(world.writes[1].offset.value, 2);
+    CHECK_INT(wait_for(start_write(1)), STATUS_SEQUENCE_REUSED);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* PRD-11. The other nodes may have elected a leader, and aborted the transaction. */
+TEST(txn_partition, acknowledges_no_duplicate_without_a_quorum)
+{
+    begin();
+    CHECK_INT(wait_for(start_write(0)), STATUS_OK);
+    for (int32_t other = 1; other < NODES; other++) {
+        cluster_sim_cut(world.cluster, world.leader, (world.leader + other) % NODES, true);
+    }
+
+    CHECK_INT(wait_for(start_write(0)), STATUS_TIMEOUT);
     cluster_sim_destroy(world.cluster);
 }
 
