@@ -116,8 +116,9 @@ enum fuzz_fault {
     X(txn_records_read)                                                                         \
     X(txn_epoch_overflows) /* Running producers that got a new producer id. */                  \
     X(txn_topic_deletions)                                                                      \
-    X(txn_offset_resets)   /* Fetches from an offset that retention had deleted. */             \
-    X(txn_session_wakeups) /* Like kafka_wakeups, for the read_committed consumer. */           \
+    X(txn_offset_resets)    /* Fetches from an offset that retention had deleted. */            \
+    X(txn_session_wakeups)  /* Like kafka_wakeups, for the read_committed consumer. */          \
+    X(txn_sequences_reused) /* Batches rejected because an aborted one had their number. */     \
     X(txn_table_scans)                                                                          \
     X(txn_sequences_lost)   /* Batches rejected because their topic was created again. */       \
     X(txn_cut_by_retention) /* Log starts between two records of a transaction. */              \

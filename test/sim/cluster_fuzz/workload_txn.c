@@ -6,9 +6,12 @@
  * another connection. After the faults end, every producer must commit once more.
  *
  * Under version 1, a server cannot always tell which transaction a late request belongs to. So a
- * producer takes a new epoch after a transaction with an unacknowledged batch, as Kafka's clients
- * do, and also if an EndTxn or TxnOffsetCommit may still be under way, or a batch for a topic that
- * may be created again.
+ * producer takes a new epoch after a transaction with an unacknowledged batch, as the Java client
+ * does, and also if an EndTxn or TxnOffsetCommit may still be under way, or a batch for a topic
+ * that may be created again.
+ *
+ * The exception imitates librdkafka: a producer sometimes ignores an acknowledgment, aborts, and
+ * uses the same epoch and sequence numbers in its next transaction (PRD-11).
  */
 #include "sim/cluster_fuzz/workload_txn.h"
 
@@ -78,14 +81,22 @@ static bool may_begin(const struct fuzz_txns *txns)
     return txns->model.txn_count < MODEL_TXNS_MAX / (txns->fuzz->is_draining ? 1 : 2);
 }
 
-/* Fill the Produce @request with new records of transaction @txn. */
-static void draw_records(struct fuzz_txns *txns, uint32_t txn, struct sim_txn_request *request)
+/* Fill the Produce @request with new records of transaction @txn. Unless @like is nullptr, they
+ * have its keys and tombstones. A batch of tombstones then differs from @like only in its time. */
+static void draw_records(struct fuzz_txns *txns,
+                         uint32_t txn,
+                         const struct sim_txn_request *like,
+                         struct sim_txn_request *request)
 {
-    request->record_count = 1 + below(txns, SIM_TXN_PRODUCED_MAX);
+    request->record_count = like ? like->record_count : 1 + below(txns, SIM_TXN_PRODUCED_MAX);
     for (uint32_t index = 0; index < request->record_count; index++) {
         struct sim_txn_record record = {.number = txns->model.record_count++, .offset = -1};
         record.key = below(txns, 1 + below(txns, SIM_TXN_KEYS)); /* The higher keys are rare. */
         record.is_tombstone = request->id && below(txns, 5) == 0;
+        if (like) {
+            record.key = like->records[index].key;
+            record.is_tombstone = like->records[index].is_tombstone;
+        }
         request->records[index] = record;
         txns->model.records[record.number] = (struct model_record){record, request->log, txn};
     }
@@ -134,6 +145,20 @@ static int16_t prepare_end(struct fuzz_txns *txns, struct fuzz_txn_producer *pro
     return KAFKA_API_EndTxn;
 }
 
+/* Return the batch that the next one of @producer should resemble, or nullptr. */
+static const struct sim_txn_request *draw_pattern(struct fuzz_txns *txns,
+                                                  const struct fuzz_txn_producer *producer)
+{
+    static const struct sim_txn_request repeatable = {.record_count = 1,
+                                                      .records = {{.is_tombstone = true}}};
+    const struct sim_txn_request *lost = &producer->unacknowledged[producer->request.log];
+
+    if (lost->record_count > 0) {
+        return below(txns, 8) != 0 ? lost : nullptr;
+    }
+    return !producer->request.is_v2 && misbehaves(txns, 6) ? &repeatable : nullptr;
+}
+
 /* Fill in the next request of @producer, and return its API. */
 static int16_t prepare(struct fuzz_txns *txns, struct fuzz_txn_producer *producer)
 {
@@ -162,7 +187,7 @@ static int16_t prepare(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
     }
     request->sequence = producer->sequences[request->log];
     request->is_pipelined = below(txns, 2) == 0;
-    draw_records(txns, producer->txn, request);
+    draw_records(txns, producer->txn, draw_pattern(txns, producer), request);
     return KAFKA_API_Produce;
 }
 
@@ -246,6 +271,7 @@ static void take_epoch(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
     request->epoch = response->epoch;
     id->epoch = MAX(id->epoch, epoch);
     memset(producer->sequences, 0, sizeof producer->sequences);
+    memset(producer->unacknowledged, 0, sizeof producer->unacknowledged);
 }
 
 static void on_ended(struct fuzz_txns *txns, struct fuzz_txn_producer *producer)
@@ -305,6 +331,17 @@ static void on_success(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
     }
 }
 
+/* Return whether @producer acts as if the success of its request had not reached it. It prefers a
+ * batch that it can repeat exactly, which only the end of its transaction tells from a retry. */
+static bool loses_acknowledgment(struct fuzz_txns *txns, const struct fuzz_txn_producer *producer)
+{
+    const struct sim_txn_request *request = &producer->request;
+    bool is_repeatable = request->record_count == 1 && request->records[0].is_tombstone;
+
+    return request->api == KAFKA_API_Produce && !request->is_v2 &&
+           misbehaves(txns, is_repeatable ? 2 : 20);
+}
+
 /* Note which log has responded to a batch of @producer for the topic that may be deleted. */
 static void track_right_log(struct fuzz_txn_producer *producer)
 {
@@ -335,7 +372,11 @@ static void on_rejected(struct fuzz_txns *txns, struct fuzz_txn_producer *produc
                        txn_faults_generation(id, request->producer) < id->aged_count;
     bool is_table_full = error == KAFKA_POLICY_VIOLATION && request->api == KAFKA_API_Produce &&
                          request->log == SIM_TXN_TABLE && memory_was_full(txns->fuzz);
-    if (has_lost_sequence(producer, error)) {
+    bool is_reused = txn_client_is_reuse_error(error) && request->api == KAFKA_API_Produce &&
+                     producer->unacknowledged[request->log].record_count > 0;
+    if (is_reused) {
+        fuzz_count(txns->fuzz, FUZZ_COUNT_txn_sequences_reused);
+    } else if (has_lost_sequence(producer, error)) {
         fuzz_count(txns->fuzz, FUZZ_COUNT_txn_sequences_lost);
     } else if (error == KAFKA_PRODUCER_FENCED || error == KAFKA_INVALID_PRODUCER_EPOCH ||
                is_replaced) {
@@ -370,7 +411,11 @@ static void on_producer_done(void *ctx)
     if (error == SIM_TXN_NO_RESPONSE) {
         expect_late_arrival(producer);
     }
-    if (error == KAFKA_NONE) {
+    if (error == KAFKA_NONE && loses_acknowledgment(txns, producer)) {
+        producer->unacknowledged[producer->request.log] = producer->request;
+        producer->has_request = false;
+        producer->must_abort = true;
+    } else if (error == KAFKA_NONE) {
         on_success(txns, producer);
     } else if (txn_client_is_retriable(error)) {
         producer->next_ns = within(txns, RETRY_MS);
@@ -428,7 +473,7 @@ static void plain_step(struct fuzz_txns *txns)
         struct sim_txn_request request = {.api = KAFKA_API_Produce,
                                           .log = below(txns, SIM_TXN_LOGS),
                                           .offset = txn};
-        draw_records(txns, txn, &request);
+        draw_records(txns, txn, nullptr, &request);
         txns->model.txns[txn].outcome = MODEL_COMMITTING;
         txn_client_send(&txns->plain_client, &request);
     }

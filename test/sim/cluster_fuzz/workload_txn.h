@@ -33,6 +33,9 @@ struct fuzz_txn_producer {
     bool has_request;
     struct sim_txn_request request; /* Also keeps the producer id and epoch between requests. */
     bool needs_epoch;               /* The next transaction must not use the same epoch. */
+    /* For each partition, the batch of this epoch whose acknowledgment was lost, if its
+     * record_count is not 0. The producer uses its sequence numbers again. */
+    struct sim_txn_request unacknowledged[SIM_TXN_LOGS];
     bool needs_offset;
     bool has_finished; /* It has committed a transaction since the faults ended. */
     int32_t sequences[SIM_TXN_LOGS];
