@@ -7,7 +7,7 @@ foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'rskafka', 'sentry', 'spark']
+foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'reused_sequences', 'rskafka', 'sentry', 'spark']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
 test('arrow_readers', python, args: files('arrow_readers.py'), depends: [program_pyralog, pyralog_static, protobuf_parser],
