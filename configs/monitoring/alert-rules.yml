@@ -217,15 +217,25 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Appends on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for the WAL"
-          description: "The disk is full or does not respond. Check the kernel log."
+          description: "The disk is full or does not respond, or the node gets no CPU time. Run `pyralog why`, and check the kernel log."
+
+      - alert: PyralogCpuShort
+        expr: avg by (job, instance) (rate(pyralog_shard_cpu_wait_seconds_total[5m])) >= 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The shards of {{ $labels.instance }} wait {{ $value | humanizePercentage }} of the time for a core"
+          description: "Other threads have the cores, or a CPU quota pauses the node. Run `pyralog why`."
 
       - alert: PyralogSlowFsync
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+        expr: >
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+          unless avg by (job, instance) (rate(pyralog_shard_cpu_wait_seconds_total[5m])) >= 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          description: "The disk is overloaded or failing. Run `pyralog why --deep`."
+          description: "Run `pyralog why --deep`, which tells whether the disk is the cause."
 
       - alert: PyralogSlowWrites
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(pyralog_write_duration_seconds_bucket[5m]))) > 1

@@ -38,6 +38,7 @@
 #include "server/http/profiler.h"
 #include "server/http/tracer.h"
 #include "server/process/free_port.h"
+#include "server/process/host_facts.h"
 #include "server/process/map_guard.h"
 #include "server/process/memory_plan.h"
 #include "server/process/process_memory.h"
@@ -279,7 +280,8 @@ static void node_fill(struct server *server)
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
         .silence_grace_ns = grace_ms > 0 ? (uint64_t)grace_ms * NS_PER_MS : 0,
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
-        .anonymous_bytes = host_anonymous_bytes,
+        .describe_host = host_describe,
+        .wal_device = host_device_of(config->wal_dir[0] ? config->wal_dir : config->data_dir),
         .cluster_name = config->cluster_name,
         .client_address = config->advertised_address[0] ? config->advertised_address
                                                         : server->client_port.address,

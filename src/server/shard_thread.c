@@ -9,10 +9,10 @@
 #include "base/time_units.h"
 #include "io/affinity.h"
 #include "io/epoll_batch.h"
-#include "io/process.h"
 #include "io/system.h"
 #include "monitor/host/feature.h"
 #include "partition/shard/shard.h"
+#include "server/process/host_facts.h"
 #include "server/server_limits.h"
 
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
@@ -109,7 +109,7 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     counters->messages_received =
         worker->received + processor_request_count(worker->options.processor);
     counters->messages_rejected = atomic_load(&worker->refused);
-    counters->cpu_ns = process_thread_cpu_ns();
+    host_count_thread(counters);
     broker_collect_stats(worker->broker, slot);
     stats_publish(slot, now_ns);
 }

@@ -62,7 +62,7 @@ modules = {
   'whole_transactions': [],
 }
 # Only the nightly run has time for these.
-nightly_modules = ['attach', 'config_effects', 'deployment', 'disk_errors', 'disk_replace', 'doctor', 'fill_compacted', 'owners', 'profiler']
+nightly_modules = ['attach', 'causes', 'config_effects', 'deployment', 'disk_errors', 'disk_replace', 'doctor', 'fill_compacted', 'owners', 'profiler']
 if dep_rdkafka.found()
   nightly_modules += 'migrate'
   modules += {'forward': ['Forward.test_records'], 'schema_copies': [], 'settings_kept': []}
@@ -77,7 +77,7 @@ if dep_sqlite.found()
 endif
 
 takes_long = ['data_loss', 'forward', 'membership', 'txn_tools'] # These start first, so that none runs alone at the end.
-needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
+needs_real_disk = ['catch_up', 'causes', 'disk_replace', 'protocol']
 is_randomized = ['bad_sectors', 'disk_budget', 'event_loop', 'http_api', 'http_auth', 'protocol', 'requests', 'schema_copies', 'sql', 'tls'] # These call harness.seed().
 # event_loop.c notices calls of these functions.
 sleep_wrappers = []
@@ -104,9 +104,10 @@ foreach name, cases : modules
       (name in has_nightly_cases ? ['nightly'] : []), kwargs: cluster_test + (name in takes_long ? {'priority': 2} : {}))
 endforeach
 
+# The nodes of `causes` have a real-time priority, and would starve those of other tests.
 foreach name : nightly_modules
   test(name, python, args: [python_runner, name], depends: programs, env: name in needs_real_disk ? {} : in_memory,
-    suite: ['nightly', 'slow'], kwargs: cluster_test)
+    suite: ['nightly', 'slow'], is_parallel: name != 'causes', kwargs: cluster_test)
 endforeach
 
 # It checks that no timer expires, so no other cluster runs beside it.

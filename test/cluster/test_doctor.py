@@ -38,7 +38,8 @@ LIVE = {
     "cache_misses",
     "compression_cpu",
     "large_records",
-    "cpu_contended",
+    "cpu_contended",  # This finding and the next are in test_causes.py.
+    "fsync_delayed",
     "replication_lag",
     "write_errors",
 }
@@ -56,7 +57,7 @@ EDITS = {
     "oauth_keys_missing": {"pyralog_oauth_keys_missing": 1},
     "clients_throttled": {"pyralog_quota_throttled_seconds_total": [0, 1]},
     "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB, "pyralog_disk_trimmable_bytes": 0},
-    "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
+    "io_wait": {"machine_iowait_seconds": [0, 3], "disk_request_seconds": [0, 0.02], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
     "disk_bandwidth": BUSY_DISK | {"disk_writes": [0, 500], "disk_written_bytes": [0, 125 * MIB]},
     "disk_operations": BUSY_DISK | {"disk_writes": [0, 3000], "disk_written_bytes": [0, 12 * MIB]},
     "wal_disk_busy": {
@@ -71,6 +72,8 @@ EDITS = {
     "slow_recovery": {"recovery_seconds": 42},
     "compaction_heavy": {
         "pyralog_compaction_processed_bytes_total": [0, 100 * MIB],
+        "disk_request_seconds": [0, 1],
+        FSYNC + "_sum": [0, 1],
         FSYNC + "_count": [0, 100],
         FSYNC + '_bucket{le="0.025"': [0, 80],
         FSYNC + '_bucket{le="0.25"': [0, 100],
@@ -80,6 +83,7 @@ EDITS = {
     "shard_saturated": {"pyralog_shard_cpu_seconds_total": [5, 6], "pyralog_cpu_seconds_total": [0, 1.2]},
     "shards_share_slow_disk": {
         "shards": 3,
+        "disk_request_seconds": [0, 6],
         "wal_flush_total": [0, 2000],
         "wal_flush_bytes_total": [0, 16 * MIB],
         FSYNC + "_count": [0, 2000],
@@ -126,6 +130,7 @@ IDLE_HOST = {
     "machine_cores": 4,
     "machine_idle_seconds": [0, 4],
     "swapped_bytes": 0,
+    "disk_request_seconds": 0,
     "recovery_seconds": 0.1,
     "machine_memory_bytes": 32 * GIB,
     "machine_available_bytes": 16 * GIB,
@@ -250,7 +255,7 @@ class Doctor(unittest.TestCase):
         rules = (harness.ROOT / "src/admin/health/rules.def").read_text()
         kinds = set(re.findall(r"^MEASURED\((\w+)", rules, re.M) + re.findall(r"^RULE\(\w+, (\w+), ADVICE", rules, re.M))
         self.assertEqual(kinds, LIVE | set(EDITS) | {"object_store"})  # See test_object_store.py.
-        reference = (harness.ROOT / "docs/reference/findings.md").read_text()
+        reference = (harness.ROOT / "docs/reference/findings.md").read_text().partition("\n## ")[0]
         self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", reference)))
         keys = (harness.ROOT / "src/config/keys.def").read_text()
         for key in re.findall(r"\b(?:storage|limits|network|node)\.[a-z_.]*[a-z]", rules):
@@ -278,6 +283,20 @@ class Doctor(unittest.TestCase):
         for finding in findings:
             if finding["kind"] in EDITS:
                 self.check_texts(finding)
+
+    def test_stall_hides_disk_findings(self):
+        """doctor: readings that would blame the disk do not if the shards wait for a core or for pages"""
+        cluster = self.start({})
+        cluster.start()
+        pages = {path: page(cluster.nodes[1], path) for path in ("/debug/config", "/debug/host", "/metrics")}
+        kinds = {kind for kind, edits in EDITS.items() if any("disk_request" in key for key in edits)} | {"page_cache_misses"}
+        saturated = {"disk_bandwidth", "disk_operations", "wal_disk_busy", "data_disk_busy"}
+        for stall, expected in (
+            ({"pyralog_shard_cpu_wait_seconds_total": [0, 2.7]}, {"cpu_contended"} | saturated),
+            ({"pyralog_shard_major_faults_total": [0, 500]}, set()),
+        ):
+            addresses = [self.replay([edit(pages, IDLE_HOST | EDITS[kind] | stall, turn) for turn in (0, 1)]) for kind in kinds]
+            self.assertEqual({one["kind"] for one in doctor(*[f"--http={address}" for address in addresses])}, expected)
 
     def test_slow_disk(self):
         """doctor: finds slow and stalling fsyncs"""
@@ -382,8 +401,8 @@ class Doctor(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             before, after = save("before", 10, 0), save("after", 20, 100)
             self.assertEqual(
-                [(one["kind"], one["evidence"]) for one in doctor(before, after)],
-                [("fsync_slow", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")],
+                [(one["kind"], one["evidence"].partition(" The kernel's")[0]) for one in doctor(before, after)],
+                [("fsync_delayed", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")],
             )
             for words, message in (
                 ([after, before], "must be saved after"),
@@ -443,8 +462,8 @@ class Doctor(unittest.TestCase):
             self.expect(cluster, "large_records")
 
     @harness.margin
-    def test_crowded_machine(self):
-        """doctor: finds more shards than cores, and other processes that take the CPU"""
+    def test_too_many_shards(self):
+        """doctor: finds more shards than cores"""
         cluster, cores = self.start({"storage.shards": 2}), os.sched_getaffinity(0)
         os.sched_setaffinity(0, {min(cores)})
         try:
@@ -452,12 +471,6 @@ class Doctor(unittest.TestCase):
         finally:
             os.sched_setaffinity(0, cores)
         self.expect(cluster, "too_many_shards")
-        if len(cores) == os.cpu_count():  # Otherwise the test cannot keep the whole machine busy.
-            for _ in cores:
-                spinner = subprocess.Popen(["nice", "timeout", "70", "sh", "-c", "while :; do :; done"])
-                self.addCleanup(spinner.wait)
-                self.addCleanup(spinner.terminate)
-            self.expect(cluster, "cpu_contended")
 
     def test_lost_follower(self):
         """doctor: finds replication lag and failing writes"""

@@ -44,6 +44,11 @@ SAMPLES = {
     "ForwarderStopped": {"pyralog_forwarder_stopped_partitions": "1+0x60", "pyralog_forwarder_running": "1+0x60"},
     "ForwarderLostRecords": {"pyralog_forwarder_loss_timestamp_seconds": "_x50 3000+0x10"},
     "UploadsDelayed": {"pyralog_remote_delayed_partitions": "1+0x60", "pyralog_remote_backlog_bytes": "0+1000x60"},
+    "CpuShort": {  # The slow fsyncs are a consequence.
+        "pyralog_shard_cpu_wait_seconds_total": "0+50x60",
+        'wal_fsync_duration_seconds_bucket{le="1"}': "0+0x60",
+        'wal_fsync_duration_seconds_bucket{le="+Inf"}': "0+50x60",
+    },
     "MemoryShort": {"pyralog_memory_refusals_total": "0+5x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
     "DataCorruption": {"pyralog_scrub_corruptions_total": "0+0x50 1+0x10", "pyralog_repairs_total": "0+0x60"},

@@ -41,6 +41,9 @@ class Group:
         with os.fdopen(os.open(self.path / name, os.O_WRONLY), "w") as file:
             file.write(str(value))
 
+    def oom_kills(self):
+        return 0
+
     def prefix(self):
         """Return the words that run a command in the group."""
         return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', self.path / "cgroup.procs"]

@@ -87,13 +87,26 @@ int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *unti
     return 0;
 }
 """
-# If a file named "delay" in the node's directory holds "MS N", every Nth synchronous write takes MS milliseconds longer.
+# If a file named "delay" in the node's directory holds "MS N", every Nth synchronous write takes MS milliseconds longer. The
+# node's block devices report that time as their own, unless a file named "idle-device" exists.
 DELAYED = """#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
-static _Atomic int writes;
+static _Atomic int writes, device_ms = 1;
+FILE *fopen64(const char *path, const char *mode)
+{
+    FILE *(*real)(const char *, const char *) = dlsym(RTLD_NEXT, "fopen64");
+    if (strncmp(path, "/sys/dev/block/", 15) != 0 || !strstr(path, "/stat")) {
+        return real(path, mode);
+    }
+    FILE *file = fmemopen(NULL, 128, "w+");
+    fprintf(file, "0 0 0 0 0 0 0 0 0 0 %d\\n", device_ms);
+    rewind(file);
+    return file;
+}
 ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position, int flags)
 {
     ssize_t (*real)(int, const struct iovec *, int, off_t, int) = dlsym(RTLD_NEXT, "pwritev64v2");
@@ -101,6 +114,7 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position
     int ms, every;
     if (file && fscanf(file, "%d %d", &ms, &every) == 2 && ++writes % every == 0) {
         usleep(ms * 1000);
+        device_ms += access("idle-device", F_OK) == 0 ? 0 : ms;
     }
     if (file) {
         fclose(file);

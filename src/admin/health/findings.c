@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/health/delays.h"
 #include "base/assert.h"
 #include "base/strbuf.h"
 

@@ -59,7 +59,7 @@ struct rule_measure {
     struct rule_operand operands[2];
 };
 
-enum { RULE_MEASURES_MAX = 6 };
+enum { RULE_MEASURES_MAX = 7 };
 
 struct rule {
     const char *kind; /* Machine-readable name, such as "node_down". */

@@ -6,18 +6,20 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "admin/health/delays.h"
 #include "admin/health/diagnosis.h"
 #include "admin/rates.h"
 #include "metadata/records.h"
 
 /* Thresholds for reporting a problem. */
-#define FLUSH_NS       UINT64_C(50000000) /* A median fsync this long is slow. */
-#define ROUND_TRIP_NS  UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN    20 /* Minimum number of fsyncs needed to judge their median latency. */
 #define CACHE_PERCENT  90 /* Report a cache that is this full. */
 #define LARGEST_TOPICS 3  /* How many topics a finding about disk space names. */
 /* Report a node whose clock is this far from the median of all nodes' clocks. */
 #define CLOCK_MS UINT64_C(60000)
+
+/* A stall does not explain a WAL write that has been pending for this long. */
+static constexpr uint64_t STALLED_WRITE_NS_MAX = 10 * NS_PER_S;
 
 /* Return whether @node hosts one of the selected partitions. */
 static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
@@ -133,27 +135,7 @@ static bool report_unreachable_peers(const struct diagnosis *diagnosis,
     return has_unreachable_peer;
 }
 
-/* -- Slowness -- */
-
-/* Report the first peer with a high round-trip time from @node. */
-static void report_slow_links(const struct diagnosis *diagnosis, const struct view_node *node)
-{
-    const struct view *view = diagnosis->now;
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *other = &view->nodes[index];
-        const struct reported_peer *there = node_find_peer(node, other->row->node);
-        const struct reported_peer *back = node_find_peer(other, node->row->node);
-        bool is_reported = other < node && back && back->round_trip_ns >= ROUND_TRIP_NS;
-        bool is_slow = there && there->is_live && there->round_trip_ns >= ROUND_TRIP_NS;
-        if (!is_slow || is_reported) {
-            continue;
-        }
-        REPORT(diagnosis, RULE_LINK_SLOW, node->row->node,
-               format_number(other->row->node.value).text,
-               format_duration(there->round_trip_ns).text);
-        return;
-    }
-}
+/* -- Disks and clocks -- */
 
 /* Write the topics that take the most space on @node to @text. */
 static void put_largest_topics(const struct view *view, struct node_id node, struct strbuf *text)
@@ -230,12 +212,12 @@ static bool has_faster_disk(const struct diagnosis *diagnosis, uint64_t slow_ns)
         const struct view_node *before = view_same_node(diagnosis->before, node);
         bool can_write = node->is_up && node->counters.storage.full_ns == 0 &&
                          node->counters.storage.waiting_ns < VIEW_HANG_NS;
-        if (!before || !can_write) {
+        if (!before || !can_write || delay_is_stall(delay_cause_since(diagnosis->before, node))) {
             continue;
         }
         uint64_t p50_ns = 0;
         (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 50, &p50_ns);
-        if (p50_ns < FLUSH_NS && p50_ns <= slow_ns / 2) {
+        if (p50_ns < DELAY_SLOW_NS && p50_ns <= slow_ns / 2) {
             return true;
         }
     }
@@ -255,11 +237,17 @@ static void report_disk(const struct diagnosis *diagnosis, const struct view_nod
         (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 99, &p99_ns);
     }
     report_disk_space(diagnosis, node);
-    if (node->counters.storage.waiting_ns >= VIEW_HANG_NS) {
+    enum delay_cause cause = delay_cause_since(diagnosis->before, node);
+    bool is_slow = flushes >= FLUSHES_MIN && p50_ns >= DELAY_SLOW_NS;
+    uint64_t hang_ns = delay_is_stall(cause) ? STALLED_WRITE_NS_MAX : VIEW_HANG_NS;
+    if (node->counters.storage.waiting_ns >= hang_ns) {
         bool is_alone = diagnosis->now->response->node_count == 1;
         REPORT(diagnosis, is_alone ? RULE_ONLY_DISK_HANGS : RULE_DISK_HANGS, node->row->node,
                format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
-    } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
+    } else if (is_slow && cause == DELAY_UNKNOWN) {
+        REPORT(diagnosis, RULE_FSYNC_DELAYED, node->row->node, format_duration(p50_ns).text,
+               format_duration(p99_ns).text);
+    } else if (is_slow && cause == DELAY_DISK) {
         bool can_transfer = has_faster_disk(diagnosis, p50_ns);
         REPORT(diagnosis, can_transfer ? RULE_DISK_SLOWER_THAN_PEER : RULE_DISK_SLOW,
                node->row->node, format_duration(p50_ns).text, format_duration(p99_ns).text);
@@ -853,12 +841,13 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
             /* The node has to be wiped and rejoin, so its other problems do not matter. */
             continue;
         }
+        diagnose_stall(diagnosis, node);
         report_replica_problems(diagnosis, node);
         bool has_unreachable_peer = report_unreachable_peers(diagnosis, node);
         report_disk(diagnosis, node);
         report_full_cache(diagnosis, node);
         report_clock_skew(diagnosis, node);
-        report_slow_links(diagnosis, node);
+        diagnose_slow_links(diagnosis, node);
         report_problems(diagnosis, node, false);
         /* Report replication lag only if no other problem already explains it. */
         bool has_disk_problem = node->counters.storage.full_ns != 0 ||

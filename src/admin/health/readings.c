@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "admin/health/delays.h"
 #include "base/assert.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
@@ -134,6 +135,43 @@ static void read_file(struct node_readings *node, const char *path, FILE *readin
     (void)fclose(file);
 }
 
+/* Return the value of one metric in the text @reading, or 0 if it is absent. @series is the start
+ * of the metric's line, in the form "\nname{labels} ". */
+static double value_of(const char *reading, const char *series)
+{
+    const char *line = strstr(reading, series);
+    return line ? strtod(line + strlen(series), nullptr) : 0;
+}
+
+static double elapsed_seconds(const struct node_readings *node)
+{
+    double ns = value_of(node->after, "\ntime_ns ") - value_of(node->before, "\ntime_ns ");
+    /* Metrics that were read from a file lack `time_ns`, so use the uptime instead. */
+    return ns > 0 ? ns / NS_PER_S : value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
+}
+
+static double increase_of_series(const struct node_readings *node, const char *series)
+{
+    return readings_evaluate(node, &(struct rule_operand){.series = series, .is_delta = true});
+}
+
+/* Return the cause of any delay on @node between its two readings. */
+static enum delay_cause find_delay_cause(const struct node_readings *node)
+{
+    double shards = readings_evaluate(node, &(struct rule_operand){.series = "shards"});
+    bool has_wal_device = value_of(node->after, "\nwal_devices ") > 0;
+
+    return delay_cause_of(&(struct delay_figures){
+        .shard_seconds = elapsed_seconds(node) * (shards > 0 ? shards : 1),
+        .cpu_wait_seconds = increase_of_series(node, "pyralog_shard_cpu_wait_seconds_total"),
+        .major_faults = increase_of_series(node, "pyralog_shard_major_faults_total"),
+        .quota_periods = increase_of_series(node, "quota_periods"),
+        .quota_periods_throttled = increase_of_series(node, "quota_periods_throttled"),
+        .fsync_seconds = increase_of_series(node, "wal_fsync_duration_seconds_sum"),
+        .device_seconds = increase_of_series(node, has_wal_device ? "wal_disk_request_seconds"
+                                                                  : "disk_request_seconds")});
+}
+
 /* Read the current metrics of @node into node->after, and keep the previous ones in node->before.
  * They come from the file @path or, if that is NULL, from the node's HTTP port. */
 static void read_node(struct node_readings *node, const char *path)
@@ -149,6 +187,9 @@ static void read_node(struct node_readings *node, const char *path)
     } else if (is_open) {
         node->error.code = read_pages(node, out);
     }
+    if (is_open && node->before && fflush(out) == 0) {
+        (void)fprintf(out, "\ndelay_cause %d\n", (int)find_delay_cause(node));
+    }
     if (!out || fclose(out) != 0 || !node->after) {
         err_fill(&node->error, PYR_ERR_NO_MEMORY, "out of memory for the node's metrics");
     }
@@ -161,21 +202,6 @@ void readings_take(struct readings *readings)
             read_node(&readings->nodes[index], nullptr);
         }
     }
-}
-
-/* Return the value of one metric in the text @reading, or 0 if it is absent. @series is the start
- * of the metric's line, in the form "\nname{labels} ". */
-static double value_of(const char *reading, const char *series)
-{
-    const char *line = strstr(reading, series);
-    return line ? strtod(line + strlen(series), nullptr) : 0;
-}
-
-static double elapsed_seconds(const struct node_readings *node)
-{
-    double ns = value_of(node->after, "\ntime_ns ") - value_of(node->before, "\ntime_ns ");
-    /* Metrics that were read from a file lack `time_ns`, so use the uptime instead. */
-    return ns > 0 ? ns / NS_PER_S : value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
 }
 
 enum pyr_err readings_add_files(struct readings *readings,

@@ -4,12 +4,13 @@
  * from them.
  *
  * A reading of a node is its /metrics page, with the numbers of /debug/config and /debug/host
- * appended in the same "name value" form. The measured rules in rules.def compare two readings. A
- * rule whose numbers are missing finds nothing.
+ * appended in the same "name value" form. The measured rules in rules.def compare two readings. The
+ * later one also has the series `delay_cause` (delays.h). A rule whose numbers are missing finds
+ * nothing.
  *
  * The NODE_STATUS request cannot replace these pages, because a shard answers that request, and a
- * shard must not block on /proc or on the object store. Also, an embedded store has no port, and
- * can only save its metrics to files.
+ * shard must not read that many files, or wait for the object store. Also, an embedded store has no
+ * port, and can only save its metrics to files.
  *
  * Threads: no shared state; the calls block. Memory: heap.
  */

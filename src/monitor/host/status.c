@@ -46,20 +46,19 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
 {
     const char *http_address = broker->node->http_address;
     const char *peer_address = broker->node->peer_address;
-    struct reported_shard shard = {
-        .node = broker->node->self.node,
-        .shard = broker->index,
-        .shards = broker->node->dir->shards,
-        .now_ns = broker->now_ns,
-        .wall_ms = (uint64_t)io_now_wall_ms(broker->io),
-        .expiry_ms = (uint64_t)expiry_clock_now_ms(broker->io),
-        .feature_level = broker->node->identity->feature_level,
-        .feature_level_max = FEATURE_LEVEL_MAX,
-        .is_formed = broker->node->identity->state == IDENTITY_FORMED,
-        .is_stopping = broker->is_stopping,
-        .is_filtered = !may_describe,
-        .omits_problems = may_describe && broker->health.count == HEALTH_SERIES_MAX,
-        .anonymous_bytes = broker->node->anonymous_bytes ? broker->node->anonymous_bytes() : 0};
+    struct reported_shard shard = {.node = broker->node->self.node,
+                                   .shard = broker->index,
+                                   .shards = broker->node->dir->shards,
+                                   .now_ns = broker->now_ns,
+                                   .wall_ms = (uint64_t)io_now_wall_ms(broker->io),
+                                   .expiry_ms = (uint64_t)expiry_clock_now_ms(broker->io),
+                                   .feature_level = broker->node->identity->feature_level,
+                                   .feature_level_max = FEATURE_LEVEL_MAX,
+                                   .is_formed = broker->node->identity->state == IDENTITY_FORMED,
+                                   .is_stopping = broker->is_stopping,
+                                   .is_filtered = !may_describe,
+                                   .omits_problems =
+                                       may_describe && broker->health.count == HEALTH_SERIES_MAX};
     string_copy(bytes_of_text(http_address ? http_address : ""), shard.http_address,
                 sizeof shard.http_address);
     string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
@@ -71,6 +70,9 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
     }
     if (may_describe && broker->index == 0) {
         memory_holders_describe(broker, &shard);
+    }
+    if (may_describe && broker->node->describe_host) {
+        broker->node->describe_host(broker->node->wal_device, &shard, broker->counters);
     }
     if (broker->counters) {
         broker_collect_counters(broker);

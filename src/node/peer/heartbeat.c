@@ -739,6 +739,8 @@ static void receive_response(struct broker_shard *broker,
     uint64_t settled_ns = heartbeats_out_settled_ns(&pair->out);
     if (settled_ns > 0 && settled_ns <= broker->now_ns) {
         pair->response_ns = broker->now_ns - settled_ns;
+        /* Timed heartbeats are rare. One that met a short stall must not count until the next. */
+        peer->round_trip_ns = MIN(peer->round_trip_ns, pair->response_ns);
     }
     /* Poll the waiting partitions, because this response may let them confirm their leadership and
      * serve reads. */

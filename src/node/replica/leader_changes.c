@@ -13,7 +13,7 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
         [CONSENSUS_STEP_DOWN_DEPOSED] = "the other replicas have started a newer epoch",
         [CONSENSUS_STEP_DOWN_NO_QUORUM] = "too few replicas respond to form a quorum",
         [CONSENSUS_STEP_DOWN_REMOVED] = "a reassignment removed this node's replica",
-        [CONSENSUS_STEP_DOWN_SLOW_DISK] = "this node's disk has stalled",
+        [CONSENSUS_STEP_DOWN_SLOW_DISK] = "this node's WAL writes have stalled",
         [CONSENSUS_STEP_DOWN_FULL_DISK] = "this node's disk is full",
         [CONSENSUS_STEP_DOWN_DAMAGED] = "this node's replica is damaged and not yet repaired",
         [CONSENSUS_STEP_DOWN_REQUESTED] = "an operator or a reassignment requested a transfer",

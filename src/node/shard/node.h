@@ -129,6 +129,9 @@ struct schema_compiler {
     void *ctx;
 };
 
+struct reported_shard;
+struct stats_counters;
+
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
     struct feature_list features;
@@ -148,8 +151,12 @@ struct broker_node {
      * period. */
     uint64_t silence_grace_ns;
     uint64_t heartbeat_ns; /* Heartbeat interval. */
-    /* Returns the size of the process's resident anonymous memory. May be NULL. */
-    uint64_t (*anonymous_bytes)(void);
+    /* Adds what only the kernel knows to the status and the counters of the calling shard. May be
+     * NULL. */
+    void (*describe_host)(uint64_t wal_device,
+                          struct reported_shard *status,
+                          struct stats_counters *counters);
+    uint64_t wal_device; /* The number of the device that holds the WALs. */
 
     /* Compiles schemas for the schema registry. The HTTP server provides it, so it is NULL until
      * that server starts. */

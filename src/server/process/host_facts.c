@@ -3,11 +3,17 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <unistd.h>
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
+#include "io/process.h"
+#include "server/process/resources.h"
 
 enum { LINE_BYTES = 512, STAT_SECTOR_BYTES = 512 };
 
@@ -17,8 +23,8 @@ enum { LINE_BYTES = 512, STAT_SECTOR_BYTES = 512 };
 /* A number in a file of /proc or /sys. */
 struct fact {
     const char *name;
-    /* '#' stands for the cgroup, '*' for the interface of the default route, '@' for the
-     * device of the data directory, and '&' for that of the WAL directory. */
+    /* '#' stands for the cgroup of the CPU controller, '*' for the interface of the default
+     * route, '@' for the device of the data directory, and '&' for that of the WAL directory. */
     const char *path;
     const char *key; /* The start of the line. */
     int field;       /* The position of the number after the key, from 0. */
@@ -83,56 +89,153 @@ static void line_find(const char *root,
     (void)fclose(file);
 }
 
-/* Write the number of the device that holds @path to @ret_device, or "" if it is unknown. */
-static void find_device(const char *path, char ret_device[LINE_BYTES])
+uint64_t host_device_of(const char *path)
 {
     struct stat status;
 
-    ret_device[0] = '\0';
-    if (stat(path, &status) == 0) {
-        (void)snprintf(ret_device, LINE_BYTES, "%u:%u", major(status.st_dev), minor(status.st_dev));
+    return stat(path, &status) == 0 ? status.st_dev : 0;
+}
+
+/* Write the name of @device in /sys/dev/block to @ret_name, or "" if @device is 0. */
+static void name_device(uint64_t device, char ret_name[LINE_BYTES])
+{
+    ret_name[0] = '\0';
+    if (device != 0) {
+        (void)snprintf(ret_name, LINE_BYTES, "%u:%u", major(device), minor(device));
     }
+}
+
+/* What the marks in the path of a fact stand for. */
+struct places {
+    const char *root;
+    char cgroup[LINE_BYTES];
+    char link[LINE_BYTES];
+    char device[LINE_BYTES];
+    char wal_device[LINE_BYTES];
+};
+
+/* Write the directory of the CPU controller's cgroup, below /sys/fs/cgroup, to @places. */
+static void find_cgroup(struct places *places)
+{
+    char path[PATH_BYTES_MAX];
+    char line[LINE_BYTES];
+    const char *group = nullptr;
+    (void)snprintf(path, sizeof path, "%s/proc/self/cgroup", places->root);
+    FILE *file = fopen(path, "re");
+
+    while (file && !group && fgets(line, sizeof line, file)) {
+        line[strcspn(line, "\n")] = '\0';
+        if (strstr(line, ":cpu:/") || strstr(line, ":cpu,cpuacct:/")) {
+            group = strchr(line, '/');
+        }
+    }
+    if (file) {
+        (void)fclose(file);
+    }
+    if (!group) {
+        line_find(places->root, "/proc/self/cgroup", "0::", "", places->cgroup);
+        return;
+    }
+    /* This is version 1, under which a container has its own group at the root of the mount. */
+    struct strbuf name = strbuf_of(places->cgroup, sizeof places->cgroup);
+    (void)snprintf(path, sizeof path, "%s/sys/fs/cgroup/cpu%s", places->root, group);
+    strbuf_format(&name, "/cpu%s", access(path, F_OK) == 0 ? group : "");
+}
+
+/* Return the value of @fact, or a negative number if the host does not offer it. */
+static double read_fact(const struct places *places, const struct fact *fact)
+{
+    static const char marks[] = "#*@&";
+    const char *const values[] = {places->cgroup, places->link, places->device, places->wal_device};
+    char path[2 * LINE_BYTES];
+    char line[LINE_BYTES];
+    struct strbuf name = strbuf_of(path, sizeof path);
+    int mark = (int)strcspn(fact->path, marks);
+
+    strbuf_format(&name, "%.*s", mark, fact->path);
+    if (fact->path[mark] != '\0') {
+        strbuf_put(&name, values[strchr(marks, fact->path[mark]) - marks]);
+        strbuf_put(&name, fact->path + mark + 1);
+    }
+    line_find(places->root, path, fact->key, "", line);
+    char *end = line;
+    double value = -1;
+    for (int field = 0; field <= fact->field; field++) {
+        const char *start = end;
+        value = strtod(start, &end);
+        value = end == start ? -1 : value;
+    }
+    return value * fact->scale;
+}
+
+/* Return the fact @name, which must be in the table, or 0 if the host does not offer it. */
+static double read_named_fact(const struct places *places, const char *name)
+{
+    const struct fact *fact = facts;
+
+    while (strcmp(fact->name, name) != 0) {
+        fact++;
+        ASSERT(fact < facts + COUNT_OF(facts));
+    }
+    double value = read_fact(places, fact);
+    return MAX(value, 0);
 }
 
 void host_put_facts(const char *root, const char *data_dir, const char *wal_dir, struct json *json)
 {
-    char device[LINE_BYTES];
-    char wal_device[LINE_BYTES];
-    find_device(data_dir, device);
-    find_device(wal_dir, wal_device);
-    json_put_uint(json, "wal_devices", wal_device[0] != '\0' && strcmp(wal_device, device) != 0);
+    struct places places = {.root = root};
+    name_device(host_device_of(data_dir), places.device);
+    name_device(host_device_of(wal_dir), places.wal_device);
+    find_cgroup(&places);
+    line_find(root, "/proc/net/route", "", "\t00000000\t", places.link);
+    places.link[strcspn(places.link, "\t")] = '\0';
 
-    static const char marks[] = "#*@&";
-    char cgroup[LINE_BYTES];
-    char link[LINE_BYTES];
-    const char *const values[] = {cgroup, link, device, wal_device};
-    line_find(root, "/proc/self/cgroup", "0::", "", cgroup);
-    line_find(root, "/proc/net/route", "", "\t00000000\t", link);
-    link[strcspn(link, "\t")] = '\0';
-    for (size_t index = 0; index < COUNT_OF(facts); index++) {
-        const struct fact *fact = &facts[index];
-        char path[2 * LINE_BYTES];
-        char line[LINE_BYTES];
-        struct strbuf name = strbuf_of(path, sizeof path);
-        int mark = (int)strcspn(fact->path, marks);
-        strbuf_format(&name, "%.*s", mark, fact->path);
-        if (fact->path[mark] != '\0') {
-            strbuf_put(&name, values[strchr(marks, fact->path[mark]) - marks]);
-            strbuf_put(&name, fact->path + mark + 1);
-        }
-        line_find(root, path, fact->key, "", line);
-        char *end = line;
-        double value = -1;
-        for (int field = 0; field <= fact->field; field++) {
-            const char *start = end;
-            value = strtod(start, &end);
-            value = end == start ? -1 : value;
-        }
+    json_put_uint(json, "wal_devices",
+                  places.wal_device[0] != '\0' && strcmp(places.wal_device, places.device) != 0);
+    for (const struct fact *fact = facts; fact < facts + COUNT_OF(facts); fact++) {
+        char text[LINE_BYTES];
+        double value = read_fact(&places, fact);
         if (value >= 0) {
-            (void)snprintf(line, sizeof line, "%.15g", value * fact->scale);
-            json_put_raw(json, fact->name, line);
+            (void)snprintf(text, sizeof text, "%.15g", value);
+            json_put_raw(json, fact->name, text);
         } else { /* A virtual link reports a speed of -1. */
             json_put_null(json, fact->name);
         }
     }
+}
+
+void host_count_thread(struct stats_counters *counters)
+{
+    static const struct fact wait_ns = {.path = "/proc/thread-self/schedstat",
+                                        .key = "",
+                                        .field = 1,
+                                        .scale = 1};
+    static const struct places places = {.root = ""};
+    double value = read_fact(&places, &wait_ns);
+    struct rusage usage;
+
+    counters->cpu_ns = process_thread_cpu_ns();
+    if (value >= 0) {
+        counters->cpu_wait_ns = (uint64_t)value;
+    }
+    if (getrusage(RUSAGE_THREAD, &usage) == 0) {
+        counters->major_faults = (uint64_t)usage.ru_majflt;
+    }
+}
+
+void host_describe(uint64_t wal_device,
+                   struct reported_shard *status,
+                   struct stats_counters *counters)
+{
+    host_count_thread(counters);
+    if (status->shard > 0) {
+        return;
+    }
+    struct places places = {.root = ""};
+    find_cgroup(&places);
+    name_device(wal_device, places.wal_device);
+    status->anonymous_bytes = host_anonymous_bytes();
+    status->device_ms = (uint64_t)(read_named_fact(&places, "wal_disk_request_seconds") * MS_PER_S);
+    status->quota_periods = (uint64_t)read_named_fact(&places, "quota_periods");
+    status->quota_periods_throttled = (uint64_t)read_named_fact(&places, "quota_periods_throttled");
 }

@@ -196,6 +196,10 @@ TEST(diagnose, warns_of_a_single_replica_in_a_larger_cluster)
 struct disk {
     uint64_t fsync_ms;
     bool is_hung;
+    bool is_idle;         /* The device does not account for the fsyncs. */
+    uint64_t cpu_wait_ms; /* In one second. */
+    uint64_t major_faults;
+    uint64_t throttled_count; /* Of ten periods. */
 };
 
 /* Return the first finding about a cluster of @node_count nodes, which have the @disks. The result
@@ -222,8 +226,17 @@ static const struct finding *diagnose_disks(const struct disk *disks, uint32_t n
     memset(later, 0, sizeof later);
     for (uint32_t index = 0; index < node_count; index++) {
         earlier[index].row = &rows[index];
-        later[index].row = &rows[index];
-        later[index].is_up = true;
+        earlier[index].is_up = true;
+        earlier[index].status =
+            (struct reported_shard){.shards = 1, .now_ns = 1, .device_ms = 1, .quota_periods = 1};
+        earlier[index].counters.cpu_wait_ns = 1;
+        later[index] = earlier[index];
+        later[index].status.now_ns += NS_PER_S;
+        later[index].status.device_ms += disks[index].is_idle ? 1 : 100 * disks[index].fsync_ms;
+        later[index].status.quota_periods += 10;
+        later[index].status.quota_periods_throttled = disks[index].throttled_count;
+        later[index].counters.cpu_wait_ns += disks[index].cpu_wait_ms * NS_PER_MS;
+        later[index].counters.major_faults = disks[index].major_faults;
         histogram_record(&later[index].counters.flush_ns, disks[index].fsync_ms * NS_PER_MS, 100);
         if (disks[index].is_hung) {
             later[index].counters.storage.waiting_ns = VIEW_HANG_NS;
@@ -251,6 +264,22 @@ TEST(diagnose, expects_no_other_node_to_replace_a_single_one)
     CHECK_TEXT(alone->rule->kind, "disk_hangs");
     CHECK(strstr(alone->why, "Leadership") == nullptr);
     CHECK(strstr(alone->next, "the others") == nullptr);
+}
+
+static enum rule_id first_rule(struct disk disk)
+{
+    return (enum rule_id)(diagnose_disks(&disk, 1)->rule - diagnosis_rules);
+}
+
+TEST(diagnose, blames_slow_fsyncs_on_what_the_kernel_has_counted)
+{
+    CHECK_INT(first_rule((struct disk){.fsync_ms = 60, .cpu_wait_ms = 100}), RULE_DISK_SLOW);
+    CHECK_INT(first_rule((struct disk){.fsync_ms = 60, .is_idle = true}), RULE_FSYNC_DELAYED);
+    CHECK_INT(first_rule((struct disk){.fsync_ms = 60, .cpu_wait_ms = 400}), RULE_CPU_TAKEN);
+    CHECK_INT(first_rule((struct disk){.fsync_ms = 60, .major_faults = 200}), RULE_MEMORY_PAGED);
+    CHECK_INT(first_rule((struct disk){.is_hung = true, .cpu_wait_ms = 400}), RULE_CPU_TAKEN);
+    CHECK_INT(first_rule((struct disk){.cpu_wait_ms = 400, .throttled_count = 9}),
+              RULE_CPU_THROTTLED);
 }
 
 static bool advises_transfer(const struct disk *disks, uint32_t node_count)
@@ -654,7 +683,7 @@ static void check_lag(bool is_damaged, const char *next)
 
 TEST(diagnose, does_not_blame_a_follower_for_records_that_its_leader_cannot_read)
 {
-    check_lag(false, "disk or network is too slow");
+    check_lag(false, "find its bottleneck");
     check_lag(true, "repaired or given up");
 }
 

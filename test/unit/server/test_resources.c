@@ -156,6 +156,20 @@ TEST(host, reports_the_counters_of_the_kernel)
     CHECK(strstr(json, "\"tcp_segments_sent\":1000,\"tcp_segments_resent\":30"));
 }
 
+TEST(host, finds_the_cpu_quota_of_cgroup_v1)
+{
+    const char *root = case_dir();
+    char json[2048] = "";
+    put(root, "proc/self/cgroup", "3:cpuset:/other\n2:cpu,cpuacct:/a\n0::/\n");
+    put(root, "sys/fs/cgroup/cpu/a/cpu.stat", "nr_periods 10\nnr_throttled 4\n");
+    FILE *out = fmemopen(json, sizeof json, "w");
+    struct json writer = json_start(out);
+    host_put_facts(root, root, "", &writer);
+    CHECK_INT(fclose(out), 0);
+
+    CHECK(strstr(json, "\"quota_periods\":10,\"quota_periods_throttled\":4,"));
+}
+
 TEST(host, warns_of_data_in_memory)
 {
     const char *warning = host_file_system_warning("/dev/shm");

@@ -250,7 +250,20 @@ TEST(failover, replaces_a_leader_whose_disk_hangs)
     keep_appending(&fixture, 2);
 
     CHECK(has_new_leader(&fixture));
-    CHECK(strstr(fixture.lines, "this node's disk has stalled"));
+    CHECK(strstr(fixture.lines, "this node's WAL writes have stalled"));
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(failover, a_short_stall_does_not_stay_in_the_round_trip_time)
+{
+    struct fixture fixture;
+    start(&fixture, 7);
+    struct peer *peer = &cluster_sim_broker(fixture.cluster, 0, 0)->peers[0];
+
+    peer->round_trip_ns = NS_PER_S;
+    cluster_sim_run(fixture.cluster, 300 * NS_PER_MS);
+
+    CHECK(peer->round_trip_ns >= 2 * NS_PER_MS && peer->round_trip_ns < 50 * NS_PER_MS);
     cluster_sim_destroy(fixture.cluster);
 }
 
