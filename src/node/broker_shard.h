@@ -24,7 +24,8 @@
  *          replica, and the sequence number of the reassignment that added it
  *          (metadata/reassignment.h).
  *   NOD-6  if a node's replica of the metadata log has stopped on a fatal error, the node reports
- *          no topics. It also stops serving every log for which it is the only voter
+ *          no topics. It also stops serving every log for which it is the only voter, transfers its
+ *          other leaderships, and leaves the brokers that Kafka clients see
  *   NOD-7  after a cluster node starts, it does not serve a log of which it is the only voter until
  *          up-to-date metadata shows that the log is still assigned to it
  *

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import clients
 import harness
+import kafka_raw
 import wire
 
 PARALLEL_COUNT = 3  # See harness/run.py.
@@ -216,6 +217,36 @@ class Disk(unittest.TestCase):
     def test_intact_replica_returns_to_the_same_leader(self):
         """disk: the same, if a rolled-back node had led before, and so may use its epoch again"""
         self.check_intact_replica_returns(leader=2)
+
+    def test_diverged_metadata(self):
+        """disk: a node whose metadata has diverged leaves the list of Kafka brokers, and sends new producers away"""
+        self.roll_back(2, 3, later_topics=["new-york"])
+        self.cluster.launch(2, 3)
+        self.cluster.wait_ready(2, 3)
+        for topic in "a", "b", "c":
+            self.assertEqual(self.run_one("topic", "create", "--partitions=2", topic).returncode, 0)
+        self.cluster.launch(1)
+        harness.wait_for("node 1 is found out", lambda: ("records_lost", 1) in self.blamed())
+
+        def ask(number, api, **fields):
+            with kafka_raw.Connection(self.cluster.nodes[number].kafka_address) as connection:
+                return connection.call(api, **fields)
+
+        def brokers(number):
+            return {row["node_id"] for row in ask(number, "metadata", topics=[])["brokers"]}
+
+        harness.wait_for("the others no longer list node 1", lambda: brokers(2) == brokers(3) == {2, 3}, 30)
+        for api in "metadata", "describe_cluster":
+            self.assertRaises(ConnectionError, ask, 1, api)
+        with kafka_raw.Connection(self.cluster.nodes[1].kafka_address) as connection:
+            request = {"transactional_id": None, "producer_id": -1, "producer_epoch": -1}
+            self.assertEqual(connection.call("init_producer_id", **request)["error_code"], 14)
+            self.assertRaises(ConnectionError, connection.call, "init_producer_id", **request)
+        for _ in range(6):
+            self.assertEqual(self.run_one("produce", "a", lines="x\n").returncode, 0)
+
+        self.cluster.health.follow_advice()
+        harness.wait_for("node 1 is listed again", lambda: brokers(2) == {1, 2, 3})
 
     def holders(self):
         """Return the nodes that host the partition."""

@@ -60,7 +60,7 @@ struct link {
     uint64_t boot_id;
     bool is_alive;
     uint64_t alive_ns; /* The last time at which the peer was not suspected to be down. */
-    /* The peer's current process, which `boot_id` identifies, has announced its shutdown. */
+    /* The peer's current process, which `boot_id` identifies, has asked to be unlisted. */
     bool is_stopping;
 
     /* Receiving. */
@@ -251,6 +251,12 @@ bool leaders_announces_stop(const struct broker_shard *broker)
     return broker->is_stopping && broker->now_ns >= broker->shutdown.listed_until_ns;
 }
 
+/* Return whether the peers must remove this node from the brokers that Kafka clients see. */
+static bool must_be_unlisted(const struct broker_shard *broker)
+{
+    return leaders_announces_stop(broker) || broker->node->identity->is_metadata_stale; /* NOD-6 */
+}
+
 /* Send the leadership reports collected in broker->leaders to the peer with @index. @body supplies
  * the message's flags. */
 static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_leaders body)
@@ -265,7 +271,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.clock_ms = expiry_clock_estimate_ms(broker->io);
     body.has_wall_clock_reached = expiry_clock_skew_ms(broker->io) >= 0;
     peer_memory_describe(broker, &body);
-    body.is_stopping = leaders_announces_stop(broker);
+    body.is_stopping = must_be_unlisted(broker);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -284,14 +290,14 @@ static void send_changes(struct broker_shard *broker)
 {
     struct leader_table *table = broker->leaders;
     bool has_changes = table->row_count > 0 ||
-                       table->has_announced_stop != leaders_announces_stop(broker) ||
+                       table->has_announced_stop != must_be_unlisted(broker) ||
                        table->has_announced_clock != broker->clock.is_confirmed;
 
     for (uint32_t index = 0; has_changes && index < broker->peer_count; index++) {
         rows_send(broker, index, (struct wire_leaders){0});
     }
     table->row_count = 0;
-    table->has_announced_stop = leaders_announces_stop(broker);
+    table->has_announced_stop = must_be_unlisted(broker);
     table->has_announced_clock = broker->clock.is_confirmed;
 }
 

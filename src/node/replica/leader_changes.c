@@ -26,6 +26,9 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
     if (hosted->broker->is_stopping) {
         return "this node is shutting down";
     }
+    if (hosted->broker->node->identity->is_metadata_stale) {
+        return "this node's replica of the metadata log has stopped";
+    }
     if (elections.successor.value == 0) {
         return "a leadership transfer timed out";
     }

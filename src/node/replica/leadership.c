@@ -242,13 +242,41 @@ static void check_full_disk(struct broker_shard *broker)
     broker->leadership.was_disk_full = is_full;
 }
 
-/* Transfer the leadership of each log that is damaged on this shard to a voter with an intact
- * copy. */
-static void check_damaged_logs(struct broker_shard *broker)
+/* Return whether @node is up, but has left the brokers that Kafka clients see. They cannot use the
+ * partitions that it leads. */
+static bool is_unlisted(struct broker_shard *broker, struct node_id node)
 {
+    const struct metadata_view *view = service_metadata(broker);
+
+    return view_node_is_alive(view, node) && !view_node_is_listed(view, node);
+}
+
+/* Return a bit mask of the other voters of @hosted that are alive and that clients can use. */
+static uint32_t find_successors(struct hosted_partition *hosted)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+    uint32_t voters = hosted_live_voters(hosted);
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        if (is_unlisted(hosted->broker, set->members[number].node)) {
+            voters &= ~(UINT32_C(1) << number);
+        }
+    }
+    return voters;
+}
+
+/* Transfer the leadership of each log that is damaged on this shard to a voter with an intact
+ * copy. If this node's metadata has stopped, transfer that of every log (NOD-6). */
+static void check_unusable_leaders(struct broker_shard *broker)
+{
+    bool is_stale = broker->node->identity->is_metadata_stale;
+
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (replica_is_damaged(one->replica) && replica_leads(one->replica, nullptr)) {
-            (void)transfer_to_any(one, hosted_live_voters(one), CONSENSUS_STEP_DOWN_DAMAGED);
+        bool is_damaged = replica_is_damaged(one->replica);
+        if ((is_damaged || is_stale) && replica_leads(one->replica, nullptr)) {
+            (void)transfer_to_any(one, find_successors(one),
+                                  is_damaged ? CONSENSUS_STEP_DOWN_DAMAGED
+                                             : CONSENSUS_STEP_DOWN_REQUESTED);
         }
     }
 }
@@ -321,12 +349,12 @@ void leadership_step(struct broker_shard *broker)
     }
     broker->leadership.due_ns = broker->now_ns + CHECK_INTERVAL_NS;
     check_full_disk(broker);
-    check_damaged_logs(broker);
+    check_unusable_leaders(broker);
     check_lost_disks(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];
-        bool can_lead =
-            peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_FULL;
+        bool can_lead = peer_is_alive(peer) && !is_unlisted(broker, peer->member.node) &&
+                        disk_space_state(broker, peer->member.node) != DISK_FULL;
         balance_set_node_alive(balance, peer->member.node, can_lead, broker->now_ns);
     }
     size_t count_max =

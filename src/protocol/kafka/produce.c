@@ -378,6 +378,11 @@ static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
         response->producer_epoch = 0;
     } else if (op->status == STATUS_CLUSTER_DENIED) {
         response->error_code = kafka_error_of(op->status);
+    } else if (broker_node_of(call->broker)->identity->is_metadata_stale) { /* NOD-6 */
+        /* A client repeats the request on the same connection for as long as that lasts. */
+        response->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+        kafka_disconnect(call, "this node's replica of the metadata log has stopped, so the client "
+                               "should ask another node for a producer id");
     } else if (kafka_remaining_ms(call, PRODUCER_ID_WAIT_MS) > 0) {
         kafka_sleep(call, PRODUCER_ID_RETRY_MS, kafka_handle_init_producer_id);
     } else {

@@ -254,6 +254,27 @@ TEST(failover, replaces_a_leader_whose_disk_hangs)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* NOD-6 */
+TEST(failover, a_node_whose_metadata_has_stopped_is_unlisted_and_leads_nothing)
+{
+    struct fixture fixture;
+    start(&fixture, 7);
+    struct broker_shard *stale = cluster_sim_broker(fixture.cluster, fixture.leader, 0);
+    struct broker_shard *other =
+        cluster_sim_broker(fixture.cluster, (fixture.leader + 1) % NODES, 0);
+
+    stale->node->identity->is_metadata_stale = true;
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+
+    CHECK(!view_node_is_listed(service_metadata(other), stale->node->self.node));
+    CHECK(has_new_leader(&fixture));
+    CHECK(strstr(fixture.lines, "replica of the metadata log has stopped"));
+    fixture.lines[0] = '\0';
+    cluster_sim_run(fixture.cluster, 60 * NS_PER_S);
+    assert_string_equal(fixture.lines, ""); /* No leadership returns to it. */
+    cluster_sim_destroy(fixture.cluster);
+}
+
 TEST(failover, a_short_stall_does_not_stay_in_the_round_trip_time)
 {
     struct fixture fixture;
