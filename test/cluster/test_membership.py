@@ -62,6 +62,15 @@ class Membership(unittest.TestCase):
         self.pyralog("topic", "create", "orders")
         self.assertNotIn("node_down", cluster.type("why", "--json").stdout)
 
+    def test_repeated_removal(self):
+        """membership: cluster remove succeeds if it is run again after the removal has ended"""
+        cluster = self.start(2)
+        self.pyralog("cluster", "add", "--no-wait", "3", "127.0.0.1:9")
+        self.pyralog("cluster", "remove", "3")  # A node that was added is forgotten at once.
+        self.assertIn("node 3 is decommissioned", self.pyralog("cluster", "remove", "3"))
+        self.assertIn("has no node 3", cluster.type("cluster", "remove", "--cancel", "3").stderr)
+        self.assertIn("has no node 4", cluster.type("cluster", "remove", "4").stderr)
+
     @harness.nightly
     def test_blocked_removal(self):
         """membership: why names a restored partition that blocks a removal, and its advice works"""

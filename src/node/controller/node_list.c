@@ -315,6 +315,15 @@ static bool is_expected(const struct metadata_manager *manager, struct node_id i
            !metadata_image_node(manager->meta, id, &(struct cluster_node){0});
 }
 
+/* Return whether the removal of node @id has ended. A repeated request for it then succeeds. */
+static bool was_removed(const struct metadata_manager *manager, struct node_id id)
+{
+    const struct cluster_peer *entry =
+        &manager->node_list.nodes[epoch_node_is_valid(id) ? id.value : 0];
+    return entry->version > 0 && !entry->address[0] &&
+           !metadata_image_node(manager->meta, id, &(struct cluster_node){0});
+}
+
 enum pyr_err node_list_decommission(struct metadata_manager *manager,
                                     const struct controller_ctx *ctx,
                                     struct op *op,
@@ -324,6 +333,9 @@ enum pyr_err node_list_decommission(struct metadata_manager *manager,
 
     if (is_expected(manager, args->node) && !args->is_back) {
         return build_change(manager, ctx, args->node, (struct bytes){0}, reterr);
+    }
+    if (was_removed(manager, args->node) && !args->is_back) {
+        return cluster_write_record(ctx, nullptr, &manager->change, reterr);
     }
     return cluster_node_decommission(ctx, args->node, args->is_back, &manager->change, reterr);
 }
