@@ -152,6 +152,18 @@ class Registry(WithRegistry):
         self.refused(42203, "PUT", "/config", {"compatibility": "SIDEWAYS"})
         self.refused(42205, "PUT", "/config/all", {"alias": "other"})
 
+    def test_list_during_deletions(self):
+        """registry: a list of schemas leaves out those that are deleted for good while it is made"""
+        subjects = [f"vanishing{number:02}" for number in range(40)]
+        for subject in subjects:
+            self.register(subject, {"type": "fixed", "name": subject, "size": 1})
+            self.ok("DELETE", f"/subjects/{subject}")
+
+        with ThreadPoolExecutor(1) as pool:
+            deletions = [pool.submit(self.ok, "DELETE", f"/subjects/{subject}?permanent=true") for subject in reversed(subjects)]
+            while self.ok("GET", "/schemas?deleted=true&subjectPrefix=vanishing"):
+                self.assertEqual([one.exception() for one in deletions if one.done() and one.exception()], [])
+
     def test_deletion(self):
         """registry: deletion is soft and then permanent, spares what is referred to, and never frees an id"""
         inner = record(("n", "int"))

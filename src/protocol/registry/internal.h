@@ -228,7 +228,13 @@ void schema_put_members(const struct registry_call *call,
                         struct outbuf *out,
                         const struct json_node *schema);
 
-/** Append @version to @out as an object, with its schema. */
+/** Append @version to @out as an object, with its @schema. */
+void version_put_with_schema(const struct registry_call *call,
+                             struct outbuf *out,
+                             const struct subject_version *version,
+                             const struct json_node *schema);
+
+/** Read the schema of @version, and call version_put_with_schema(). */
 enum pyr_err version_put_object(struct registry_call *call,
                                 struct outbuf *out,
                                 const struct subject_version *version,

@@ -135,6 +135,24 @@ enum pyr_err registry_list_subjects(struct registry_call *call, struct pyr_error
     return put_subjects(call, key_of_query_prefix(call), reterr);
 }
 
+/* Add @version to @list with its schema, unless that was deleted for good since the scan. */
+static enum pyr_err list_version(struct registry_call *call,
+                                 struct result_list *list,
+                                 const struct subject_version *version,
+                                 struct pyr_error *reterr)
+{
+    struct json_node *schema = nullptr;
+    bool is_skipped = list->skipped_left > 0;
+
+    if (!is_skipped) {
+        TRY(storage_get_json(call, key_of_id("schema", version->id.number), &schema, reterr));
+    }
+    if ((is_skipped || schema) && list_admits(list, version->is_deleted)) {
+        version_put_with_schema(call, list->out, version, schema);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err registry_list_schemas(struct registry_call *call, struct pyr_error *reterr)
 {
     bool is_latest_only = registry_flag(call, "latestOnly");
@@ -151,8 +169,8 @@ enum pyr_err registry_list_schemas(struct registry_call *call, struct pyr_error 
         const struct subject_version *shown = !is_latest_only                  ? version
                                               : run_add(&run, version, &ended) ? &ended.latest
                                                                                : nullptr;
-        if (shown && list_admits(&list, shown->is_deleted)) {
-            TRY(version_put_object(call, list.out, shown, reterr));
+        if (shown) {
+            TRY(list_version(call, &list, shown, reterr));
             region_clear(&call->region);
         }
     } while (version && list.left != 0);

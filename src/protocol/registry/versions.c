@@ -180,6 +180,20 @@ void schema_put_members(const struct registry_call *call,
     outbuf_put_string(out, descriptor ? json_text(descriptor) : schema_text(schema));
 }
 
+void version_put_with_schema(const struct registry_call *call,
+                             struct outbuf *out,
+                             const struct subject_version *version,
+                             const struct json_node *schema)
+{
+    outbuf_put_text(out, "{\"subject\":");
+    outbuf_put_string(out, version->subject);
+    outbuf_format(out, ",\"version\":%" PRId32 ",\"id\":%" PRId32 ",%s", version->number,
+                  version->id.number, version->is_deleted ? "\"deleted\":true," : "");
+    outbuf_format(out, "\"guid\":\"%.*s\",", TEXT_ARGS(json_text(json_get(schema, "guid"))));
+    schema_put_members(call, out, schema);
+    outbuf_put_text(out, "}");
+}
+
 enum pyr_err version_put_object(struct registry_call *call,
                                 struct outbuf *out,
                                 const struct subject_version *version,
@@ -188,12 +202,6 @@ enum pyr_err version_put_object(struct registry_call *call,
     struct json_node *schema = nullptr;
 
     TRY(schema_read(call, version->id.number, &schema, reterr));
-    outbuf_put_text(out, "{\"subject\":");
-    outbuf_put_string(out, version->subject);
-    outbuf_format(out, ",\"version\":%" PRId32 ",\"id\":%" PRId32 ",%s", version->number,
-                  version->id.number, version->is_deleted ? "\"deleted\":true," : "");
-    outbuf_format(out, "\"guid\":\"%.*s\",", TEXT_ARGS(json_text(json_get(schema, "guid"))));
-    schema_put_members(call, out, schema);
-    outbuf_put_text(out, "}");
+    version_put_with_schema(call, out, version, schema);
     return PYR_OK;
 }
