@@ -216,8 +216,8 @@ class Live(Monitored):
         ]
         for group in self.get("rules")["groups"]:
             for rule in group["rules"]:
-                conditions = [rule["name"]] if rule["type"] == "recording" else re.split(" (?:and|unless) (?=pyralog)", rule["query"])
-                queries += [re.sub(r" (==|<|>) \S+( \* \d+)?$", "", condition) for condition in conditions]
+                conditions = [rule["name"]] if rule["type"] == "recording" else re.split(" (?:and|unless) (?=pyralog|avg)", rule["query"])
+                queries += [re.sub(r" (==|<|>=?) \S+( \* \d+)?$", "", condition) for condition in conditions]
         queries += [
             "isr_count",
             "epoch_number",

@@ -10,7 +10,11 @@ TABLE = (ROOT / "src" / "wire" / "topic_config.def").read_text()
 ROW = re.compile(r'^TOPIC_CONFIG\(\w+, "(\S+)", \w+, (\w+), (ANY|\w+\(.*?\)),\s+\S+,\s+(\w+),\s+\w*FLAG(?:\("(\S+?)")?', re.M)
 # For each unit: a value, and the same value as the setting's own option takes it.
 SAMPLES = {"TIME": ("7200000", "2h"), "BYTES": ("8388608", "8MiB"), "RATIO": ("0.25", "0.25"), "N": ("1", "1"), "TEXT": ("0:1", "0:1")}
-SPECIAL = {"pyralog.table.indexes": "city:text", "remote.storage.enable": "false"}  # These clusters have no object store.
+SPECIAL = {
+    "pyralog.table.indexes": "city:text",
+    "remote.storage.enable": "false",  # These clusters have no object store.
+    "flush.messages": "1000",  # 1 would contradict the sample of pyralog.sync.
+}
 
 Row = namedtuple("Row", "name value option has_effect")
 
