@@ -88,10 +88,10 @@ static bool runs_freely(const struct diagnosis *diagnosis, const struct view_nod
            !delay_is_stall(delay_cause_of(&figures));
 }
 
-/* Return the round-trip time from @node to @other if that is high, and otherwise 0. */
-static uint64_t slow_round_trip_ns(const struct view_node *node, const struct view_node *other)
+/* Return the round-trip time from @from to @to if that is high, and otherwise 0. */
+static uint64_t slow_round_trip_ns(const struct view_node *from, const struct view_node *to)
 {
-    const struct reported_peer *peer = node_find_peer(node, other->row->node);
+    const struct reported_peer *peer = node_find_peer(from, to->row->node);
 
     return peer && peer->is_live && peer->round_trip_ns >= DELAY_SLOW_NS ? peer->round_trip_ns : 0;
 }

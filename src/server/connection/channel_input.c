@@ -246,12 +246,11 @@ static struct bytes consume(struct channel *channel, struct bytes input)
             channel->input = INPUT_ADMISSION;
         } else if (need == INPUT_ADMISSION && admit_frame(channel)) {
             channel->input = INPUT_BUFFER;
-        } else if (need == INPUT_BUFFER && grow_frame(channel, input.count)) {
+        } else if ((need == INPUT_BUFFER && grow_frame(channel, input.count)) ||
+                   (need == INPUT_SKIP && skip_input(channel, &input))) {
             channel->input = INPUT_BODY;
         } else if (need == INPUT_BODY && fill_buffer(channel, &input)) {
             on_buffer_full(channel);
-        } else if (need == INPUT_SKIP && skip_input(channel, &input)) {
-            channel->input = INPUT_BODY;
         } else {
             break; /* @input is used up, or reading must pause. */
         }

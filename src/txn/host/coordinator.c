@@ -386,6 +386,25 @@ static enum txn_action action_of(const struct message_op *op)
     }
 }
 
+/* Abort the transaction @id if it is ongoing and includes @log. Return false if it must be tried
+ * again. */
+static bool abort_if_affected(struct txn_host *txns, struct bytes id, const struct log_id *log)
+{
+    const struct txn latest = txn_table_latest(&txns->table, id);
+
+    if (latest.state != TXN_ONGOING || !txn_has_partition(&latest, log)) {
+        return true;
+    }
+    if (!txn_host_run(txns, TXN_ACTION_TIME_OUT, id)) {
+        return false;
+    }
+    broker_log_warning(txns->host.hosted->broker, "transaction_aborted",
+                       "aborted the transaction '%.*s', because one of its partitions has "
+                       "lost records; its producer gets an error",
+                       (int)id.count, (const char *)id.data);
+    return true;
+}
+
 /* Run OP_TXN_LOSS: abort each ongoing transaction that includes a partition of @op (TXC-5). */
 static enum status abort_after_loss(struct txn_host *txns, struct message_op *op)
 {
@@ -402,18 +421,9 @@ static enum status abort_after_loss(struct txn_host *txns, struct message_op *op
     }
     for (struct txn_cursor cursor = {.order = TXN_ORDER_OPEN};
          txn_table_next(&txns->table, &cursor);) {
-        if (!txn_table_is_current(&txns->table)) {
+        if (!txn_table_is_current(&txns->table) ||
+            !abort_if_affected(txns, cursor.txn.id, &args->partitions->log)) {
             return STATUS_BUSY;
-        }
-        const struct txn latest = txn_table_latest(&txns->table, cursor.txn.id);
-        if (latest.state == TXN_ONGOING && txn_has_partition(&latest, &args->partitions->log)) {
-            if (!txn_host_run(txns, TXN_ACTION_TIME_OUT, cursor.txn.id)) {
-                return STATUS_BUSY;
-            }
-            broker_log_warning(txns->host.hosted->broker, "transaction_aborted",
-                               "aborted the transaction '%.*s', because one of its partitions has "
-                               "lost records; its producer gets an error",
-                               (int)cursor.txn.id.count, (const char *)cursor.txn.id.data);
         }
         /* Until an outcome is committed, a failover could make the transaction ongoing again. */
         *state_end = MAX(*state_end, txn_table_pending_end(&txns->table, cursor.txn.id));

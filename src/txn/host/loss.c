@@ -8,6 +8,7 @@
 #include "node/replica/damage.h"
 #include "partition/replica/transactions.h"
 #include "partition/state/state.h"
+#include "wire/txn.h"
 
 /* How long to wait for a coordinator. */
 static constexpr uint32_t COORDINATOR_WAIT_MS = 3000;
