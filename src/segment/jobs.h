@@ -21,7 +21,7 @@ enum segment_job {
     SEGMENT_JOB_COMPACT,
     SEGMENT_JOB_CHECK,    /* Replaces damaged files from their second copies (repair/mirror.h). */
     SEGMENT_JOB_RECREATE, /* Replaces deleted files (repair/recreate.h). */
-    SEGMENT_JOB_INSTALL,  /* Replaces segments with copies from peers (repair/install.h). */
+    SEGMENT_JOB_INSTALL,  /* Replaces segments with copies from peers (install.h). */
     /* The remaining two take no time on the owner's thread, so they are never running. */
     SEGMENT_JOB_RESET,  /* Empties the log. */
     SEGMENT_JOB_RENAME, /* Ends all writes, so that the directory can be renamed. */

@@ -8,7 +8,7 @@
 #include "io/by_path.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/writer.h"
 

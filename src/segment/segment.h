@@ -23,8 +23,8 @@
 
 #include "base/list.h"
 #include "io/io.h"
+#include "segment/damage.h"
 #include "segment/format.h"
-#include "segment/repair/damage.h"
 #include "segment/segment_limits.h"
 
 struct segment_handle;

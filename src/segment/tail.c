@@ -9,7 +9,7 @@
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/file_cache.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 #define TAIL_MAGIC "PYRTAIL1"
 

@@ -6,7 +6,7 @@
 #include "base/mutant.h"
 #include "io/grow.h"
 #include "segment/internal.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 
 enum { VERSION_BYTES = 24 };

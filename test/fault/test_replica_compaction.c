@@ -4,7 +4,7 @@
  * its peers when it needs batches that are gone. Logs are compared with each key's newest record.
  *
  * Covers partition/replica/compaction_limit.c, partition/replica/install_segments.c and
- * segment/repair/install.c.
+ * segment/install.c.
  */
 #include "fault/compaction_case.h"
 #include "io/testing.h"

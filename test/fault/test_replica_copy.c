@@ -14,8 +14,8 @@
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "record/marker.h"
+#include "segment/install.h"
 #include "segment/internal.h"
-#include "segment/repair/install.h"
 #include "sim/io/damage.h"
 
 /* A replica that must copy segments, and the contents that its log must have afterward. */

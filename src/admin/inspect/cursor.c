@@ -10,7 +10,7 @@
 #include "io/io.h"
 #include "record/compress.h"
 #include "segment/chain.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 #define FAULT(cursor, ...) ((void)snprintf((cursor)->fault, sizeof(cursor)->fault, __VA_ARGS__))
 

@@ -18,7 +18,7 @@
 #include "base/json.h"
 #include "cli/commands.h"
 #include "io/full_io.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 /* -- Segments -- */
 

@@ -10,7 +10,7 @@
  * reset's own entry advances it to the new start.
  *
  * Switching to segments copied from another replica resets the log too, but has its own commit
- * point (segment/repair/install.h).
+ * point (segment/install.h).
  */
 #include <inttypes.h>
 
@@ -18,7 +18,7 @@
 #include "base/mutant.h"
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
-#include "segment/repair/install.h"
+#include "segment/install.h"
 
 /* -- Reset steps shared with crash recovery -- */
 

@@ -10,7 +10,7 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/chain.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 /* The writer can change files while they are being opened. The reader then starts over. */
 #define WAL_ATTEMPTS     8

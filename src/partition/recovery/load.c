@@ -13,10 +13,10 @@
 #include "partition/recovery/recovery.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/flushed_config.h"
-#include "segment/repair/install.h"
+#include "segment/install.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/reassemble.h"
-#include "segment/repair/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/repair/repair.h"
 #include "segment/repair/salvage.h"
@@ -368,7 +368,7 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
 }
 
 /* If a crash interrupted the switch to segments copied from other replicas
- * (segment/repair/install.h), finish it, update the log state that was read from the checkpoint,
+ * (segment/install.h), finish it, update the log state that was read from the checkpoint,
  * and set *@ret_is_found. */
 static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
 {

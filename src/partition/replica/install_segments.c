@@ -4,7 +4,7 @@
  *
  * A replica normally catches up or repairs damage by fetching the batches as they were first
  * written. Once compaction has rewritten them, it instead copies the compacted batches into new
- * segments, and switches to those atomically (segment/repair/install.h):
+ * segments, and switches to those atomically (segment/install.h):
  *
  *   to catch up   The leader's INSTALL_SNAPSHOT carries a list of its segments, up to the last
  *                 compacted one. The follower first stages (copies) those segments. Meanwhile it
@@ -43,8 +43,8 @@
 #include "partition/log/internal.h"
 #include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
+#include "segment/install.h"
 #include "segment/repair/gap.h"
-#include "segment/repair/install.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 

@@ -23,7 +23,7 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "segment/repair/install.h"
+#include "segment/install.h"
 
 int64_t install_snapshot_copy_end(const struct replica *replica)
 {

@@ -8,9 +8,9 @@
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
+#include "segment/rebuild_index.h"
 #include "segment/remove.h"
 #include "segment/repair/mirror_file.h"
-#include "segment/repair/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 
 /* Open the copy of the .log at @offset_base for writing, and create it if necessary. */

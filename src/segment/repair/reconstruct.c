@@ -9,8 +9,8 @@
 #include "io/by_path.h"
 #include "record/batch.h"
 #include "segment/internal.h"
+#include "segment/rebuild_index.h"
 #include "segment/remove.h"
-#include "segment/repair/rebuild_index.h"
 #include "segment/versions.h"
 #include "segment/writer.h"
 

@@ -17,7 +17,7 @@
 #include "segment/digest_index.h"
 #include "segment/file_cache.h"
 #include "segment/read.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 /* Maximum size of a range to repair, which runs from a batch listed in the segment's checksum index
  * (.digest) to the end of a disk block. A larger range means that the index is corrupt. */

@@ -12,7 +12,7 @@
 #include "base/assert.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/recreate.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)

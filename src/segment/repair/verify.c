@@ -7,8 +7,8 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "segment/read.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/mirror_file.h"
-#include "segment/repair/rebuild_index.h"
 #include "segment/repair/reconstruct.h"
 #include "segment/versions.h"
 

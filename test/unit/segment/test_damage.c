@@ -13,7 +13,7 @@
 #include "log_case.h"
 #include "segment/compaction/compact.h"
 #include "segment/internal.h"
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/scrub.h"
 #include "segment/repair/verify.h"
 #include "segment/writer.h"

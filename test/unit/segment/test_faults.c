@@ -10,7 +10,7 @@
 #include "gap_case.h"
 #include "lib/case.h"
 #include "record/batch.h"
-#include "segment/repair/install.h"
+#include "segment/install.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/recreate.h"
 #include "segment/repair/repair.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests replacing a log's segments with copies from a peer: segment/repair/install.c.
+ * Tests replacing a log's segments with copies from a peer: segment/install.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,8 +14,8 @@
 #include "lib/case.h"
 #include "record/batch.h"
 #include "record/builder.h"
+#include "segment/install.h"
 #include "segment/internal.h"
-#include "segment/repair/install.h"
 #include "segment/state_file.h"
 #include "sim/io/io.h"
 

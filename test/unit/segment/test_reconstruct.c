@@ -15,8 +15,8 @@
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
+#include "segment/rebuild_index.h"
 #include "segment/repair/reassemble.h"
-#include "segment/repair/rebuild_index.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 4, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS };

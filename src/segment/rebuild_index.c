@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/repair/rebuild_index.h"
+#include "segment/rebuild_index.h"
 
 #include <errno.h>
 #include <inttypes.h>

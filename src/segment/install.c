@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/repair/install.h"
+#include "segment/install.h"
 
 #include "base/assert.h"
 #include "base/checksum.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/repair/damage.h"
+#include "segment/damage.h"
 
 #include "segment/internal.h"
 
