@@ -9,7 +9,6 @@
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/read.h"
-#include "segment/repair/reconstruct.h"
 
 enum { READ_BYTES = 2 * SEGMENT_INDEX_INTERVAL_BYTES, READS_PER_RUN = 64 };
 

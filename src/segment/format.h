@@ -82,6 +82,7 @@ enum {
 #define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* See partition/cleanup/trash.h. */
 #define SEGMENT_STATE_FILE_NAME    "replica.state" /* See partition/state/state.h. */
 #define SEGMENT_INSTALL_FILE_NAME  "install.state" /* See segment/install.h. */
+#define SEGMENT_FILL_FILE_NAME     "fill.new"      /* See segment/repair/fill_file.h. */
 #define SEGMENT_TABLE_FILE_NAME    "table"         /* See kv/snapshot_format.h. */
 #define SEGMENT_INDEXES_FILE_NAME  "table.indexes" /* See embed/kv_catalog.h. */
 #define SEGMENT_NEW_SUFFIX         ".new"          /* Temporary file, before its atomic rename. */

@@ -11,7 +11,6 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 #include "segment/repair/mirror.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 #include "segment/versions.h"
 

@@ -49,7 +49,7 @@ struct segment_manifest {
 
 /** Encode a manifest that lists segments of @log, and append @suffix to it. The list starts with
  * the segment that holds @offset_start and ends at @offset_end, which must be a segment boundary. A
- * segment with an estimated end (reconstruct.h) is listed as a part of the next one. The caller
+ * segment with an estimated end (segment.h) is listed as a part of the next one. The caller
  * must free the result with io_free. The result's `data` is NULL if out of memory. */
 struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_start,

@@ -7,7 +7,6 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/internal.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/tail.h"
 #include "segment/versions.h"
@@ -373,6 +372,16 @@ struct segment_end segment_log_synced(const struct segment_log *log)
 int64_t segment_log_cleaned_end(const struct segment_log *log)
 {
     return log->cleaned_end;
+}
+
+int64_t segment_compacted_end(const struct segment_log *log)
+{
+    for (size_t index = log->count; index > 0; index--) {
+        if (segment_is_compacted(&log->rows[index - 1]->info)) {
+            return log->rows[index - 1]->info.end.offset;
+        }
+    }
+    return 0;
 }
 
 uint64_t segment_log_rewrite_id(const struct segment_log *log)

@@ -231,6 +231,9 @@ struct segment_end segment_log_synced(const struct segment_log *log);
  * as they were appended. */
 int64_t segment_log_cleaned_end(const struct segment_log *log);
 
+/** Return the end of the last segment of @log for which segment_is_compacted() holds, or 0. */
+int64_t segment_compacted_end(const struct segment_log *log);
+
 /** Return a positive number that changes whenever a segment of the open @log is rewritten, or
  * replaced with a copy from other replicas. */
 uint64_t segment_log_rewrite_id(const struct segment_log *log);

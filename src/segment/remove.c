@@ -22,7 +22,6 @@
 #include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
-#include "segment/repair/fill_file.h"
 
 /* Numeric suffixes to try for a quarantined file. */
 enum { QUARANTINE_TRIES = 1000, NAME_BYTES = 300 };

@@ -23,6 +23,7 @@
 
 #include "base/list.h"
 #include "io/io.h"
+#include "record/batch.h"
 #include "segment/damage.h"
 #include "segment/format.h"
 #include "segment/segment_limits.h"
@@ -104,3 +105,30 @@ int64_t segment_file_bytes(const struct segment_info *info, enum segment_kind ki
 struct segment_info segment_info_after(const struct log_id *log,
                                        const struct digest_entry *end,
                                        int64_t clock_ms);
+
+/** Return whether @info describes a lost segment (repair/reconstruct.h). */
+static inline bool segment_is_lost(const struct segment_info *info)
+{
+    return (info->start.kind & DIGEST_ENTRY_LOST) && !info->is_cleaned &&
+           info->end.position == BATCH_HEADER_BYTES;
+}
+
+/** Return whether @info is a lost segment that ends only because it has the most offsets that a
+ * segment can have. The original log had no boundary there. */
+static inline bool segment_has_estimated_end(const struct segment_info *info)
+{
+    return segment_is_lost(info) && info->end.offset - info->start.offset == INT32_MAX;
+}
+
+/** Return whether the segment @info is lost, or was reassembled without its original hashes. */
+static inline bool segment_is_reconstructed(const struct segment_info *info)
+{
+    return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
+}
+
+/** Return whether compaction may have removed records from the segment @info. A reconstructed
+ * segment can have the same format only because its running hash has changed. */
+static inline bool segment_is_compacted(const struct segment_info *info)
+{
+    return info->is_cleaned && !(info->start.kind & DIGEST_ENTRY_LOST);
+}

@@ -7,7 +7,6 @@
 #include "io/grow.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
-#include "segment/repair/reconstruct.h"
 
 enum { VERSION_BYTES = 24 };
 

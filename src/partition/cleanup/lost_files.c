@@ -7,7 +7,6 @@
 #include "partition/cleanup/cleanup.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
-#include "segment/repair/reconstruct.h"
 
 static void recreate_run(struct work *work)
 {

@@ -17,7 +17,6 @@
 #include "segment/rebuild_index.h"
 #include "segment/repair/mirror.h"
 #include "segment/repair/reassemble.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/repair/repair.h"
 #include "segment/repair/salvage.h"
 #include "segment/state_file.h"

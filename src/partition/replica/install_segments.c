@@ -45,7 +45,6 @@
 #include "partition/replica/internal.h"
 #include "segment/install.h"
 #include "segment/repair/gap.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };

@@ -16,7 +16,6 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "segment/format.h"
-#include "segment/repair/reconstruct.h"
 
 /* -- Computing -- */
 

@@ -46,7 +46,6 @@
 #include "partition/replica/repair_internal.h"
 #include "segment/read.h"
 #include "segment/repair/mirror.h"
-#include "segment/repair/reconstruct.h"
 
 enum {
     /* After a read finds corruption, scan this many bytes to locate it. This is more than any read

@@ -5,7 +5,6 @@
 #pragma once
 
 #include "partition/replica/internal.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/repair/repair.h"
 #include "segment/repair/scrub.h"
 

@@ -9,7 +9,6 @@
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
 #include "segment/chain.h"
-#include "segment/repair/reconstruct.h"
 
 /* Maximum response size, unless a single batch is larger. */
 enum { RESPONSE_BYTES = 256 * 1024 };

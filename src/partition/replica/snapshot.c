@@ -29,7 +29,6 @@
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/state_file.h"
 

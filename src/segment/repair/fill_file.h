@@ -10,8 +10,6 @@
 
 #include "io/io.h"
 
-#define SEGMENT_FILL_FILE_NAME "fill.new"
-
 /** Write @batches at @position of the file in @dir, which is created if necessary. */
 enum pyr_err fill_file_write(struct io *io,
                              const char *dir,

@@ -11,7 +11,6 @@
 #include "record/batch.h"
 #include "segment/aborted.h"
 #include "segment/digest_index.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/repair/repair.h"
 
 /* An interval ends with the first batch that reaches the next multiple of the index's spacing. It

@@ -59,16 +59,6 @@ struct epoch_range segment_outline_epochs(const struct segment_outline *outline,
     return (struct epoch_range){epoch, epoch};
 }
 
-int64_t segment_compacted_end(const struct segment_log *log)
-{
-    for (size_t index = log->count; index > 0; index--) {
-        if (segment_is_compacted(&log->rows[index - 1]->info)) {
-            return log->rows[index - 1]->info.end.offset;
-        }
-    }
-    return 0;
-}
-
 /* -- Writing the files -- */
 
 bool segment_outline_epoch_entry(const struct segment_outline *outline,

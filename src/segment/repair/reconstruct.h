@@ -77,36 +77,6 @@ enum pyr_err segment_set_aside(struct io *io,
                                int64_t offset_base,
                                struct pyr_error *reterr);
 
-/** Return whether @info describes a lost segment. */
-static inline bool segment_is_lost(const struct segment_info *info)
-{
-    return (info->start.kind & DIGEST_ENTRY_LOST) && !info->is_cleaned &&
-           info->end.position == BATCH_HEADER_BYTES;
-}
-
-/** Return whether @info is a lost segment that ends only because it has the most offsets that a
- * segment can have. The original log had no boundary there. */
-static inline bool segment_has_estimated_end(const struct segment_info *info)
-{
-    return segment_is_lost(info) && info->end.offset - info->start.offset == INT32_MAX;
-}
-
-/** Return whether the segment @info is lost, or was reassembled without its original hashes. */
-static inline bool segment_is_reconstructed(const struct segment_info *info)
-{
-    return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
-}
-
-/** Return whether compaction may have removed records from the segment @info. A reconstructed
- * segment can have the same format only because its running hash has changed. */
-static inline bool segment_is_compacted(const struct segment_info *info)
-{
-    return info->is_cleaned && !(info->start.kind & DIGEST_ENTRY_LOST);
-}
-
-/** Return the end of the last segment of @log for which segment_is_compacted() holds, or 0. */
-int64_t segment_compacted_end(const struct segment_log *log);
-
 /* -- Recovery -- */
 
 /** Find the state of @log at the segment boundary @offset, in the index of the segment that starts

@@ -9,7 +9,6 @@
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 #include "segment/repair/mirror_file.h"
-#include "segment/repair/reconstruct.h"
 #include "segment/versions.h"
 
 /* State of one verification. */

@@ -15,7 +15,6 @@
 #include "node/service/access_ops.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
-#include "segment/repair/fill_file.h"
 #include "sim/io/damage.h"
 #include "sim/scenarios/node/loss_fixture.h"
 
