@@ -14,7 +14,7 @@
 #include "base/assert.h"
 #include "record/batch.h"
 #include "segment/internal.h"
-#include "segment/repair/mirror.h"
+#include "segment/mirror.h"
 #include "segment/repair/recreate.h"
 #include "segment/writer.h"
 

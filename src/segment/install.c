@@ -9,8 +9,8 @@
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/remove.h"
-#include "segment/repair/mirror.h"
 #include "segment/state_file.h"
 #include "segment/versions.h"
 

@@ -21,7 +21,7 @@ struct segment_bypass {
     bool is_lost; /* The file was recreated, so appends must write the blocks in `ranges` too. */
 };
 
-/* The second copies of the segments; see segment/repair/mirror.h. */
+/* The second copies of the segments; see segment/mirror.h. */
 struct segment_mirror {
     bool is_on;      /* Jobs write both copies. Changes only while no job is running. */
     bool is_decided; /* segment_mirror_set() has been called. */

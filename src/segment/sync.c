@@ -15,7 +15,7 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "segment/internal.h"
-#include "segment/repair/mirror.h"
+#include "segment/mirror.h"
 #include "segment/repair/recreate.h"
 #include "segment/tail.h"
 #include "segment/writer.h"

@@ -19,7 +19,7 @@
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
 #include "segment/internal.h"
-#include "segment/repair/mirror.h"
+#include "segment/mirror.h"
 
 enum { RECORDS = 10, PRODUCER = 7, NO = CONDITION_NONE };
 

@@ -21,7 +21,7 @@
 #include "base/time_units.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
-#include "segment/repair/mirror.h"
+#include "segment/mirror.h"
 
 static void scrub_schedule(struct shard *shard, uint64_t due_ns)
 {

@@ -3,7 +3,8 @@
 
 #include "base/time_units.h"
 #include "partition/replica/internal.h"
-#include "segment/repair/mirror.h"
+#include "segment/mirror.h"
+#include "segment/repair/mirror_repair.h"
 
 #define MIRROR_PAUSE_NS (20 * NS_PER_MS) /* Lets the log's other jobs run between two checks. */
 #define MIRROR_RETRY_NS (10 * NS_PER_S)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Keeps a second local copy (a mirror) of each segment of the internal topics, such as the cluster
- * metadata, for as long as their log has only one voter (segment/repair/mirror.h). These logs are
+ * metadata, for as long as their log has only one voter (segment/mirror.h). These logs are
  * small, and losing one of their records could bring back a removed permission or an aborted
  * transaction.
  *

@@ -44,8 +44,8 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/replica/repair_internal.h"
+#include "segment/mirror.h"
 #include "segment/read.h"
-#include "segment/repair/mirror.h"
 
 enum {
     /* After a read finds corruption, scan this many bytes to locate it. This is more than any read

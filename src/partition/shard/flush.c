@@ -30,7 +30,7 @@
 #include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
 #include "segment/remove.h"
-#include "segment/repair/mirror.h"
+#include "segment/repair/mirror_repair.h"
 
 void flush_request(struct shard *shard)
 {

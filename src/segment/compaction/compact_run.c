@@ -12,7 +12,7 @@
 #include "segment/digest_index.h"
 #include "segment/read.h"
 #include "segment/remove.h"
-#include "segment/repair/mirror.h"
+#include "segment/repair/mirror_repair.h"
 #include "segment/repair/reconstruct.h"
 
 /* -- Reading, any thread -- */

@@ -12,9 +12,9 @@
  * In one more matrix, the start that repairs the damage runs short of descriptors or disk
  * space, at each of its steps in turn.
  *
- * Covers segment/repair/reconstruct.c, segment/repair/mirror.c, segment/repair/mirror_file.c,
- * segment/state_file.c, segment/repair/recreate.c, partition/cleanup/lost_files.c and
- * partition/replica/mirror.c.
+ * Covers segment/repair/reconstruct.c, segment/repair/mirror_repair.c,
+ * segment/repair/mirror_file.c, segment/state_file.c, segment/repair/recreate.c,
+ * partition/cleanup/lost_files.c and partition/replica/mirror.c.
  */
 #include <errno.h>
 #include <fnmatch.h>

@@ -7,7 +7,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "segment/repair/mirror.h"
+#include "segment/repair/mirror_repair.h"
 #include "sim/scenarios/node/damage_fixture.h"
 
 #define FIRST_SEGMENT   "00000000000000000000"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/repair/mirror.h"
+#include "segment/repair/mirror_repair.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -12,18 +11,6 @@
 #include "segment/remove.h"
 #include "segment/repair/mirror_file.h"
 #include "segment/repair/reconstruct.h"
-
-/* Open the copy of the .log at @offset_base for writing, and create it if necessary. */
-static int mirror_open_copy(struct io *io,
-                            const char *dir,
-                            int64_t offset_base,
-                            struct io_file **ret_file)
-{
-    char path[PATH_BYTES_MAX];
-
-    segment_path(path, dir, offset_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_COPY);
-    return io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, ret_file);
-}
 
 /* -- Startup -- */
 
@@ -39,7 +26,7 @@ static enum pyr_err mirror_restore_tail(struct mirror_startup *startup,
     if (err != PYR_ERR_CORRUPT) {
         return err_is_shortage(err) ? err : PYR_OK;
     }
-    int errnum = mirror_open_copy(startup->io, startup->dir, startup->end.segment, &file);
+    int errnum = segment_mirror_open_copy(startup->io, startup->dir, startup->end.segment, &file);
     if (errnum == 0) {
         errnum = io_write_whole(startup->io, file, startup->tail,
                                 startup->end.bytes - (int64_t)startup->tail.count, false);
@@ -168,39 +155,7 @@ enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_e
     return startup->has_repaired ? io_dir_sync(startup->io, startup->dir, reterr) : PYR_OK;
 }
 
-/* -- State -- */
-
-void segment_mirror_resume(struct segment_log *log)
-{
-    log->mirror.is_on = true;
-}
-
-void segment_mirror_set(struct segment_log *log, bool is_wanted)
-{
-    struct segment_mirror *mirror = &log->mirror;
-    bool is_new = is_wanted && !mirror->is_wanted;
-
-    mirror->is_decided = true;
-    mirror->is_wanted = is_wanted;
-    mirror->has_new_copies |= !is_wanted;
-    if (is_new) {
-        segment_mirror_request_check(log, 0, INT64_MAX);
-    }
-}
-
-bool segment_mirror_is_wanted(const struct segment_log *log)
-{
-    return log->mirror.is_wanted;
-}
-
-void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end)
-{
-    struct segment_mirror *mirror = &log->mirror;
-    bool is_pending = mirror->check_offset < mirror->check_end;
-
-    mirror->check_offset = is_pending ? MIN(offset, mirror->check_offset) : offset;
-    mirror->check_end = is_pending ? MAX(offset_end, mirror->check_end) : offset_end;
-}
+/* -- The job -- */
 
 static bool mirror_has_unwanted_copies(const struct segment_mirror *mirror)
 {
@@ -214,8 +169,6 @@ bool segment_mirror_is_due(const struct segment_log *log)
     return segment_job_is_running(log, SEGMENT_JOB_CHECK) ||
            mirror->check_offset < mirror->check_end || mirror_has_unwanted_copies(mirror);
 }
-
-/* -- The job -- */
 
 /* Make @job check the next segment that awaits it. Returns false if there is none, or no memory. */
 static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job *job)
@@ -432,64 +385,7 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
     return job->err;
 }
 
-/* -- The other jobs -- */
-
-/* A fault of the copy alone must not fail the log (SEG-6), because a check can replace the copy. */
-static bool mirror_may_retry(int errnum)
-{
-    enum pyr_err err = err_from_errno(errnum);
-
-    return err == PYR_ERR_DISK_FULL || err_is_shortage(err);
-}
-
-enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
-{
-    int64_t base = job->info.identity.offset_base;
-    struct io_file *file = nullptr;
-    int64_t bytes = 0;
-
-    int errnum = mirror_open_copy(job->io, job->dir, base, &file);
-    if (errnum == 0) {
-        errnum = io_bytes(job->io, file, &bytes);
-    }
-    job->needs_mirror_check |= errnum == 0 && bytes < position;
-    for (const struct bytes *part = job->parts; errnum == 0 && position < job->info.end.position;
-         part++) {
-        const struct bytes taken = {part->data,
-                                    MIN(part->count, (size_t)(job->info.end.position - position))};
-        errnum = io_write_whole(job->io, file, taken, position, false);
-        position += (int64_t)taken.count;
-    }
-    io_close(job->io, file);
-    if (mirror_may_retry(errnum)) {
-        return err_set_errno(&job->error, errnum, "write '%s/%020" PRId64 ".log.copy'", job->dir,
-                             base);
-    }
-    job->needs_mirror_check |= errnum != 0;
-    return PYR_OK;
-}
-
-enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_info *info)
-{
-    int64_t base = info->identity.offset_base;
-    struct io_file *file = nullptr;
-    int64_t bytes = 0;
-
-    int errnum = mirror_open_copy(job->io, job->dir, base, &file);
-    if (mirror_may_retry(errnum)) {
-        return err_set_errno(&job->error, errnum, "open '%s/%020" PRId64 ".log.copy'", job->dir,
-                             base);
-    }
-    bool is_synced = errnum == 0 && io_bytes(job->io, file, &bytes) == 0 &&
-                     bytes >= info->end.position && io_sync(job->io, file) == 0;
-    io_close(job->io, file);
-    if (!is_synced) { /* After a failed fsync, reads may still return the data that was dropped. */
-        IGNORE_ERROR(segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, nullptr),
-                     "the check of the mirror follows");
-        job->needs_mirror_check = true;
-    }
-    return PYR_OK;
-}
+/* -- Compaction -- */
 
 enum pyr_err segment_mirror_stage(struct io *io,
                                   const char *dir,

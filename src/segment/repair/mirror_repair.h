@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A mirrored log keeps a second copy of its segments in its own directory: <base>.log.copy, and for
- * a compacted segment also <base>.digest.copy. All other segment files can be rebuilt.
+ * Checks the two copies of a mirrored log (segment/mirror.h), and restores one from the other.
  *
- * An append writes its batches from memory to both files, and a sync covers both. A compaction
- * copies its output before the swap, which then renames both. Batches never bypass the WAL.
- *
- * Reads use only the first copy. It is verified, and restored if necessary, before the log is
- * opened. While the log is open, a check verifies both copies of one segment at a time, and
- * restores the damaged one. The same check creates the copies when mirroring is turned on.
+ * The first copy is verified, and restored if necessary, before the log is opened. While the log is
+ * open, a check verifies both copies of one segment at a time, and restores the damaged one. The
+ * same check creates the copies when mirroring is turned on.
  *
  * A log that is not mirrored runs the same job after damage was found in a segment. It then
  * restores only what follows from the other files and from memory (reconstruct.h).
@@ -23,7 +19,7 @@
  */
 #pragma once
 
-#include "segment/log.h"
+#include "segment/mirror.h"
 
 /* -- Startup -- */
 
@@ -43,23 +39,6 @@ struct mirror_startup {
 /** Restore the damaged files of a closed log that have an intact copy. Other damage is left to
  * segment_log_open(). Fails if memory, descriptors or disk space are short. Blocks. */
 enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_error *reterr);
-
-/** Mirror the writes to @log, which was just opened, until segment_mirror_set() decides. */
-void segment_mirror_resume(struct segment_log *log);
-
-/* -- State (owner's thread only) -- */
-
-/** Set whether @log should be mirrored. Jobs then create or remove the copies. */
-void segment_mirror_set(struct segment_log *log, bool is_wanted);
-
-/** Return whether @log should be mirrored. */
-bool segment_mirror_is_wanted(const struct segment_log *log);
-
-/** Request a check of the segments that overlap [@offset, @offset_end). */
-void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end);
-
-/** Return whether a job is running or segment_mirror_plan() has work to do. */
-bool segment_mirror_is_due(const struct segment_log *log);
 
 /* -- The job -- */
 
@@ -82,6 +61,9 @@ struct segment_mirror_job {
     bool is_intact;    /* Result: all files of the segment `info` are intact now. */
 };
 
+/** Return whether a job is running or segment_mirror_plan() has work to do. */
+bool segment_mirror_is_due(const struct segment_log *log);
+
 /** Prepare @job. Returns false if there is no work, or if another job of @log is running. Until
  * segment_mirror_apply(), no other job starts, but reads continue. */
 bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job);
@@ -95,16 +77,9 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct segment_mirror_job *job,
                                   struct pyr_error *reterr);
 
-/* -- For the other jobs of a mirrored log. All block. -- */
+/* -- Compaction -- */
 
-/** Write the batches that @job has selected to the copy, at @position. Fails
- * only with an error that can be retried, and otherwise sets job->needs_mirror_check. */
-enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position);
-
-/** Sync the copy of the segment @info. Errors are as for segment_mirror_append(). */
-enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_info *info);
-
-/** Copy the synced *.cleaned files of the segment @info, for segment_swap(). */
+/** Copy and verify the synced *.cleaned files of the segment @info, for segment_swap(). Blocks. */
 enum pyr_err segment_mirror_stage(struct io *io,
                                   const char *dir,
                                   const struct segment_info *info,
