@@ -20,7 +20,7 @@
 #include "segment/digest_index.h"
 #include "segment/direct_reader.h"
 #include "segment/drop_behind.h"
-#include "segment/repair/gap.h"
+#include "segment/gap.h"
 
 enum { WINDOW_BYTES = 4096 };
 

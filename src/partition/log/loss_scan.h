@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps,
- * the runs of damaged batches (segment/repair/gap.h). This is for damage that no other replica can
+ * the runs of damaged batches (segment/gap.h). This is for damage that no other replica can
  * repair, in a partition or an embedded log.
  *
  * Old WAL files keep their batches until they are overwritten. The scan copies any damaged batches

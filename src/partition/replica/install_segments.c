@@ -43,8 +43,9 @@
 #include "partition/log/internal.h"
 #include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
+#include "segment/gap.h"
 #include "segment/install.h"
-#include "segment/repair/gap.h"
+#include "segment/repair/gap_repair.h"
 #include "segment/state_file.h"
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };

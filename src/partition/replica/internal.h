@@ -253,7 +253,7 @@ struct replica {
     /* A range of unreadable batches has been repaired or removed since the last rebuild of `state`
      * began. If that rebuild skipped the range, it must be repeated. */
     bool has_closed_gap;
-    /* That rebuild has skipped a gap that is not final (segment/repair/gap.h). */
+    /* That rebuild has skipped a gap that is not final (segment/gap.h). */
     bool has_skipped_damage;
     struct cache_cursor hash_cursor; /* Where log_hash.c last read the write cache. */
     struct hash_search hash_search;

@@ -3,7 +3,7 @@
  * Handles damage that cannot be repaired, because no replica has an intact copy.
  *
  * The damaged batches stay where they are. A run of such batches is called a gap, and reads can
- * skip it (segment/repair/gap.h). repair.c keeps checking whether they are readable again. Handling
+ * skip it (segment/gap.h). repair.c keeps checking whether they are readable again. Handling
  * the lost records goes through these states:
  *
  *   CLOSING    the damaged segment is closed to appends, and its index is checked

@@ -43,6 +43,7 @@
 #include "quorum/copy_rates.h"
 #include "replication/consensus.h"
 #include "replication/quorum_read.h"
+#include "segment/repair/gap_repair.h"
 
 struct replica;
 struct partition_state;

@@ -17,7 +17,7 @@
 #include "quorum/log_position.h"
 #include "record/batch.h"
 #include "record/tier_mark.h"
-#include "segment/repair/gap.h"
+#include "segment/gap.h"
 
 struct flushed_config;
 struct shard;

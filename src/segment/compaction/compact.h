@@ -30,7 +30,7 @@
  */
 #pragma once
 
-#include "segment/repair/gap.h"
+#include "segment/repair/gap_repair.h"
 
 struct abort_search;
 struct segment_compact;

@@ -22,7 +22,7 @@
 #pragma once
 
 #include "record/batch.h"
-#include "segment/repair/gap.h"
+#include "segment/repair/gap_repair.h"
 
 /* The batches of one producer that no intact marker has ended so far. */
 struct unmarked_txn {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
- * segment/repair/gap.c and recreate.c, and what recovery, compaction and the search for aborted
- * transactions do with gaps.
+ * segment/gap.c, repair/gap_repair.c and repair/recreate.c, and what recovery, compaction and the
+ * search for aborted transactions do with gaps.
  */
 #include <errno.h>
 #include <stdio.h>
