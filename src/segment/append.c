@@ -13,9 +13,9 @@
  */
 #include "base/assert.h"
 #include "record/batch.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
-#include "segment/repair/recreate.h"
 #include "segment/writer.h"
 
 /* -- Plan -- */

@@ -2,8 +2,8 @@
 #include "segment/jobs.h"
 
 #include "base/assert.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
-#include "segment/repair/recreate.h"
 
 /* Sets of jobs, with one bit for each. */
 enum {

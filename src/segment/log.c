@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "io/full_io.h"
 #include "io/grow.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
-#include "segment/repair/recreate.h"
 #include "segment/tail.h"
 #include "segment/versions.h"
 

@@ -14,9 +14,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
-#include "segment/repair/recreate.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 

@@ -29,7 +29,7 @@
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
-#include "segment/repair/recreate.h"
+#include "segment/file_check.h"
 #include "segment/state_file.h"
 
 struct snapshot_write {

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
 #include "segment/rebuild_index.h"
@@ -14,46 +15,7 @@
 #include "segment/repair/salvage.h"
 #include "segment/tail.h"
 
-/* -- Checking -- */
-
-static int64_t required_bytes(const struct segment_info *info,
-                              enum segment_kind kind,
-                              uint32_t pinned_end)
-{
-    if (kind == SEGMENT_KIND_LOG) {
-        return MAX(info->end.position, pinned_end);
-    }
-    /* An unused area follows the first entry. */
-    return digest_entry_position(info->entry_count - 1) + DIGEST_ENTRY_BYTES;
-}
-
-enum pyr_err segment_check_files(struct io *io,
-                                 const char *dir,
-                                 const struct segment_info *info,
-                                 uint32_t pinned_end,
-                                 struct pyr_error *reterr)
-{
-    static const enum segment_kind kinds[] = {SEGMENT_KIND_LOG, SEGMENT_KIND_DIGEST};
-
-    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
-        char path[PATH_BYTES_MAX];
-        segment_path(path, dir, info->identity.offset_base, kinds[index], SEGMENT_SUFFIX_NONE);
-        if (io_path_is_short(io, path, required_bytes(info, kinds[index], pinned_end))) {
-            return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' was deleted or truncated", path);
-        }
-    }
-    return PYR_OK;
-}
-
 /* -- Plan -- */
-
-void segment_recreate_request(struct segment_log *log)
-{
-    if (log->files->recreates_files && !log->recreation.is_due) {
-        log->recreation = (struct segment_recreation){.is_due = true};
-        log->files->has_lost_files = true;
-    }
-}
 
 bool segment_recreate_take_request(struct file_cache *files)
 {
@@ -61,11 +23,6 @@ bool segment_recreate_take_request(struct file_cache *files)
 
     files->has_lost_files = false;
     return is_requested;
-}
-
-bool segment_recreate_is_due(const struct segment_log *log)
-{
-    return log->recreation.is_due && !log->has_failed;
 }
 
 /* Return the next segment of the pass, or NULL. */
@@ -138,7 +95,7 @@ static bool lacks_file(const struct segment_recreate *job,
     char path[PATH_BYTES_MAX];
 
     segment_path(path, job->dir, job->info.identity.offset_base, kind, suffix);
-    return io_path_is_short(job->io, path, required_bytes(&job->info, kind, 0));
+    return io_path_is_short(job->io, path, segment_required_bytes(&job->info, kind, 0));
 }
 
 /* Return whether the .log lacks more than the last block that is in memory. */
@@ -168,8 +125,8 @@ static enum pyr_err copy_back(struct segment_recreate *job,
     if (!io_path_is_short(job->io, path, 0)) {
         return PYR_OK;
     }
-    int errnum = segment_salvage_copy(job->io, file,
-                                      required_bytes(&job->info, kind, job->pinned_end), path_new);
+    int errnum = segment_salvage_copy(
+        job->io, file, segment_required_bytes(&job->info, kind, job->pinned_end), path_new);
     if (errnum == 0) {
         errnum = io_rename(job->io, path_new, path);
     }
@@ -183,7 +140,7 @@ static enum pyr_err copy_back(struct segment_recreate *job,
 /* Give the file @kind its length again, and its last block if that is in memory. */
 static enum pyr_err fill_up(struct segment_recreate *job, enum segment_kind kind)
 {
-    int64_t bytes = required_bytes(&job->info, kind, job->pinned_end);
+    int64_t bytes = segment_required_bytes(&job->info, kind, job->pinned_end);
     struct io_file *file = nullptr;
     char path[PATH_BYTES_MAX];
 

@@ -2,9 +2,8 @@
 /*
  * Creates the files of an open log again, after something else has deleted or truncated them.
  *
- * Each append and sync first checks its segments' files by name, and so does a scrub that has met
- * damage. If one is missing or short, the log's writes wait for a pass of jobs. The first job
- * creates the directory, and each further one handles a segment:
+ * If a file is missing or short (segment/file_check.h), the log's writes wait for a pass of jobs.
+ * The first job creates the directory, and each further one handles a segment:
  *
  *   - A deleted file that is still open is copied back from its descriptor, and nothing is lost.
  *   - Any other file is filled up with zeros. That is ordinary damage, which is repaired from a
@@ -14,14 +13,10 @@
  *     the index, only recovery can take them from the WAL.
  *
  * Only a node does this; see `recreates_files` in struct file_cache.
- *
- * Invariants:
- *   SEG-22  A node's sync fails if a .log or .digest that it covers was missing or short when it
- *           began, so no checkpoint relies on a file that only a descriptor keeps alive.
  */
 #pragma once
 
-#include "segment/log.h"
+#include "segment/file_check.h"
 
 /* One job of the pass. Callers set the inputs, and may read only the results. */
 struct segment_recreate {
@@ -44,22 +39,8 @@ struct segment_recreate {
     bool lacks_batches; /* Result: the .log of the segment `info` has zeros in place of batches. */
 };
 
-/** Return PYR_ERR_NOT_FOUND if the .log or the .digest of the segment @info in @dir is missing or
- * short. The .log must also reach @pinned_end. Blocks. */
-enum pyr_err segment_check_files(struct io *io,
-                                 const char *dir,
-                                 const struct segment_info *info,
-                                 uint32_t pinned_end,
-                                 struct pyr_error *reterr);
-
-/** Request a pass over @log, unless one is in progress. */
-void segment_recreate_request(struct segment_log *log);
-
 /** Return whether any log that uses @files has requested a pass since the last call. */
 bool segment_recreate_take_request(struct file_cache *files);
-
-/** Return whether a pass over @log is requested or in progress. */
-bool segment_recreate_is_due(const struct segment_log *log);
 
 /** Prepare @job, which has its inputs and is otherwise zeroed. Returns false if the pass is over,
  * another job of @log is running, or memory is short. */

@@ -11,9 +11,9 @@
 
 #include "base/assert.h"
 #include "segment/digest_index.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
-#include "segment/repair/recreate.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)
 {

@@ -10,6 +10,7 @@
 #include "gap_case.h"
 #include "lib/case.h"
 #include "record/batch.h"
+#include "segment/file_check.h"
 #include "segment/install.h"
 #include "segment/mirror.h"
 #include "segment/repair/mirror_repair.h"

@@ -17,6 +17,7 @@
 #include "segment/compaction/compact.h"
 #include "segment/compaction/compact_internal.h"
 #include "segment/compaction/offset_map.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
 #include "segment/repair/fill_file.h"

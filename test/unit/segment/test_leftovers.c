@@ -11,6 +11,7 @@
 #include "io/ops.h"
 #include "lib/case.h"
 #include "record/control.h"
+#include "segment/file_check.h"
 #include "segment/mirror.h"
 #include "segment/rebuild_index.h"
 #include "segment/repair/fill_file.h"

@@ -10,7 +10,7 @@
 #include "lib/case.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
-#include "segment/repair/recreate.h"
+#include "segment/file_check.h"
 #include "segment/state_file.h"
 #include "sim/io/damage.h"
 #include "sim/scenarios/node/loss_workload.h"
