@@ -257,7 +257,7 @@ static enum pyr_err history_write(struct segment_install *install,
     }
     for (uint32_t index = 0; index + 1 < count; index++) {
         struct segment_epoch row = epoch_get(&install->manifest, epoch_first + index);
-        /* If the previous epoch is forgotten, this is the row's own (recover_epochs.h). */
+        /* If the previous epoch is forgotten, this is the row's own (recovery/recover_epochs.h). */
         int32_t previous =
             row.offset_start == start->offset
                 ? start->epoch

@@ -170,22 +170,6 @@ enum pyr_err segment_log_identify(struct io *io,
                                   struct segment_metadata *ret_metadata,
                                   struct pyr_error *reterr);
 
-/**
- * Open and recover a log: finish or undo interrupted operations, verify the data up to
- * @recovery_point, and rebuild bad indexes. Data past that point is truncated.
- * Blocks. @ret_report may be NULL. Close the log with
- * segment_log_close.
- *
- * Returns PYR_ERR_FOREIGN or PYR_ERR_NOT_FOUND if this is not the log's directory, and
- * PYR_ERR_CORRUPT if data below the recovery point is missing or corrupt. No segment is modified in
- * these cases.
- */
-enum pyr_err segment_log_open(const struct segment_log_options *options,
-                              const struct recovery_point *recovery_point,
-                              struct segment_report *ret_report,
-                              struct segment_log **ret_log,
-                              struct pyr_error *reterr);
-
 /** Trim the active segment's preallocated space, complete its Kafka indexes, and close @log (may be
  * NULL), without syncing. All background jobs must have finished, and readers must have released
  * their segments. Blocks. */

@@ -17,6 +17,7 @@
 #include "record/builder.h"
 #include "segment/log.h"
 #include "segment/read.h"
+#include "segment/recovery/recover.h"
 #include "segment/repair/verify.h"
 #include "sim/io/io.h"
 

@@ -16,6 +16,7 @@
 #include "segment/install.h"
 #include "segment/mirror.h"
 #include "segment/rebuild_index.h"
+#include "segment/recovery/recover.h"
 #include "segment/repair/mirror_repair.h"
 #include "segment/repair/reassemble.h"
 #include "segment/repair/repair.h"

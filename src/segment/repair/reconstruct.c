@@ -80,7 +80,8 @@ bool segment_outline_epoch_entry(const struct segment_outline *outline,
     if (row > 0) {
         ret_entry->epoch = MAX(outline->epochs[row - 1].epoch, outline->start.epoch);
     } else if (epoch->offset_start > outline->start.offset) {
-        ret_entry->epoch = epoch->epoch; /* The previous one is forgotten (recover_epochs.h). */
+        /* The previous epoch is forgotten (recovery/recover_epochs.h). */
+        ret_entry->epoch = epoch->epoch;
     }
     return true;
 }

@@ -5,6 +5,7 @@
 #include "lib/case.h"
 #include "record/batch.h"
 #include "record/marker.h"
+#include "segment/recovery/recover.h"
 #include "segment/repair/reassemble.h"
 
 void gap_case_init_empty(struct gap_case *fixture)

@@ -10,6 +10,7 @@
 #include "lib/case.h"
 #include "record/builder.h"
 #include "record/iterator.h"
+#include "segment/recovery/recover.h"
 
 enum {
     RECORDS_DEFAULT = 3,

@@ -16,6 +16,7 @@
 #include "log_case.h"
 #include "segment/compaction/compact.h"
 #include "segment/file_write.h"
+#include "segment/recovery/recover.h"
 #include "sim/io/io.h"
 #include "sim/io/sweep.h"
 

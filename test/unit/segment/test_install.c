@@ -16,6 +16,7 @@
 #include "record/builder.h"
 #include "segment/install.h"
 #include "segment/internal.h"
+#include "segment/recovery/recover.h"
 #include "segment/state_file.h"
 #include "sim/io/io.h"
 

@@ -3,8 +3,8 @@
  * Tests append, roll, sync, recovery, read, truncation and retention on each I/O backend. Covers
  * segment/append.c, segment/chain.c, segment/file_cache.c, segment/find_time.c, segment/format.c,
  * segment/log.c, segment/digest_index.c, segment/read.c, segment/rebuild_index.c,
- * segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c, segment/sync.c
- * and segment/writer.c.
+ * segment/recovery/recover.c, segment/remove.c, segment/retention.c, segment/segment.c,
+ * segment/sync.c and segment/writer.c.
  */
 #include <errno.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/recover_epochs.h"
+#include "segment/recovery/recover_epochs.h"
 
 #include <errno.h>
 

@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Recovers a log at startup.
- *
- * Recovery first cleans up interrupted operations, then verifies the files up to the recovery point
- * (the end of the synced data), and only then truncates what lies beyond. Closed segments
- * get only a quick check. In the last segment, recovery uses the sparse index (.digest file) to
- * skip ahead, and reads batches from the last valid index entry before the recovery point. If the
- * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT, unless the
- * checkpoint has the log's boundaries: what is missing then becomes a gap (reconstruct.h).
- *
- * Invariants:
- *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
- *           segment data according to the checkpoint. It discards all later batches.
- */
+#include "segment/recovery/recover.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +12,7 @@
 #include "segment/internal.h"
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
-#include "segment/recover_epochs.h"
+#include "segment/recovery/recover_epochs.h"
 #include "segment/remove.h"
 #include "segment/repair/reassemble.h"
 #include "segment/repair/reconstruct.h"
