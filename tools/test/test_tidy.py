@@ -188,6 +188,19 @@ class Planted(unittest.TestCase):
         self.put("src/partition/attic/a.h", BASE)
         self.finds("R1", "attic/ is not a known layer")
 
+    def test_segment_layers(self):
+        """src/segment itself is the lowest layer of its module"""
+        self.put("src/segment/repair/scrub.c", '#include "segment/log.h"\n\nvoid scrub_run(void)\n{\n}\n')
+        uses = ('#include "segment/repair/scrub.h"\n', "void scrub_run(void);\n")
+        for text in uses:
+            self.put("src/segment/recovery/a.c", text)
+            self.assertEqual([found for found in self.found() if "rule R1: " in found], [])
+        for text, name in zip(uses, ("segment/repair/scrub.h", "scrub_run")):
+            self.put("src/segment/a.c", text)
+            self.finds("R1", f"src/segment/ may not use '{name}'")
+        self.put("src/segment/repair/a.c", '#include "segment/compaction/compact.h"\n')
+        self.finds("R1", "repair/ may not use 'segment/compaction/compact.h'")
+
     def test_library(self):
         """a library in another library's module"""
         self.edit("src/wal/ring.h", "<stdint.h>", "<liburing.h>")

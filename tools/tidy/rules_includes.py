@@ -81,8 +81,9 @@ MAY_INCLUDE = {
 }
 
 # R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
-# it. The last entry stands for the files in the module's own directory.
+# it. The empty name stands for the files in the module's own directory.
 LAYERS = {
+    "segment": ["", "repair", "compaction", "recovery"],
     "partition": ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", "offline", ""],
     "node": ["shard", "peer", "service", "feature", "data", "replica", "controller", ""],
     "server": ["process", "connection", "http", ""],
@@ -259,7 +260,7 @@ def layers(tree):
                         source.path,
                         line,
                         "R1",
-                        f"src/{module}/{layer}/ may not use "
+                        f"{Path(source.path).parent}/ may not use "
                         f"'{name}' from the higher layer src/{module}/{target}: move the "
                         "caller up or the callee down",
                     )
