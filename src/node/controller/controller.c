@@ -9,6 +9,7 @@
  * metadata/result.h). Periodic tasks register the cluster and its nodes, advance reassignments,
  * replicate `__offsets`, purge deleted topics and pass changed defaults on to the topics.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
