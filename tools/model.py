@@ -18,6 +18,7 @@ docs/internals/model.md describes the model.
 
 import argparse
 import hashlib
+import itertools
 import os
 import re
 import subprocess
@@ -31,9 +32,11 @@ ROOT = Path(__file__).resolve().parent.parent
 MODEL = ROOT / "test" / "model" / "election.pml"
 DISKS_MODEL = MODEL.with_name("disks.pml")
 HEALING_MODEL = MODEL.with_name("healing.pml")
+SALVAGE_MODEL = MODEL.with_name("salvage.pml")
 VERIFIED = MODEL.with_name("verified.txt")
 # The Spin steps in one step of each model, such as to choose an action, run it, and normalize the state.
-SPIN_STEPS = {MODEL: 3, DISKS_MODEL: 3, HEALING_MODEL: 1}
+# For salvage.pml, this is an average.
+SPIN_STEPS = {MODEL: 3, DISKS_MODEL: 3, HEALING_MODEL: 1, SALVAGE_MODEL: 8}
 DEPTH_MAX = 100000
 MEMORY_MIB = 3900
 SECONDS_MAX = 900
@@ -84,6 +87,35 @@ HEALING_MISTAKES = {
     "EXCLUDE_WRITE_QUORUM": ((3, 2, 2), "a replica excludes a whole write quorum"),
 }
 
+# The same for salvage.pml. Each entry names its bounds and W.
+SALVAGE_BOUNDS = {
+    "entry": {"EPOCHS": 3, "ENTRIES": 1, "RECORDS": 2},
+    "history": {"EPOCHS": 3, "ENTRIES": 0, "RECORDS": 3},
+    "twice": {"IN_TURN": None, "EPOCHS": 4, "ENTRIES": 0, "RECORDS": 4},
+    "twice-entry": {"IN_TURN": None, "EPOCHS": 2, "ENTRIES": 1, "RECORDS": 4},
+}
+SALVAGE_MISTAKES = {
+    "RETIRE_ANY_EPOCH": ("entry", 2, "a replica retires although it has promised an epoch above the record's"),
+    "UNSYNCED_KEEPER": ("entry", 2, "a keeper commits an entry that only its followers have synced"),
+    "FORCE_PAST_SURVIVOR": ("entry", 2, "a keeper forces an election when only some other voters have retired"),
+    "FORCE_WITHOUT_KEEPER": ("entry", 2, "a forced election lacks the keeper's vote"),
+    "ANY_OTHER_IDENTITY": ("twice", 2, "a keeper excludes a voter that a later record has replaced"),
+    "SALVAGE_EARLY": ("history", 2, "a keeper salvages before it is the only voter"),
+    "SOLE_VOTER_GRANTS": ("history", 2, "the only voter votes for a removed replica"),
+    "ADD_WHILE_SHRINKING": ("history", 2, "a leader adds replicas while the partition shrinks"),
+    "REPLACED_LEADER_ADDS": ("history", 2, "a leader that the record has replaced adds replicas"),
+    "GROW_OLD_IDENTITY": ("history", 2, "the partition grows with the old identities"),
+    "FORGET_RECORD": ("history", 2, "a restarted node acts on an older record than before"),
+    "END_WITHOUT_VERSION": ("twice-entry", 2, "the controller accepts the END of an earlier salvage"),
+}
+# These leave the partition without a leader forever (MODEL-14).
+SALVAGE_PROGRESS_MISTAKES = {
+    "FORCE_ONLY_ALONE": ("entry", 1, "a forced election waits for all other voters to retire"),
+    "FORCE_NEEDS_BOTH_HALVES": ("history", 2, "a forced election needs a survivor in both halves of a joint configuration"),
+    "BEGIN_LOWER_EPOCH": ("history", 2, "a deposed leader takes over from the keeper of a higher epoch"),
+    "REPLACED_LEADER_BEGINS": ("history", 1, "a leader that a GROWING record has replaced becomes the keeper"),
+}
+
 
 class Case:
     """One search. The first word of its name is its kind, which decides the expected result."""
@@ -98,7 +130,7 @@ class Case:
         return [f"-D{key}" if value is None else f"-D{key}={value}" for key, value in self.defines.items()]
 
     def bounds(self):
-        return ", ".join(f"{self.defines[name]} {name.lower()}" for name in (*BOUNDS, "VICTIMS") if name in self.defines)
+        return ", ".join(f"{self.defines[name]} {name.lower()}" for name in (*BOUNDS, "VICTIMS", "RECORDS") if name in self.defines)
 
 
 def safe(replicas, write_quorum, suffix="", **defines):
@@ -138,6 +170,23 @@ def healing_cases():
     return found
 
 
+def salvage_cases():
+    def case_of(name, title, bounds, write_quorum, *flags):
+        return Case(name, title, 3, write_quorum, SALVAGE_MODEL, **SALVAGE_BOUNDS[bounds], **dict.fromkeys(flags))
+
+    found = [case_of(f"safe-salvage-{bounds}-2", "", bounds, 2, "PROGRESS") for bounds in SALVAGE_BOUNDS]
+    others = itertools.product(("entry", "history"), (1, 3))
+    found += [case_of(f"safe-salvage-{bounds}-{quorum}", "", bounds, quorum, "PROGRESS") for bounds, quorum in others]
+    found.append(case_of("safe-salvage-no-begin-version", "", "history", 2, "NO_BEGIN_VERSION"))
+    for mistakes, flags in ((SALVAGE_MISTAKES, ()), (SALVAGE_PROGRESS_MISTAKES, ("PROGRESS",))):
+        for name, (bounds, quorum, title) in mistakes.items():
+            found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, quorum, "MISTAKE_" + name, *flags))
+    found.append(case_of("reach-forced", "a keeper excludes all other voters, and leads", "entry", 2, "REACH_FORCED"))
+    found.append(case_of("reach-takeover", "another leader becomes the keeper, and salvages", "entry", 2, "REACH_TAKEOVER"))
+    found.append(case_of("reach-regrowth", "all replicas are voters again, with the salvaged log", "entry", 2, "REACH_REGROWTH"))
+    return found
+
+
 def cases(with_large=False):
     """Return the searches, longest first."""
     found = []
@@ -173,7 +222,7 @@ def cases(with_large=False):
                     EPOCHS=epochs,
                 )
             )
-    return found + disk_cases() + healing_cases()
+    return found + disk_cases() + healing_cases() + salvage_cases()
 
 
 def compile_search(case, directory, is_shortest):
@@ -311,7 +360,7 @@ def record_of(searches):
     """Return the text of verified.txt for @searches. Their results depend only on their arguments and on the model."""
     lines = [
         "# tools/model.py writes this file when these searches have passed. Do not edit it.",
-        *map(model_line, (MODEL, DISKS_MODEL, HEALING_MODEL)),
+        *map(model_line, (MODEL, DISKS_MODEL, HEALING_MODEL, SALVAGE_MODEL)),
         *map(case_line, searches),
     ]
     return "\n".join(lines) + "\n"
