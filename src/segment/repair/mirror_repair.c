@@ -175,6 +175,10 @@ static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job
 {
     struct segment_mirror *mirror = &log->mirror;
 
+    /* An empty segment has nothing to check, even if it is the first one. */
+    if (log->count > 0) {
+        mirror->check_offset = MAX(mirror->check_offset, log->rows[0]->info.identity.offset_base);
+    }
     size_t index = segment_log_index_of(log, mirror->check_offset);
     if (index == log->count) {
         mirror->check_end = 0;

@@ -86,6 +86,30 @@ TEST(segment_log, plans_no_check_without_work_or_during_an_install)
     gap_case_deinit(&fixture);
 }
 
+/* Retention has left only the empty active segment, from which no index can be rebuilt. */
+TEST(segment_log, plans_no_check_of_an_empty_first_segment)
+{
+    static struct segment_append job;
+    gap_case_init(&fixture);
+    struct segment_log *log = subject->log;
+    CHECK_INT(segment_append_plan(log, &job, nullptr, 0, 0, nullptr), PYR_OK);
+    segment_append_run(&job);
+    CHECK_INT(segment_append_apply(log, &job, nullptr), PYR_OK);
+    CHECK_INT(log_case_sync(subject), PYR_OK);
+    segment_log_drop(log, 0, log->count - 1);
+    CHECK(sim_disk_flip(fixture.disk, digest_path(RECORDS), 0, 0));
+    struct segment_mirror_job check;
+
+    segment_mirror_set(log, true);
+    while (segment_mirror_plan(log, &check)) {
+        segment_mirror_run(&check);
+        CHECK_INT(segment_mirror_apply(log, &check, nullptr), PYR_OK);
+    }
+
+    CHECK(!segment_mirror_is_due(log));
+    gap_case_deinit(&fixture);
+}
+
 /* The append without batches rolls an idle log. Its new segment has nothing to check or map. */
 TEST(segment_append, rolls_although_the_prepared_file_is_gone)
 {
