@@ -84,6 +84,11 @@ enum pyr_err segment_repair_find(struct segment_view *view,
                                  reterr));
     }
     TRY(widen_range(view, &points, &repair, reterr));
+    if (repair.after.position > info->end.position) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s/%020" PRId64 ".digest' is damaged after the entry for offset %" PRId64,
+                       view->dir, info->identity.offset_base, repair.before.offset);
+    }
     uint32_t last_block = (uint32_t)align_down(info->end.position, BLOCK_BYTES);
     uint32_t limit = end == SEGMENT_REPAIR_END_GROWS ? last_block : UINT32_MAX;
     repair.is_padded = end == SEGMENT_REPAIR_END_FINAL && repair.before.position <= last_block &&

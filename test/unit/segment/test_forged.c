@@ -160,6 +160,23 @@ TEST(segment_forged, entry_of_the_active_segment_is_harmless)
     try_forgeries(2);
 }
 
+TEST(segment_forged, entry_past_the_end_is_no_range_to_repair)
+{
+    struct segment_view view;
+    struct segment_repair repair;
+    gap_case_init(&fixture);
+    const struct segment_info *info = &fixture.log.log->rows[1]->info;
+    forge_entry(&info->identity, 1, (struct forgery){POSITION, 100000});
+    CHECK_INT(segment_log_view(fixture.log.log, info->start.offset, &view, nullptr), PYR_OK);
+
+    enum pyr_err err =
+        segment_repair_find(&view, info->start.offset, SEGMENT_REPAIR_END_FINAL, &repair, nullptr);
+
+    CHECK_INT(err, PYR_ERR_CORRUPT);
+    segment_log_view_release(fixture.log.log, &view);
+    gap_case_deinit(&fixture);
+}
+
 /* The second epoch starts after the gap, but its record offset seems to lie before the gap. */
 TEST(segment_forged, start_of_an_epoch_before_an_earlier_gap_fails_the_drop)
 {
