@@ -137,7 +137,7 @@ static enum pyr_err rewind_scrub(struct segment_scrub *scrub, struct pyr_error *
     TRY(digest_index_floor(&points, SEGMENT_KEY_OFFSET, scrub->offset, &range, reterr));
     int64_t position = (int64_t)range.before.position - scrub->rewind_bytes;
     TRY(digest_index_floor(&points, SEGMENT_KEY_POSITION, position, &range, reterr));
-    scrub->offset = range.before.offset;
+    scrub->offset = MIN(range.before.offset, scrub->offset); /* The entry may be wrong. */
     scrub->rewind_bytes = 0;
     return PYR_OK;
 }

@@ -11,6 +11,7 @@
 #include "record/batch.h"
 #include "segment/repair/mirror_file.h"
 #include "segment/repair/repair.h"
+#include "segment/repair/scrub.h"
 #include "segment/repair/verify.h"
 
 /* The positions of the fields in an entry; see segment/format.h. */
@@ -174,6 +175,33 @@ TEST(segment_forged, entry_past_the_end_is_no_range_to_repair)
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     segment_log_view_release(fixture.log.log, &view);
+    gap_case_deinit(&fixture);
+}
+
+/* The scrub rewinds to an entry whose offset is past the segment's end. The index is so long that
+ * the search for the scrub's own offset does not see that entry. */
+TEST(segment_forged, entry_does_not_move_a_rewinding_scrub_forward)
+{
+    struct segment_scrub scrub;
+    gap_case_init_empty(&fixture);
+    struct segment_log *log = fixture.log.log;
+    log->bytes_max = MIB;
+    for (int round = 0; round < 25; round++) {
+        CHECK_INT(log_case_append(&fixture.log, BATCHES), PYR_OK);
+    }
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    const struct segment_info *info = &log->rows[0]->info;
+    forge_entry(&info->identity, 2, (struct forgery){OFFSET, 100000}); /* Slot 1 is the epoch's. */
+    CHECK_INT(segment_scrub_init(&scrub, fixture.log.io, BLOCK_BYTES), PYR_OK);
+    segment_scrub_start(&scrub, log, info->end.offset - 1);
+    scrub.rewind_bytes = info->index_position - (SEGMENT_INDEX_INTERVAL_BYTES * 3 / 2);
+    CHECK(segment_scrub_plan(&scrub, log, SEGMENT_BYTES));
+
+    segment_scrub_run(&scrub);
+
+    enum pyr_err err = segment_scrub_apply(&scrub, log, nullptr);
+    CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
+    segment_scrub_deinit(&scrub, fixture.log.io);
     gap_case_deinit(&fixture);
 }
 
