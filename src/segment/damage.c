@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/damage.h"
 
+#include "base/assert.h"
 #include "segment/internal.h"
 
 bool segment_loss_covers(const struct segment_loss *whole, const struct segment_loss *part)
@@ -51,6 +52,8 @@ void segment_damage_check_gaps(struct segment_log *log)
 
 static void summarize_gaps(struct segment_damage_summary *sum, const struct segment_damage *damage)
 {
+    ASSERT(damage->loss.margin_count <= damage->loss.record_count);
+
     if (sum->gap_segment_count++ == 0) {
         sum->gap_offset = damage->gap_offset;
     }
@@ -88,6 +91,8 @@ struct segment_damage_summary segment_damage_summarize(const struct segment_log 
             sum.check_offset = segment->info.identity.offset_base;
         }
         if (segment->damage.has_gaps) {
+            ASSERT(segment->damage.gap_offset >= segment->info.identity.offset_base);
+            ASSERT(segment->damage.gap_offset < segment->info.end.offset);
             summarize_gaps(&sum, &segment->damage);
         }
     }

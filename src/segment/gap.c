@@ -40,6 +40,7 @@ enum pyr_err segment_gap_load(struct segment_view *view,
     char path[PATH_BYTES_MAX];
     size_t count = 0;
     ASSERT(position < position_end);
+    ASSERT(view->handle);
 
     segment_log_path(path, view->dir, view->info.identity.offset_base);
     const struct bytes_mut data = {io_alloc(io, position_end - position, 1),
@@ -68,6 +69,9 @@ enum pyr_err segment_gap_load(struct segment_view *view,
  * cannot follow the previous batch. */
 static struct bytes step_batch(const struct interval *interval, struct digest_entry *point)
 {
+    ASSERT(point->position >= interval->before.position);
+    ASSERT(point->position < interval->after.position);
+
     const uint8_t *header = interval->data.data + (point->position - interval->before.position);
     int64_t left = (int64_t)interval->after.position - point->position;
     struct segment_batch batch;
@@ -160,6 +164,7 @@ static bool try_gap_end(struct interval *interval, uint32_t position)
     const struct digest_entry *after = &interval->after;
     const uint8_t *header = interval->data.data + (position - interval->before.position);
     struct segment_batch batch;
+    ASSERT(position > interval->gap_start.position && position <= after->position);
 
     if (segment_batch_peek(header, (int64_t)after->position - position, &batch) ||
         batch.offset_base <= interval->gap_start.offset) {
@@ -287,6 +292,9 @@ static enum pyr_err interval_load_next(struct interval *interval, struct pyr_err
                          reterr));
     interval->lacks_entries = interval->slot > slot_before + 1;
     split_interval(interval);
+    ASSERT(interval->before.position <= interval->gap_start.position);
+    ASSERT(interval->gap_start.position <= interval->gap_end.position);
+    ASSERT(interval->gap_end.position <= interval->after.position);
     return PYR_OK;
 }
 
@@ -343,6 +351,8 @@ static int64_t first_batch_offset(const struct interval *interval)
 
 static struct segment_gap interval_gap(const struct interval *interval)
 {
+    ASSERT(interval->gap_start.position < interval->gap_end.position);
+
     const struct digest_entry *start = &interval->gap_start;
     const struct digest_entry *end = &interval->gap_end;
     uint32_t abort_count = interval->after.abort_count - interval->before.abort_count;
@@ -436,6 +446,7 @@ static enum pyr_err meet_batch(struct gap_reader *reader, struct pyr_error *rete
     const struct bytes batch = step_batch(&reader->interval, &next);
     bool is_first = run->batches == 0;
     ASSERT(batch.count > 0);
+    ASSERT(next.position <= reader->interval.gap_start.position); /* SEG-9 */
 
     if (is_first && !reaches_wanted(want, &reader->point, &next)) {
         reader->point = next;
@@ -481,8 +492,10 @@ static enum pyr_err read_intervals(struct gap_reader *reader, struct pyr_error *
         TRY(interval_load_next(interval, reterr));
         reader->point = interval->before;
         while (!reader->is_done && reader->point.position < interval->after.position) {
-            bool is_at_gap = reader->point.position == interval->gap_start.position;
+            uint32_t position = reader->point.position;
+            bool is_at_gap = position == interval->gap_start.position;
             TRY(is_at_gap ? meet_gap(reader, reterr) : meet_batch(reader, reterr));
+            ASSERT(reader->is_done || reader->point.position > position);
         }
     }
     return PYR_OK;
@@ -610,12 +623,15 @@ void segment_loss_add(struct segment_loss *loss,
     loss->record_count += gap->record_end.value - first.value;
     loss->margin_count += MIN(gap->margin_count, gap->record_end.value - first.value);
     loss->abort_count += gap->abort_count;
+    ASSERT(loss->margin_count <= loss->record_count);
 }
 
 void segment_loss_add_range(struct segment_loss_ranges *ranges,
                             const struct segment_gap *gap,
                             struct record_offset start)
 {
+    ASSERT(ranges->count <= SEGMENT_LOSS_RANGES_MAX);
+
     const struct record_offset first = record_offset_max(gap->record_offset, start);
     if (first.value >= gap->record_end.value) {
         return;

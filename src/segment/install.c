@@ -31,6 +31,8 @@ static size_t epoch_position(uint32_t segment_count, uint32_t index)
 /* Return the start of segment @index, which is also the end of the segment before it. */
 static struct digest_entry boundary_get(const struct segment_manifest *manifest, uint32_t index)
 {
+    ASSERT(index <= manifest->segment_count);
+
     const uint8_t *data = manifest->data.data + HEAD_BYTES + (size_t)index * BOUNDARY_BYTES;
     return (struct digest_entry){.offset = (int64_t)get_le64(data),
                                  .digest = get_le64(data + 8),
@@ -50,6 +52,8 @@ static void boundary_put(uint8_t *data, const struct digest_entry *entry, uint64
 
 static struct segment_epoch epoch_get(const struct segment_manifest *manifest, uint32_t index)
 {
+    ASSERT(index < manifest->epoch_count);
+
     const uint8_t *data = manifest->data.data + epoch_position(manifest->segment_count, index);
     return (struct segment_epoch){.epoch = (int32_t)get_le32(data),
                                   .offset_start = (int64_t)get_le64(data + 4),
@@ -136,6 +140,7 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
     put_le64(data + 16, (uint64_t)offset_start);
     put_le64(data + 48, (uint64_t)record_start.value);
     size_t bytes = epoch_position(count, epoch_count) + CRC_BYTES;
+    ASSERT(bytes + suffix.count <= bytes_max);
     checksum_put(data, bytes);
     if (suffix.count > 0) {
         memcpy(data + bytes, suffix.data, suffix.count);
@@ -207,6 +212,8 @@ bool segment_install_init(struct segment_install *install,
                           struct segment_log *log,
                           const struct segment_manifest *manifest)
 {
+    ASSERT(manifest->segment_count > 0);
+
     *install = (struct segment_install){
         .io = log->io,
         .dir = log->dir,
@@ -279,10 +286,13 @@ static enum pyr_err history_write(struct segment_install *install,
 /* Create the files of the first segment that is not sealed, unless they exist already. */
 static enum pyr_err segment_begin(struct segment_install *install)
 {
+    ASSERT(install->sealed_count < install->manifest.segment_count);
+
     struct segment **segment = &install->segments[install->sealed_count];
     if (*segment) {
         return PYR_OK;
     }
+    ASSERT(!install->writer.info); /* The previous segment is closed. */
     struct digest_entry start = boundary_get(&install->manifest, install->sealed_count);
     struct digest_entry end = boundary_get(&install->manifest, install->sealed_count + 1);
     uint32_t epoch_first = epochs_below(&install->manifest, start.offset);
@@ -317,6 +327,8 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
             break;
         }
         TRY(segment_begin(install));
+        ASSERT(install->writer.info == &install->segments[install->sealed_count]->info);
+        ASSERT(install->writer.info->end.offset <= end.offset); /* SEG-7 */
         TRY(segment_writer_pad(&install->writer, end.offset, end.internal_count, nullptr));
         struct segment_info *info = install->writer.info;
         info->end.offset = end.offset;
@@ -389,6 +401,8 @@ static enum pyr_err lost_batch_write(struct segment_install *install,
                                      int64_t offset_end,
                                      bool is_internal)
 {
+    ASSERT(offset <= offset_end && offset_end - offset <= INT32_MAX);
+
     const struct segment_manifest *manifest = &install->manifest;
     const struct digest_entry limit = boundary_get(manifest, install->sealed_count + 1);
     uint8_t data[BATCH_HEADER_BYTES];
@@ -426,6 +440,7 @@ static enum pyr_err gap_write(struct segment_install *install)
     /* The rest of the segment must have space for its remaining internal entries. The count before
      * a placeholder is too low for that if the placeholder stands for entries in the gap. */
     const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
+    ASSERT(offset < end->offset && end->offset <= limit.offset);
     end->internal_count =
         MAX(end->internal_count, limit.internal_count - (limit.offset - end->offset));
 
@@ -462,6 +477,7 @@ enum pyr_err segment_install_write(struct segment_install *install,
     if (install->writer.info) {
         TRY(segment_writer_flush(&install->writer, nullptr));
     }
+    ASSERT(install->gap_offset < 0); /* SEG-24: no segment is sealed without its gap. */
     return seal_below(install, offset_next);
 }
 
@@ -500,6 +516,9 @@ static bool boundary_insert(struct segment_install *install,
                             uint32_t index,
                             const struct digest_entry *boundary)
 {
+    ASSERT(index > install->sealed_count && index <= install->manifest.segment_count);
+    ASSERT(!install->segments[index - 1]); /* Only segments without files move. */
+
     struct segment_manifest *manifest = &install->manifest;
     size_t bytes = manifest->data.count + BOUNDARY_BYTES;
     size_t position = HEAD_BYTES + (size_t)index * BOUNDARY_BYTES;
@@ -635,8 +654,10 @@ void segment_install_apply(struct segment_install *install,
         log->has_failed = true; /* SEG-6: only recovery can finish the install. */
         return;
     }
+    ASSERT(install->sealed_count == manifest->segment_count); /* SEG-17 */
     segment_log_drop(log, 0, segment_log_index_of(log, end));
     ASSERT(log->count == 0 || log->rows[0]->info.identity.offset_base == end); /* SEG-7 */
+    ASSERT(log->count + manifest->segment_count <= log->capacity);
     memmove(log->rows + manifest->segment_count, log->rows, log->count * sizeof(struct segment *));
     log->count += manifest->segment_count;
     for (uint32_t index = 0; index < manifest->segment_count; index++) {

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
@@ -11,6 +12,8 @@
 
 void segment_mirror_resume(struct segment_log *log)
 {
+    ASSERT(log->running_jobs == 0);
+
     log->mirror.is_on = true;
 }
 
@@ -36,6 +39,7 @@ void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64
 {
     struct segment_mirror *mirror = &log->mirror;
     bool is_pending = mirror->check_offset < mirror->check_end;
+    ASSERT(offset >= 0 && offset < offset_end);
 
     mirror->check_offset = is_pending ? MIN(offset, mirror->check_offset) : offset;
     mirror->check_end = is_pending ? MAX(offset_end, mirror->check_end) : offset_end;
@@ -67,6 +71,8 @@ enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
     int64_t base = job->info.identity.offset_base;
     struct io_file *file = nullptr;
     int64_t bytes = 0;
+    ASSERT(job->is_mirrored);
+    ASSERT(position >= 0 && position <= job->info.end.position);
 
     int errnum = segment_mirror_open_copy(job->io, job->dir, base, &file);
     if (errnum == 0) {
@@ -75,6 +81,7 @@ enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
     job->needs_mirror_check |= errnum == 0 && bytes < position;
     for (const struct bytes *part = job->parts; errnum == 0 && position < job->info.end.position;
          part++) {
+        ASSERT(part < job->parts + job->part_count);
         const struct bytes taken = {part->data,
                                     MIN(part->count, (size_t)(job->info.end.position - position))};
         errnum = io_write_whole(job->io, file, taken, position, false);
@@ -94,6 +101,7 @@ enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_
     int64_t base = info->identity.offset_base;
     struct io_file *file = nullptr;
     int64_t bytes = 0;
+    ASSERT(job->is_mirrored);
 
     int errnum = segment_mirror_open_copy(job->io, job->dir, base, &file);
     if (mirror_may_retry(errnum)) {

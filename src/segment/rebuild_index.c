@@ -130,6 +130,8 @@ static void check_entry(struct digest_visitor *visit, const struct digest_entry 
  * extra entries unless this is a dry run. */
 static enum pyr_err index_finish(struct index_file *index, struct pyr_error *reterr)
 {
+    ASSERT(index->file || index->is_dry);
+
     int64_t bytes = 0;
     index_flush(index);
     int64_t want = (int64_t)index->count * (int64_t)index->entry_bytes;
@@ -152,6 +154,8 @@ static enum pyr_err index_open(struct index_file *index,
                                enum segment_kind kind,
                                struct pyr_error *reterr)
 {
+    ASSERT(kind == SEGMENT_KIND_INDEX || kind == SEGMENT_KIND_TIMEINDEX);
+
     uint32_t flags = index->is_dry ? (uint32_t)IO_OPEN_READ
                                    : (uint32_t)(IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE);
     index->io = io;
@@ -448,7 +452,10 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
                            rebuild->offset_end, rebuild->dir);
         }
         const char *why = nullptr;
+        uint32_t position = info->end.position;
         TRY(scan_add_batch(walk, data, &batch, &why, reterr));
+        ASSERT(info->end.position == position + batch.bytes);
+        ASSERT(info->end.offset == batch.offset_end); /* SEG-4 */
         rebuild->batches++;
         rebuild->records += batch.record_count;
         rebuild->bytes_scanned += batch.bytes;
@@ -627,6 +634,7 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
     ASSERT(!rebuild->is_sealed || (!rebuild->may_scan_past_end && !rebuild->is_dry_run));
     ASSERT(rebuild->offset_end >= rebuild->info.identity.offset_base);
     ASSERT(!rebuild->info.is_cleaned);
+    ASSERT(!rebuild->passes_damage || (rebuild->known_end && !rebuild->is_dry_run));
 
     struct walk walk = {.rebuild = rebuild};
     bool is_new = true;
@@ -676,6 +684,7 @@ static enum pyr_err scan_whole_log(struct walk *walk,
             TRY(segment_info_add_batch(info, data, clock_ms, &entry, &batch, &why));
         }
     }
+    ASSERT(info->end.position == walk->log_bytes);
     return PYR_OK;
 }
 
@@ -684,6 +693,7 @@ enum pyr_err segment_scan(struct segment_rebuild *rebuild,
                           struct pyr_error *reterr)
 {
     ASSERT(!writer || writer->info == &rebuild->info);
+    ASSERT(rebuild->info.end.position == 0);
 
     struct walk walk = {.rebuild = rebuild};
     enum pyr_err err = scan_whole_log(&walk, writer, reterr);
@@ -859,6 +869,7 @@ enum pyr_err segment_probe(struct io *io,
         status = SEGMENT_STATUS_INDEX_BAD;
     }
     info.bytes_allocated = info.end.position;
+    ASSERT(status == SEGMENT_STATUS_BAD || info.entry_count > info.history_count);
     *ret_status = status;
     *ret_info = info;
     return PYR_OK;

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "record/batch.h"
@@ -20,6 +21,7 @@ enum pyr_err fill_file_write(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     struct io_file *file = nullptr;
+    ASSERT(position >= 0);
 
     segment_path_join(path, dir, SEGMENT_FILL_FILE_NAME);
     int errnum = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
@@ -56,6 +58,7 @@ enum pyr_err fill_file_read(struct io *io,
     uint8_t header[BATCH_HEADER_BYTES] = {0};
     struct segment_batch first;
     size_t count = 0;
+    ASSERT(position >= 0 && position < position_end);
 
     segment_path_join(path, dir, SEGMENT_FILL_FILE_NAME);
     int errnum =
@@ -80,6 +83,7 @@ enum pyr_err fill_file_read(struct io *io,
                        "'%s' is damaged at position %" PRId64 "; run 'pyralog backup fill' again",
                        path, position);
     }
+    ASSERT((int64_t)count <= position_end - position);
     *ret_batches = (struct bytes_mut){data, count};
     return PYR_OK;
 }

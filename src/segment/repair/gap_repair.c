@@ -25,6 +25,7 @@ static bool overlay_copies(const struct segment_info *info,
     struct digest_entry point = repair->before;
     bool has_copies = false;
     ASSERT(data.data);
+    ASSERT(data.count == repair->after.position - repair->before.position);
 
     while (point.position < repair->after.position) {
         uint8_t *header = data.data + (point.position - repair->before.position);
@@ -107,6 +108,8 @@ static int append_gap_bytes(const struct segment_view *view,
                             struct bytes data,
                             struct segment_gap_file *saved)
 {
+    ASSERT(saved->file || saved->bytes == 0);
+
     if (!is_worth_keeping(data)) {
         return 0;
     }
@@ -124,6 +127,7 @@ enum pyr_err segment_gap_save(struct segment_view *view,
                               struct pyr_error *reterr)
 {
     struct bytes_mut data = {0};
+    ASSERT(gap->position_end <= view->info.end.position);
 
     TRY(segment_gap_load(view, gap->position, gap->position_end, &data, reterr));
     int errnum = append_gap_bytes(view, gap, (struct bytes){data.data, data.count}, saved);
@@ -170,6 +174,7 @@ void segment_txn_list_add(struct segment_txn_list *list, int64_t producer_id)
 void segment_txn_list_join(struct segment_txn_list *list, const struct segment_txn_list *more)
 {
     uint32_t named_count = MIN(more->count, (uint32_t)COUNT_OF(more->producers));
+    ASSERT(list != more);
 
     for (uint32_t index = 0; index < named_count; index++) {
         segment_txn_list_add(list, more->producers[index]);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "record/batch.h"
@@ -34,6 +35,7 @@ static int intact_load(struct intact_scan *scan, size_t count, const uint8_t **r
     struct io *io = scan->outline->io;
     size_t left = (size_t)(scan->file_bytes - scan->position);
     size_t skipped = (size_t)(scan->position - scan->buffer_position);
+    ASSERT(scan->position >= scan->buffer_position && scan->position < scan->file_bytes);
 
     if (skipped + MIN(count, left) > scan->buffer_count) {
         scan->buffer_position = scan->position;
@@ -45,6 +47,7 @@ static int intact_load(struct intact_scan *scan, size_t count, const uint8_t **r
         TRY_ERRNO(io_read_exact(io, scan->file, span, scan->position));
         skipped = 0;
     }
+    ASSERT(skipped + MIN(count, left) <= scan->buffer_count);
     *ret_data = scan->buffer.data + skipped;
     return 0;
 }
@@ -109,6 +112,7 @@ static int find_intact_batch(struct intact_scan *scan, struct intact_batch *ret_
             /* Try to pass a damaged batch as a whole: a record's value can look like a batch. */
             bool has_right_length = found.has_next && found.is_confirmed;
             scan->position += has_right_length ? found.header.bytes : 1;
+            ASSERT(scan->position <= scan->file_bytes);
             follows_damage = true;
             continue;
         }
@@ -140,7 +144,9 @@ enum pyr_err intact_scan_next(struct intact_scan *scan,
                        "'%s/%020" PRId64 ".log' has offset %" PRId64 " twice", dir, scan->base,
                        ret_batch->offset);
     }
+    ASSERT(ret_batch->offset < ret_batch->offset_end && ret_batch->offset_end <= scan->offset_end);
     scan->position += (int64_t)ret_batch->data.count;
+    ASSERT(scan->position <= scan->file_bytes);
     scan->offset = ret_batch->offset_end;
     return PYR_OK;
 }

@@ -12,6 +12,7 @@ void lost_markers_init(struct lost_markers *search,
 {
     int64_t base = damaged->identity.offset_base;
     ASSERT(log->count > 0);
+    ASSERT(base >= log->rows[0]->info.identity.offset_base);
 
     *search = (struct lost_markers){.io = log->io,
                                     .damaged_base = base,
@@ -27,6 +28,8 @@ void lost_markers_init(struct lost_markers *search,
  * covered by an intact marker. This may move the last row to @index. */
 static void end_txn(struct lost_markers *search, size_t index, int64_t marked_from)
 {
+    ASSERT(index < search->count);
+
     struct unmarked_txn *txn = &search->rows[index];
     ASSERT(!txn->is_lost);
 
@@ -40,6 +43,8 @@ static void end_txn(struct lost_markers *search, size_t index, int64_t marked_fr
 
 static enum pyr_err add_txn(struct lost_markers *search, struct unmarked_txn txn)
 {
+    ASSERT(txn.raw_first < txn.raw_end && !txn.is_lost);
+
     if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
         return err_set(&search->error, PYR_ERR_NO_MEMORY,
                        "out of memory for a list of %zu open transactions", search->count);
@@ -118,6 +123,8 @@ static enum pyr_err on_batches(struct lost_markers *search, const struct segment
 
 static void on_gap(struct lost_markers *search, const struct segment_gap *gap)
 {
+    ASSERT(gap->offset <= search->offset && search->offset < gap->offset_end);
+
     search->offset = gap->offset_end;
     if (gap->record_end.value == gap->record_offset.value) {
         return; /* A marker takes a record offset. */
@@ -126,6 +133,7 @@ static void on_gap(struct lost_markers *search, const struct segment_gap *gap)
     if (is_dropped && !search->is_start_confirmed && search->start > search->log_start) {
         /* An open transaction may have begun earlier. Start again from twice as far back. */
         int64_t distance = gap->offset_end - search->start;
+        ASSERT(distance > 0);
         search->start = MAX(search->start - distance, search->log_start);
         search->offset = search->start;
         search->count = 0;
@@ -189,6 +197,8 @@ uint64_t lost_markers_run(struct lost_markers *search, uint64_t bytes)
     int64_t start = search->start;
     uint64_t done = 0;
     enum pyr_err err = PYR_OK;
+    ASSERT(search->view.segment);
+    ASSERT(search->error.code == PYR_OK);
 
     while (err == PYR_OK && done < bytes && search->start == start &&
            search->offset < info->end.offset && !is_finished(search)) {
@@ -233,6 +243,7 @@ const struct unmarked_txn *lost_markers_find(const struct lost_markers *search,
     }
     for (size_t index = 0; index < search->count; index++) {
         const struct unmarked_txn *txn = &search->rows[index];
+        ASSERT(txn->is_lost && txn->meets_gap); /* The search has ended. */
         if (txn->producer_id == header->producer_id && header->base_offset >= txn->raw_first &&
             header->base_offset < txn->raw_end) {
             return txn;

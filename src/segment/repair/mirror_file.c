@@ -29,6 +29,7 @@ static int mirror_reader_open(struct mirror_reader *reader,
                               enum segment_suffix suffix)
 {
     struct io *io = file->io;
+    ASSERT(file->kind == SEGMENT_KIND_LOG || file->kind == SEGMENT_KIND_DIGEST);
 
     *reader = (struct mirror_reader){.io = io,
                                      .end = segment_file_bytes(file->info, file->kind),
@@ -60,6 +61,8 @@ static int mirror_reader_peek(struct mirror_reader *reader,
                               int64_t count,
                               struct bytes *ret_data)
 {
+    ASSERT(position >= 0 && count > 0);
+
     if (position >= reader->end) {
         return EBADMSG;
     }
@@ -77,6 +80,7 @@ static int mirror_reader_peek(struct mirror_reader *reader,
     }
     *ret_data = (struct bytes){reader->chunk + skipped,
                                (size_t)MIN((uint64_t)count, reader->chunk_count - skipped)};
+    ASSERT(ret_data->count > 0); /* The callers' loops advance by this. */
     return 0;
 }
 
@@ -212,12 +216,14 @@ enum pyr_err mirror_file_describe(const struct mirror_file *file,
 {
     struct mirror_reader reader;
     struct segment_info info = {.identity = file->info->identity};
+    ASSERT(file->kind == SEGMENT_KIND_DIGEST);
 
     int errnum = mirror_reader_open(&reader, file, suffix);
     if (errnum == 0) {
         errnum = mirror_describe(&reader, is_active, &info);
     }
     TRY(mirror_reader_close(&reader, errnum, reterr));
+    ASSERT(info.entry_count > info.history_count);
     *ret_info = info;
     return PYR_OK;
 }
@@ -235,6 +241,7 @@ static int mirror_pass_batches(struct mirror_reader *reader, int64_t *position)
         }
         TRY_ERRNO(mirror_verify_crc(reader, *position, &batch));
         *position += batch.bytes;
+        ASSERT(*position <= reader->end);
     } while (*position < reader->end);
     return 0;
 }
@@ -245,6 +252,7 @@ enum pyr_err mirror_file_scan(const struct mirror_file *file,
                               struct pyr_error *reterr)
 {
     struct mirror_reader reader;
+    ASSERT(file->kind == SEGMENT_KIND_LOG);
 
     *intact_bytes = 0;
     int errnum = mirror_reader_open(&reader, file, suffix);
@@ -289,6 +297,7 @@ enum pyr_err mirror_file_stage(const struct mirror_file *file,
                                struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
+    ASSERT(from != SEGMENT_SUFFIX_COPY_NEW); /* That file is removed first. */
 
     segment_path(path, file->dir, file->info->identity.offset_base, file->kind,
                  SEGMENT_SUFFIX_COPY_NEW);
@@ -311,6 +320,7 @@ enum pyr_err mirror_file_replace(const struct mirror_file *file,
     char path_new[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(from != to);
+    ASSERT(to == SEGMENT_SUFFIX_NONE || to == SEGMENT_SUFFIX_COPY);
 
     TRY(mirror_file_stage(file, from, reterr));
     segment_path(path_new, file->dir, base, file->kind, SEGMENT_SUFFIX_COPY_NEW);

@@ -98,6 +98,7 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
     const struct mirror_file log = {startup->io, startup->dir, &info, SEGMENT_KIND_LOG};
     const struct mirror_file digest = {startup->io, startup->dir, &info, SEGMENT_KIND_DIGEST};
     bool is_last = offset_base == startup->end.segment;
+    ASSERT(offset_base >= 0 && offset_base <= startup->end.segment);
 
     enum pyr_err err = mirror_file_describe(&digest, SEGMENT_SUFFIX_NONE, is_last, &info, reterr);
     if (err == PYR_ERR_CORRUPT) {
@@ -224,6 +225,8 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
 static enum pyr_err mirror_check_pair(struct segment_mirror_job *job, enum segment_kind kind)
 {
     const struct mirror_file file = {job->io, job->dir, &job->info, kind};
+    ASSERT(job->is_mirrored);
+    ASSERT(kind == SEGMENT_KIND_LOG || job->info.is_cleaned);
 
     enum pyr_err first = mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, &job->error);
     TRY(first == PYR_ERR_CORRUPT ? PYR_OK : first);
@@ -237,6 +240,7 @@ static enum pyr_err mirror_check_pair(struct segment_mirror_job *job, enum segme
         TRY(mirror_file_replace(&file, SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_COPY, &job->error));
         job->has_repaired |= !job->is_copy_new;
     } else {
+        ASSERT(second == PYR_OK); /* SEG-20 */
         job->has_replaced_files = true;
         TRY(mirror_file_replace(&file, SEGMENT_SUFFIX_COPY, SEGMENT_SUFFIX_NONE, &job->error));
         job->has_repaired = true;
@@ -261,6 +265,8 @@ static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
 {
     const struct segment_info *info = &job->info;
     const struct mirror_file digest = {job->io, job->dir, info, SEGMENT_KIND_DIGEST};
+    ASSERT(job->is_intact); /* SEG-20: the .log has been verified. */
+    ASSERT(info->end.offset > info->identity.offset_base);
 
     job->has_replaced_files = true;
     if (info->is_cleaned) {
@@ -288,6 +294,7 @@ static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
 static enum pyr_err mirror_check_indexes(struct segment_mirror_job *job)
 {
     uint32_t wrong = 0;
+    ASSERT(job->is_sealed);
 
     enum pyr_err err =
         segment_rebuild_index(job->io, job->dir, &job->info, true, &wrong, &job->error);
@@ -349,6 +356,7 @@ static enum pyr_err mirror_remove_all(struct segment_mirror_job *job)
 {
     struct io_entries entries = {0};
     enum pyr_err err = PYR_OK;
+    ASSERT(!job->is_mirrored);
 
     TRY(io_dir_list(job->io, job->dir, &entries, &job->error));
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
@@ -373,12 +381,15 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     int64_t base = job->info.identity.offset_base;
+    ASSERT(job->dir == log->dir);
 
     segment_job_end(log, SEGMENT_JOB_CHECK);
     io_free(log->io, job->epochs);
     log->has_failed |= job->has_failed_sync; /* SEG-6 */
     if (job->has_replaced_files) {
-        segment_log_on_new_files(log, log->rows[segment_log_index_of(log, base)], &job->info);
+        size_t index = segment_log_index_of(log, base);
+        ASSERT(index < log->count); /* SEG-23: no other job has removed the segment. */
+        segment_log_on_new_files(log, log->rows[index], &job->info);
     }
     if (job->err != PYR_OK) {
         segment_mirror_request_check(log, base, base + 1);
@@ -398,6 +409,7 @@ enum pyr_err segment_mirror_stage(struct io *io,
 {
     const struct mirror_file log = {io, dir, info, SEGMENT_KIND_LOG};
     const struct mirror_file digest = {io, dir, info, SEGMENT_KIND_DIGEST};
+    ASSERT(info->is_cleaned);
 
     TRY(mirror_file_stage(&log, SEGMENT_SUFFIX_CLEANED, reterr));
     return mirror_file_stage(&digest, SEGMENT_SUFFIX_CLEANED, reterr);

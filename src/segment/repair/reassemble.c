@@ -106,6 +106,7 @@ static enum pyr_err merge_load_original(struct batch_merge *merge, struct pyr_er
         if (!merge->scan.outline) {
             const int64_t *base = &remains->bases[merge->file_index];
             bool is_last = merge->file_index + 1 == remains->base_count;
+            ASSERT(is_last || base[0] < base[1]);
             merge->scan =
                 (struct intact_scan){.outline = &remains->outline,
                                      .base = *base,
@@ -288,6 +289,7 @@ static enum pyr_err assemble_gap(struct assembly *assembly,
 {
     const struct segment_outline *outline = &assembly->remains->outline;
     const struct digest_entry *end = &assembly->result.info.end; /* Each part advances this. */
+    int64_t internal_end = end->internal_count + internal_count;
     ASSERT(internal_count >= 0);
     ASSERT(internal_count <= offset_end - end->offset);
 
@@ -306,7 +308,9 @@ static enum pyr_err assemble_gap(struct assembly *assembly,
         }
     }
     TRY(assemble_lost_batch(assembly, internal_count, true, reterr));
-    return assemble_lost_batch(assembly, offset_end - end->offset, false, reterr);
+    TRY(assemble_lost_batch(assembly, offset_end - end->offset, false, reterr));
+    ASSERT(end->offset == offset_end && end->internal_count == internal_end); /* SEG-21 */
+    return PYR_OK;
 }
 
 /* Get the low 16 bits of the number of internal entries that the log has before @batch. Returns
@@ -336,6 +340,7 @@ static int64_t count_internal_before(const struct assembly *assembly, struct int
     int64_t gap_offsets = batch.offset - end->offset;
     int64_t later_offsets = assembly->missing_offsets - gap_offsets;
     uint16_t bits = 0;
+    ASSERT(gap_offsets >= 0); /* SEG-4 */
 
     /* This gap has at least the internal entries that do not fit into the later gaps. */
     int64_t count_min = MAX(assembly->missing_internal - later_offsets, 0);
@@ -422,6 +427,7 @@ static enum pyr_err plan_assembly(struct assembly *assembly,
     const struct segment_remains *remains = assembly->remains;
     struct assembly dry_run = *assembly;
     const struct digest_entry *end = &dry_run.result.info.end;
+    ASSERT(!assembly->writer);
 
     dry_run.result.info.is_cleaned = true; /* This allows holes in the offsets. */
     TRY(assemble_batches(&dry_run, reterr));
@@ -484,6 +490,7 @@ static enum pyr_err swap_assembly(const struct segment_remains *remains,
 {
     const struct segment_outline *outline = &remains->outline;
     struct io_entries entries;
+    ASSERT(offset_end > outline->start.offset && offset_end <= outline->end.offset);
 
     TRY(segment_swap_begin(outline->io, outline->dir, outline->start.offset, reterr));
     for (size_t index = 0; index < remains->base_count && remains->bases[index] < offset_end;
@@ -506,6 +513,7 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
     struct segment_writer writer = {0};
     struct assembly assembly = {.remains = remains, .merge = &merge, .result.offset_lost = -1};
     ASSERT(outline.end.offset > outline.start.offset);
+    ASSERT(remains->copies);
 
     assembly.result.info = segment_info_after(&outline.log, &outline.start, outline.start.clock_ms);
     assembly.result.info.generation = outline.generation;

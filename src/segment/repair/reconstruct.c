@@ -65,6 +65,8 @@ bool segment_outline_epoch_entry(const struct segment_outline *outline,
                                  size_t row,
                                  struct digest_entry *ret_entry)
 {
+    ASSERT(row < outline->epoch_count);
+
     const struct segment_epoch *epoch = &outline->epochs[row];
     if (epoch->epoch <= outline->start.epoch || epoch->epoch > outline->end.epoch) {
         return false;
@@ -108,6 +110,7 @@ void segment_outline_reserve_history(const struct segment_outline *outline,
                                      struct segment_info *info)
 {
     struct digest_entry entry;
+    ASSERT(info->entry_count == 1 && info->end.position == 0);
 
     info->is_cleaned = true;
     info->history_digest = outline->end.digest;
@@ -130,6 +133,7 @@ enum pyr_err segment_outline_write_history(const struct segment_outline *outline
     end.kind = DIGEST_ENTRY_END;
     end.position = 0;
     TRY(write_epochs(outline, writer, &slot, reterr));
+    ASSERT(slot + 1 == writer->info->history_count);
     return segment_writer_entry(writer, slot, &end, reterr);
 }
 
@@ -139,6 +143,7 @@ static enum pyr_err commit_files(struct segment_writer *writer,
                                  struct pyr_error *reterr)
 {
     int64_t base = writer->info->identity.offset_base;
+    ASSERT(writer->suffix == SEGMENT_SUFFIX_CLEANED);
 
     if (err == PYR_OK) {
         err = segment_writer_seal(writer, reterr);
@@ -225,6 +230,9 @@ enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
     }
     io_close(outline->io, log);
     TRY(err);
+    ASSERT(scan.info.end.offset == outline->end.offset);                 /* SEG-21 */
+    ASSERT(scan.info.end.internal_count == outline->end.internal_count); /* SEG-21 */
+    ASSERT(scan.info.history_digest == outline->end.digest);             /* SEG-7 */
     *ret_info = scan.info;
     return PYR_OK;
 }
@@ -309,6 +317,8 @@ enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
     }
     writer.entry_first = info.entry_count;
     TRY(commit_files(&writer, err, reterr));
+    ASSERT(segment_is_lost(&info));
+    ASSERT(info.end.offset == outline->end.offset || segment_has_estimated_end(&info)); /* SEG-21 */
     *ret_info = info;
     return PYR_OK;
 }
@@ -324,6 +334,7 @@ enum pyr_err segment_find_boundary(const struct segment_log *log,
     const struct segment_identity identity = {log->log, offset};
     enum segment_status status;
     struct segment_info info;
+    ASSERT(offset >= 0);
 
     if (offset == 0) {
         *ret_boundary = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};

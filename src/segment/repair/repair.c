@@ -103,6 +103,8 @@ enum pyr_err segment_repair_find(struct segment_view *view,
                        " cannot be fetched from a replica",
                        view->dir, info->identity.offset_base, offset);
     }
+    ASSERT(repair.before.position < repair.position_end);
+    ASSERT(!repair.is_padded || repair.position_end == info->end.position);
     *ret_repair = repair;
     return PYR_OK;
 }
@@ -141,6 +143,7 @@ static int write_padded(struct io *io, struct io_file *file, struct bytes batche
     uint8_t block[BLOCK_BYTES] = {0};
     int64_t end = position + (int64_t)batches.count;
     size_t used = (size_t)(end % BLOCK_BYTES);
+    ASSERT(used > 0 && used <= batches.count);
 
     batches.count -= used;
     memcpy(block, batches.data + batches.count, used);
@@ -163,6 +166,8 @@ enum pyr_err segment_repair_write(struct segment_view *view,
     struct io_file *file = nullptr;
     ASSERT(!info->is_cleaned);
     ASSERT(repair->after.position <= info->end.position);
+    ASSERT(repair->before.position < repair->position_end);
+    ASSERT(repair->position_end <= repair->after.position); /* SEG-15: only verified bytes. */
 
     const char *why = verify_replacement(info, repair, batches);
     if (why && !MUTANT(repair_unverified)) { /* SEG-15 */
@@ -218,6 +223,7 @@ static int verify_tail(struct io *io,
     size_t count = 0;
 
     TRY_ERRNO(find_entry_before(io, digest, identity, last_block, &repair.before));
+    ASSERT(repair.before.position <= end->position);
     size_t bytes = end->position - repair.before.position;
     if (bytes == 0 || bytes > RANGE_BYTES_MAX) {
         return ENOMSG;

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/format.h"
@@ -38,6 +39,8 @@ static int salvage_read_chunk(struct salvage *salvage,
 {
     const struct bytes_mut whole = {salvage->chunk, (size_t)align_up(count, BLOCK_BYTES)};
     size_t got = 0;
+    ASSERT(position >= 0 && position % BLOCK_BYTES == 0); /* For direct I/O. */
+    ASSERT(count > 0 && count <= SALVAGE_CHUNK_BYTES);
 
     int errnum = io_read_whole(salvage->io, file, whole, position, &got);
     if (!io_error_is_damage(errnum)) {
@@ -55,6 +58,8 @@ static int salvage_read_open_file(struct salvage *salvage,
                                   int64_t bytes_max,
                                   struct io_file *copy)
 {
+    ASSERT(bytes_max >= 0);
+
     salvage->bad_bytes = 0;
     TRY_ERRNO(io_bytes(salvage->io, file, &salvage->file_bytes));
     int64_t end = MIN(salvage->file_bytes, bytes_max);
@@ -132,6 +137,7 @@ static bool salvage_replace(struct salvage *salvage, const char *name)
     struct io_file *copy = nullptr;
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
+    ASSERT(strcmp(name, SEGMENT_PREPARED_FILE_NAME) != 0); /* The copy would overwrite it. */
 
     segment_path_join(path, salvage->dir, name);
     segment_path_join(path_new, salvage->dir, SEGMENT_PREPARED_FILE_NAME);

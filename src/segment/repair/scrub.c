@@ -92,6 +92,7 @@ static enum pyr_err scrub_batches(struct segment_scrub *scrub,
                                   struct pyr_error *reterr)
 {
     ASSERT(scrub->offset < scrub->offset_end);
+    ASSERT(bytes_max > 0);
 
     struct segment_run run = {0};
     struct segment_read want = {
@@ -110,6 +111,8 @@ static enum pyr_err scrub_batches(struct segment_scrub *scrub,
 
 static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
+    ASSERT(scrub->checks_index && scrub->offset == scrub->offset_end);
+
     const struct segment_info *info = &scrub->view.info;
     uint32_t wrong = 0;
     TRY(segment_rebuild_index(scrub->view.io, scrub->view.dir, info, true, &wrong, reterr));
@@ -197,6 +200,8 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
 {
     ASSERT(scrub->view.segment);
     ASSERT(!scrub->view.handle);
+    ASSERT(!scrub->direct_reader.file);
+    ASSERT(scrub->offset <= scrub->offset_end);
 
     enum pyr_err err = scrub->err;
     bool is_stale = segment_view_is_stale(&scrub->view);

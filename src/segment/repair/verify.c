@@ -159,6 +159,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     struct segment_view view = {.serial = 1, .info = *info, .io = pass->io, .dir = pass->dir};
     struct pyr_error error = {0};
     uint32_t wrong = 0;
+    ASSERT(info->end.kind & DIGEST_ENTRY_END);
 
     if (!pass->result->is_interrupted && segment_is_stale(pass->expected->versions, info)) {
         add_file_finding(
@@ -273,6 +274,7 @@ static enum pyr_err check_end_digest(struct pass *pass,
 static enum pyr_err verify_copy(struct pass *pass, enum segment_kind kind, struct pyr_error *reterr)
 {
     const struct mirror_file file = {pass->io, pass->dir, &pass->synced, kind};
+    ASSERT(pass->is_mirrored && pass->has_end);
 
     enum pyr_err err = mirror_file_verify(&file, SEGMENT_SUFFIX_COPY, reterr);
     if (err != PYR_ERR_CORRUPT) {
@@ -286,6 +288,9 @@ static enum pyr_err verify_copy(struct pass *pass, enum segment_kind kind, struc
 
 static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_error *reterr)
 {
+    ASSERT(index < pass->count);
+    ASSERT(index == 0 || pass->bases[index - 1] < pass->bases[index]);
+
     struct segment_identity identity = {.log = pass->result->metadata.log,
                                         .offset_base = pass->bases[index]};
     enum segment_status status = SEGMENT_STATUS_BAD;
