@@ -128,6 +128,16 @@ enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
     return PYR_OK;
 }
 
+static bool has_live_leader(const struct controller_ctx *ctx,
+                            const struct cluster_partition *partition)
+{
+    if (!ctx->leader) {
+        return false;
+    }
+    struct node_id leader = ctx->leader(ctx->leaders, &partition->log);
+    return leader.value > 0 && !ctx->is_unresponsive[leader.value];
+}
+
 enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *ctx,
                                                   const struct cluster_topic *topic,
                                                   const struct cluster_partition *partition,
@@ -145,7 +155,9 @@ enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *c
     for (int32_t index = 0; index < partition->replica_count; index++) {
         alive += !ctx->is_unresponsive[partition->replicas[index].node.value];
     }
-    if (alive < least && !cluster_partition_is_reassigning(partition)) {
+    /* After a forced election, a leader commits with fewer replicas than the topic's quorums. */
+    bool can_commit = alive >= least || has_live_leader(ctx, partition);
+    if (!can_commit && !cluster_partition_is_reassigning(partition)) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "only %" PRId32 " of its %s responded, but a reassignment needs %" PRId32,
                        alive, plural((uint64_t)partition->replica_count, "replica").text, least);

@@ -56,9 +56,9 @@ enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
                                       struct cluster_partition *partition,
                                       struct pyr_error *reterr);
 
-/** Check that enough replicas of @partition are responding to elect a leader and to commit, and
- * that every node that the reassignment @move adds is responding. Fails with PYR_ERR_BUSY
- * otherwise. */
+/** Check that @partition has a leader, or that enough of its replicas are responding to elect one
+ * and to commit, and that every node that the reassignment @move adds is responding. Fails with
+ * PYR_ERR_BUSY otherwise. */
 enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *ctx,
                                                   const struct cluster_topic *topic,
                                                   const struct cluster_partition *partition,

@@ -58,6 +58,8 @@ struct controller_ctx {
     const bool *is_unresponsive;
     /* Returns the last known leader epoch of @log, or EPOCH_NONE. May be NULL. */
     int32_t (*leader_epoch)(const void *leaders, const struct log_id *log);
+    /* Returns the node that has announced that it leads @log, or node 0. May be NULL. */
+    struct node_id (*leader)(const void *leaders, const struct log_id *log);
     const void *leaders;
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;

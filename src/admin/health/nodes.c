@@ -812,6 +812,25 @@ static void report_blocked_removal(const struct diagnosis *diagnosis, const stru
     }
 }
 
+/* If @node is being decommissioned, report its partitions that have no leader. */
+static void report_leaderless_removal(const struct diagnosis *diagnosis,
+                                      const struct wire_node *node)
+{
+    const struct view *view = diagnosis->now;
+    struct partition_group group = {.count = 0};
+
+    for (uint32_t index = 0; node->is_leaving && index < diagnosis->count; index++) {
+        const struct snapshot_partition *one = &view->partitions[diagnosis->first + index];
+        if (one != view->meta && one->leader.value == 0 && view_replica(one, node->node)) {
+            partition_group_add(&group, one);
+        }
+    }
+    if (group.count > 0) {
+        REPORT(diagnosis, RULE_REMOVAL_AWAITS_LEADER, node->node,
+               partition_group_name(&group).text);
+    }
+}
+
 /* -- Entry point -- */
 
 void diagnose_nodes(const struct diagnosis *diagnosis)
@@ -823,6 +842,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
             continue;
         }
         report_blocked_removal(diagnosis, node->row);
+        report_leaderless_removal(diagnosis, node->row);
         if (!node->is_up) {
             report_node_down(diagnosis, node);
             continue;

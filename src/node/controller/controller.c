@@ -55,6 +55,13 @@ static int32_t leader_epoch(const void *broker, const struct log_id *log)
     return leaders_find(broker, log).epoch;
 }
 
+static struct node_id announced_leader(const void *broker, const struct log_id *log)
+{
+    const struct leader_report report = leaders_find(broker, log);
+
+    return report.is_leading ? epoch_node(report.epoch) : (struct node_id){0};
+}
+
 static struct controller_ctx make_context(struct metadata_manager *manager)
 {
     struct cluster_node node = {0};
@@ -70,6 +77,7 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .now_ms = partition_now_ms(manager->log->partition),
         .is_unresponsive = manager->is_unreachable,
         .leader_epoch = leader_epoch,
+        .leader = announced_leader,
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
         .budget_bytes = budget_cluster_limit(manager->broker->io),

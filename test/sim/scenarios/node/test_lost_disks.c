@@ -524,6 +524,28 @@ static void cut_survivors(struct scene *scene, int32_t lost_count, bool is_cut)
     }
 }
 
+TEST(lost_disks, a_dead_node_is_removed_after_a_forced_election)
+{
+    struct scene scene;
+    scene_start_with(&scene, (struct cluster_sim_options){.nodes = 4}, 3, 3, PYR_SYNC_ALWAYS);
+    int32_t joiner = order_joiner_last(&scene);
+    struct wire_message leave = {
+        .kind = WIRE_NODE_LEAVE,
+        .as.node_leave = {.node = {scene.order[0] + 1}, .timeout_ms = 2000}};
+    cluster_sim_crash(scene.cluster, scene.order[0]);
+    wait_s(&scene, 10);
+    CHECK_INT(ask_topic_change(scene.cluster, 4, &leave), PYR_OK);
+    wait_s(&scene, 10);
+    CHECK_INT(find_leader(&scene, &scene.log), -1);
+
+    CHECK_INT(elect(&scene, &scene.log, 0, 1, false), 2);
+    wait_s(&scene, 20);
+
+    CHECK(hosted_on(&scene, joiner, &scene.log) != nullptr);
+    expect_healing(&scene);
+    cluster_sim_destroy(scene.cluster);
+}
+
 /* Move the last replica to the last node of `order`. Only that node and the first @lost_count get
  * the joint configuration. */
 static void move_unseen(struct scene *scene, int32_t lost_count)

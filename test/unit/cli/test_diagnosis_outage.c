@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests what `pyralog why` says while one of three nodes is down.
+ *
+ * Covers admin/health/partitions.c and admin/health/nodes.c.
+ */
+#include <stdio.h>
+
+#include "admin/health/diagnosis.h"
+#include "lib/case.h"
+
+enum { OUTAGE_NODES = 3 };
+
+struct outage {
+    struct wire_node rows[OUTAGE_NODES];
+    struct view_node nodes[OUTAGE_NODES];
+    struct wire_topic topic;
+    struct wire_partition row;
+    struct view_replica replicas[OUTAGE_NODES];
+    struct snapshot_partition partition;
+    struct finding found;
+};
+
+/* Return a cluster in which node 3 is down, and a partition with @write_quorum has no leader. The
+ * result is valid until the next call. */
+static struct outage *start_outage(uint32_t write_quorum)
+{
+    static struct outage outage;
+
+    memset(&outage, 0, sizeof outage);
+    outage.topic = (struct wire_topic){.name = bytes_of_text("orders"),
+                                       .replication_factor = OUTAGE_NODES,
+                                       .write_quorum = write_quorum,
+                                       .read_quorum = 2};
+    outage.row.replica_count = OUTAGE_NODES;
+    outage.partition = (struct snapshot_partition){.topic = &outage.topic,
+                                                   .row = &outage.row,
+                                                   .name = "orders-0",
+                                                   .replicas = outage.replicas,
+                                                   .all_replica_count = OUTAGE_NODES};
+    for (int32_t index = 0; index < OUTAGE_NODES; index++) {
+        bool is_up = index < 2;
+        outage.rows[index].node.value = index + 1;
+        outage.nodes[index].row = &outage.rows[index];
+        outage.nodes[index].is_up = is_up;
+        outage.replicas[index] = (struct view_replica){.partition = &outage.partition,
+                                                       .node = {index + 1},
+                                                       .is_up = is_up,
+                                                       .has_response = is_up,
+                                                       .status.is_written = is_up};
+    }
+    return &outage;
+}
+
+/* Return the last finding of @kind about @outage, or NULL. */
+static const struct finding *find_in_outage(struct outage *outage, const char *kind)
+{
+    const struct wire_metadata_response response = {.nodes = outage->rows,
+                                                    .node_count = OUTAGE_NODES};
+    struct view view = {.response = &response,
+                        .nodes = outage->nodes,
+                        .partitions = &outage->partition,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    const struct finding *found = nullptr;
+
+    CHECK_INT(diagnose(nullptr, &diagnosis, nullptr, nullptr), PYR_OK);
+    for (uint32_t index = 0; index < diagnosis.findings->count; index++) {
+        if (strcmp(diagnosis.findings->rows[index].rule->kind, kind) == 0) {
+            outage->found = diagnosis.findings->rows[index];
+            found = &outage->found;
+        }
+    }
+    free(diagnosis.findings);
+    return found;
+}
+
+static const struct finding *expect_finding(struct outage *outage, const char *kind)
+{
+    const struct finding *found = find_in_outage(outage, kind);
+
+    CHECK(found != nullptr);
+    return found;
+}
+
+TEST(outage, names_a_removal_that_waits_for_a_leader)
+{
+    struct outage *outage = start_outage(3);
+    outage->rows[2].is_leaving = true;
+    outage->nodes[2].replicas = 1;
+
+    CHECK_TEXT(expect_finding(outage, "removal_blocked")->why,
+               "Only a partition's leader can move a replica, and there is none.");
+}
