@@ -287,7 +287,7 @@ class Loss(unittest.TestCase):
         self.cluster.stop(1)
         shutil.rmtree(node.data)
         self.cluster.launch(1)
-        self.wait_why("No replica has survived", "pyralog cluster elect --without=1 orders")
+        self.wait_why("No replica has survived", "pyralog cluster elect --without=1 --accept-loss orders")
         for words in "elect --without=1 --accept-loss", "elect --without=1 orders", "remove 1":
             refused = self.cluster.type("cluster", *words.split())
             self.assertEqual(refused.returncode, 1)

@@ -457,7 +457,9 @@ static bool has_same_problem(const struct view *view,
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
            one->row->replica_count == other->row->replica_count &&
-           copies_needed(one) == copies_needed(other);
+           copies_needed(one) == copies_needed(other) &&
+           (trouble != TROUBLE_LEADER ||
+            partition_may_lose_records(view, one) == partition_may_lose_records(view, other));
 }
 
 void partition_group_add(struct partition_group *group, const struct snapshot_partition *partition)
@@ -659,11 +661,15 @@ static enum rule_id rule_of_election(const struct view *view,
     if (has_stopped_voter(partition)) {
         return RULE_ELECTION_LACKS_REPLICAS;
     }
-    if (name_lost_replicas(partition).text[0] == '\0') {
-        return RULE_ELECTION_LACKS_NODES;
-    }
     if (recovers_by_itself(view, partition)) {
         return RULE_ELECTION_WITHOUT_DISKS;
+    }
+    /* Replicas that have every record are enough to win an election, so they lack only W. */
+    if (!partition_may_lose_records(view, partition)) {
+        return RULE_ELECTION_LACKS_WRITE_QUORUM;
+    }
+    if (name_lost_replicas(partition).text[0] == '\0') {
+        return RULE_ELECTION_LACKS_NODES;
     }
     /* Suggest a forced election only if some replica has survived. */
     return available_count(view, partition) > 0 ? RULE_ELECTION_LACKS_DISKS

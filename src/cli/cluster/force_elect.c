@@ -67,7 +67,8 @@ static const char recreated_text[] =
     "No node knows where the log ended, so its offsets are used again; see Lost partition in "
     "docs/guides/recovery.md";
 static const char unnamed_hint[] =
-    "no replica has survived. To go on without its records, repeat this command with its name";
+    "no replica has survived. To go on without its records, repeat this command with "
+    "--accept-loss and its name";
 static const char metadata_lost_hint[] =
     "no replica has survived. Restore a backup into a new cluster";
 static const char tiered_hint[] =

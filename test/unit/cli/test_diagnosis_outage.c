@@ -93,3 +93,33 @@ TEST(outage, names_a_removal_that_waits_for_a_leader)
     CHECK_TEXT(expect_finding(outage, "removal_blocked")->why,
                "Only a partition's leader can move a replica, and there is none.");
 }
+
+TEST(outage, offers_the_ways_without_a_loss_if_only_the_write_quorum_is_missing)
+{
+    const struct finding *found = expect_finding(start_outage(3), "no_leader");
+
+    CHECK_TEXT(found->why, "The write quorum is 3 of 3 replicas, and no replica leads without it; "
+                           "only nodes 1 and 2 are available.");
+    CHECK(strstr(found->next, "empty data directory") != nullptr);
+    CHECK(strstr(found->next, "run pyralog cluster elect --without=3.") != nullptr);
+}
+
+TEST(outage, promises_no_records_if_the_survivors_may_lack_some)
+{
+    struct outage *outage = start_outage(3);
+    outage->replicas[0].status.is_recovering = true;
+    outage->replicas[1].status.is_recovering = true;
+
+    CHECK(strstr(expect_finding(outage, "no_leader")->next, "see Lost quorum") != nullptr);
+    CHECK(strstr(expect_finding(start_outage(1), "no_leader")->next, "see Lost quorum") != nullptr);
+}
+
+/* After a restart, the nodes report the same as before the forced election. */
+TEST(outage, allows_for_a_forced_election_that_the_nodes_have_forgotten)
+{
+    for (uint32_t write_quorum = 1; write_quorum <= 3; write_quorum += 2) {
+        const struct finding *found = expect_finding(start_outage(write_quorum), "no_leader");
+        CHECK(strstr(found->next, "when they restart") != nullptr);
+        CHECK(strstr(found->next, "acknowledged records are on it") == nullptr);
+    }
+}
