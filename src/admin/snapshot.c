@@ -205,13 +205,14 @@ const struct view_replica *view_voter(const struct snapshot_partition *partition
 {
     const struct view_replica *replicas = partition->replicas;
     int32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
+    bool is_assigned = index < partition->row->replica_count;
     for (uint32_t at = 0; at < index; at++) {
-        if (!replicas[at].is_voter) {
+        if (at >= partition->row->replica_count || !replicas[at].is_voter) {
             earlier++;
         }
     }
     for (uint32_t at = partition->row->replica_count; at < partition->all_replica_count; at++) {
-        if (!replicas[index].is_voter && replicas[at].is_voter && earlier == 0) {
+        if ((!is_assigned || !replicas[index].is_voter) && replicas[at].is_voter && earlier == 0) {
             return &replicas[at];
         }
         if (replicas[at].is_voter) {
@@ -219,6 +220,17 @@ const struct view_replica *view_voter(const struct snapshot_partition *partition
         }
     }
     return &replicas[index];
+}
+
+uint32_t view_voter_count(const struct snapshot_partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        if (partition->replicas[index].is_voter) {
+            count++;
+        }
+    }
+    return MAX(count, partition->row->replica_count);
 }
 
 /* Record that @node has a replica of the partition @name, which the metadata does not list. */

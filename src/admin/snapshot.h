@@ -176,8 +176,13 @@ struct view_replica *view_replica(const struct snapshot_partition *partition, st
 
 /** Return the voter that corresponds to position @index in the assigned replicas of @partition.
  * That is normally the assigned replica itself. If a reassignment has not promoted it to voter yet,
- * it is the outgoing replica that it replaces. */
+ * it is the outgoing replica that it replaces. The outgoing voters that nothing replaces follow, up
+ * to view_voter_count(). */
 const struct view_replica *view_voter(const struct snapshot_partition *partition, uint32_t index);
+
+/** Return the number of assigned replicas of @partition, or that of its voters while it is
+ * shrinking. */
+uint32_t view_voter_count(const struct snapshot_partition *partition);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as
  * "orders-0". Returns PYR_ERR_NOT_FOUND if there is no match. */

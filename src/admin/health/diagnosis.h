@@ -232,6 +232,10 @@ bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
 /** Return whether a forced election has continued without @node, which is down. */
 bool node_is_declared_lost(const struct view *view, struct node_id node);
 
+/** Return the status of the most up-to-date voter of @partition if a change of the replication
+ * factor or the write quorum is pending there, and otherwise NULL. */
+const struct reported_replica *partition_old_quorums(const struct snapshot_partition *partition);
+
 /** Return whether @partition lacks a leader, or the replicas that appends need. */
 bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition);
 

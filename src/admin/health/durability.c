@@ -53,10 +53,43 @@ static void report_weak_topic(const struct diagnosis *diagnosis, const struct wi
     }
 }
 
+/* Warn if a change of the quorums of @partition is pending while one of its nodes is down. Return
+ * whether that is so. */
+static bool report_pending_quorums(const struct diagnosis *diagnosis,
+                                   const struct snapshot_partition *partition)
+{
+    const struct reported_replica *old = partition_old_quorums(partition);
+
+    for (uint32_t index = 0; old && index < partition->all_replica_count; index++) {
+        if (!partition->replicas[index].is_up) {
+            REPORT(diagnosis, RULE_QUORUM_PENDING, partition->replicas[index].node,
+                   format_printable(partition->topic->name).text, partition->name,
+                   format_count(old->old_write_quorum).text,
+                   plural(old->old_voter_count, "replica").text);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Report one partition with pending quorums for each topic. */
+static void report_pending_topics(const struct diagnosis *diagnosis)
+{
+    const struct wire_topic *reported = nullptr;
+
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct snapshot_partition *partition = &diagnosis->now->partitions[index];
+        if (partition->topic != reported && report_pending_quorums(diagnosis, partition)) {
+            reported = partition->topic;
+        }
+    }
+}
+
 void diagnose_durability(const struct diagnosis *diagnosis)
 {
     const struct wire_topic *previous = nullptr;
 
+    report_pending_topics(diagnosis);
     report_single_replicas(diagnosis);
     if (diagnosis->now->response->replication_factor == 0) {
         return; /* Nodes before version 0.6.0 do not report their defaults. */

@@ -21,13 +21,34 @@ static const struct node_id no_node;
 
 /* -- Predicates -- */
 
+const struct reported_replica *partition_old_quorums(const struct snapshot_partition *partition)
+{
+    const struct view_replica *leader = view_find_leader(partition);
+    const struct reported_replica *best = leader ? &leader->status : nullptr;
+
+    for (uint32_t index = 0; !leader && index < partition->all_replica_count; index++) {
+        const struct reported_replica *status = &partition->replicas[index].status;
+        if (status->is_written && !status->is_learner && (!best || status->end > best->end)) {
+            best = status;
+        }
+    }
+    return best && best->old_voter_count > 0 ? best : nullptr;
+}
+
 /* Return the quorum sizes of @partition, which are configured per topic. A reassignment can give
  * one partition of several another replica count than its topic, so the sizes are adapted to that
  * count. They are not adapted if the topic has only one partition. That includes the metadata log,
- * whose `row` may not list all voters. */
+ * whose `row` may not list all voters. Until a change is complete, the old sizes are in force. */
 static struct quorum_rules rules_of(const struct snapshot_partition *partition)
 {
     const struct wire_topic *topic = partition->topic;
+    const struct reported_replica *old = partition_old_quorums(partition);
+    if (old) {
+        return (struct quorum_rules){.voter_count = (int32_t)old->old_voter_count,
+                                     .write_quorum = (int32_t)old->old_write_quorum,
+                                     .read_quorum = (int32_t)old->old_read_quorum,
+                                     .unclean_election = topic->unclean_election};
+    }
     const struct quorum_rules rules = {.voter_count = (int32_t)topic->replication_factor,
                                        .write_quorum = (int32_t)topic->write_quorum,
                                        .read_quorum = (int32_t)topic->read_quorum,
@@ -152,8 +173,8 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
 {
     uint32_t serving = 0;
     uint32_t in_sync = 0;
-    bool is_changing = false;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    bool is_changing = partition_old_quorums(partition) != nullptr;
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         bool serves = !node_id_equal(replica->node, gone) && !replica->status.is_joining &&
                       replica_serves(diagnosis->now, replica);
@@ -225,7 +246,7 @@ static bool is_available(const struct view *view, const struct view_replica *rep
 static uint32_t available_count(const struct view *view, const struct snapshot_partition *partition)
 {
     uint32_t count = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         if (is_available(view, view_voter(partition, index))) {
             count++;
         }
@@ -238,7 +259,7 @@ bool partition_may_lose_records(const struct view *view, const struct snapshot_p
     const struct quorum_rules rules = rules_of(partition);
     int32_t lost_count = 0;
 
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         if (!is_available(view, replica) || replica->status.is_recovering) {
             lost_count++;
@@ -255,7 +276,7 @@ static uint32_t unavailable_nodes(const struct view *view,
                                   const struct snapshot_partition *partition)
 {
     uint32_t silent = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node = view_find_node(view, replica->node);
         if (node && !is_available(view, replica)) {
@@ -273,7 +294,7 @@ static bool can_store(const struct view *view, const struct view_replica *replic
 static uint32_t storing_count(const struct view *view, const struct snapshot_partition *partition)
 {
     uint32_t count = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         if (can_store(view, view_voter(partition, index))) {
             count++;
         }
@@ -286,7 +307,7 @@ static uint32_t unwritable_nodes(const struct view *view,
                                  const struct snapshot_partition *partition)
 {
     uint32_t nodes = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node = view_find_node(view, replica->node);
         if (node && replica->cannot_write) {
@@ -344,7 +365,7 @@ bool partition_lacks_quorum(const struct view *view, const struct snapshot_parti
 
 static bool has_stopped_voter(const struct snapshot_partition *partition)
 {
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         if (replica->has_response && replica->status.role == REPORTED_STOPPED) {
             return true;
@@ -386,7 +407,7 @@ static int32_t find_unopened_replica(const struct view *view,
     uint32_t unopened = 0;
     int32_t node = 0;
 
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         if (replica->is_up && !replica->has_response && !has_lost_replica(replica)) {
             unopened++;
@@ -404,13 +425,13 @@ static bool recovers_by_itself(const struct view *view, const struct snapshot_pa
 {
     uint32_t lost_count = 0;
 
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         if (has_lost_replica(view_voter(partition, index))) {
             lost_count++;
         }
     }
     return lost_count > 0 &&
-           lost_count + available_count(view, partition) == partition->row->replica_count &&
+           lost_count + available_count(view, partition) == view_voter_count(partition) &&
            !partition_may_lose_records(view, partition);
 }
 
@@ -428,7 +449,7 @@ static bool metadata_lacks_disks(const struct view *view)
     if (!metadata_lacks_leader(view)) {
         return false;
     }
-    for (uint32_t index = 0; index < view->meta->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(view->meta); index++) {
         if (!has_lost_replica(view_voter(view->meta, index))) {
             intact_count++;
         }
@@ -456,7 +477,7 @@ static bool has_same_problem(const struct view *view,
            find_unopened_replica(view, one) == find_unopened_replica(view, other) &&
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
-           one->row->replica_count == other->row->replica_count &&
+           view_voter_count(one) == view_voter_count(other) &&
            copies_needed(one) == copies_needed(other) &&
            (trouble != TROUBLE_LEADER ||
             partition_may_lose_records(view, one) == partition_may_lose_records(view, other));
@@ -469,7 +490,7 @@ void partition_group_add(struct partition_group *group, const struct snapshot_pa
         (void)snprintf(group->names + bytes, sizeof group->names - bytes, "%s%s",
                        bytes > 0 ? ", " : "", partition->name);
     }
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         group->since_ms = MAX(replica->status.since_ms, group->since_ms);
         group->failed_elections = MAX(replica->status.failed_elections, group->failed_elections);
@@ -508,7 +529,7 @@ static bool hosts_replica(const struct view *view,
                           const struct view_node *node,
                           replica_filter_fn *filter)
 {
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         if (node_id_equal(replica->node, node->row->node)) {
             return filter(view, replica);
@@ -570,7 +591,7 @@ static struct phrase name_needed(const struct view *view,
     struct phrase phrase = {""};
     uint32_t missing = needed - available_count(view, partition);
 
-    if (needed < partition->row->replica_count) {
+    if (needed < view_voter_count(partition)) {
         phrase_add(&phrase, "%s of ", missing == 1 ? "one" : format_count(missing).text);
     }
     put_nodes(view, partition, is_unavailable, &phrase);
@@ -623,7 +644,7 @@ bool node_reports_cause(const struct view_node *node, enum problem_cause cause)
 static int32_t find_node_without_files(const struct view *view,
                                        const struct snapshot_partition *partition)
 {
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node =
             replica->has_response ? nullptr : view_find_node(view, replica->node);
@@ -705,7 +726,7 @@ static void report_leaderless(const struct diagnosis *diagnosis,
         struct phrase holders = {""};
         put_nodes(view, partition, may_return_with_copy, &holders);
         REPORT(diagnosis, rule_of_election(view, partition), no_node, what.text,
-               format_count(needed).text, plural(partition->row->replica_count, "replica").text,
+               format_count(needed).text, plural(view_voter_count(partition), "replica").text,
                name_available(view, group).text, name_needed(view, partition, needed).text,
                lost.text, list_unavailable(view, partition).text, holders.text);
     } else if (awaited.value > 0) {
@@ -714,7 +735,7 @@ static void report_leaderless(const struct diagnosis *diagnosis,
         REPORT(diagnosis, RULE_ONLY_REPLICA_NOT_LEADING, no_node, what.text);
     } else {
         REPORT(diagnosis, RULE_ELECTION_PENDING, no_node, what.text, format_count(needed).text,
-               plural(partition->row->replica_count, "replica").text, format_count(serving).text,
+               plural(view_voter_count(partition), "replica").text, format_count(serving).text,
                failures.text);
     }
 }
@@ -770,7 +791,7 @@ static void report_lack_of_disks(const struct diagnosis *diagnosis,
     struct phrase causes = {""};
     struct phrase remedies = {""};
 
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node = view_find_node(view, replica->node);
         if (!node || can_store(view, replica)) {
@@ -791,7 +812,7 @@ static void report_lack_of_disks(const struct diagnosis *diagnosis,
 static bool has_same_nodes(const struct snapshot_partition *one,
                            const struct snapshot_partition *other)
 {
-    for (uint32_t index = 0; index < one->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(one); index++) {
         if (!view_replica(other, view_voter(one, index)->node)) {
             return false;
         }
@@ -837,12 +858,12 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
 bool partition_majority_has_diverged(const struct snapshot_partition *partition)
 {
     uint32_t count = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < view_voter_count(partition); index++) {
         if (view_voter(partition, index)->status.cause == CAUSE_LEADER_LACKS_DATA) {
             count++;
         }
     }
-    return 2 * count > partition->row->replica_count;
+    return 2 * count > view_voter_count(partition);
 }
 
 /* Report the failed replicas of @partition. Skip a replica if a problem that was reported for its

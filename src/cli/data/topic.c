@@ -6,6 +6,7 @@
 
 #include "admin/describe.h"
 #include "admin/format.h"
+#include "admin/snapshot.h"
 #include "admin/transactions.h"
 #include "base/time_units.h"
 #include "cli/cluster/settings.h"
@@ -169,12 +170,17 @@ static void print_state(struct cli_session *session, const char *word)
     }
 }
 
+static struct quorum_rules topic_rules(const struct wire_topic *topic)
+{
+    return (struct quorum_rules){.voter_count = (int32_t)topic->replication_factor,
+                                 .write_quorum = (int32_t)topic->write_quorum,
+                                 .read_quorum = (int32_t)topic->read_quorum,
+                                 .unclean_election = topic->unclean_election};
+}
+
 static void warn_about_quorums(const char *name, const struct wire_topic *topic)
 {
-    const struct quorum_rules rules = {.voter_count = (int32_t)topic->replication_factor,
-                                       .write_quorum = (int32_t)topic->write_quorum,
-                                       .read_quorum = (int32_t)topic->read_quorum,
-                                       .unclean_election = topic->unclean_election};
+    const struct quorum_rules rules = topic_rules(topic);
     char buffer[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     if (quorum_rules_check(&rules, nullptr) == PYR_OK && quorum_put_warning(&rules, &text)) {
@@ -321,6 +327,51 @@ static void print_alter_undo(struct cli_session *session,
     (void)printf(" %s\n", format_operand(change->name).text);
 }
 
+/* Return what @partition lacks to adopt the quorums of its topic, or NULL. */
+static const char *find_quorum_obstacle(const struct snapshot_partition *partition)
+{
+    const struct quorum_rules rules = topic_rules(partition->topic);
+    bool is_any_down = false;
+    int32_t up_count = 0;
+
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        if (!partition->replicas[index].is_up) {
+            is_any_down = true;
+        } else if (index < partition->row->replica_count) {
+            up_count++;
+        }
+    }
+    if (!is_any_down || quorum_rules_check(&rules, nullptr) != PYR_OK) {
+        return nullptr;
+    }
+    if (partition->leader.value == 0) {
+        return "a leader";
+    }
+    return up_count < quorum_prevote(&rules) ? "enough running replicas for the new ones" : nullptr;
+}
+
+/* Warn if a partition of the topic @name cannot adopt its new quorums now. */
+static void warn_about_pending_quorums(struct cli_session *session, const char *name)
+{
+    struct view *view = nullptr;
+    struct pyr_error error;
+
+    if (view_open(session->client, name, &view, &error) != PYR_OK) {
+        return; /* The topic is altered all the same. */
+    }
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const char *obstacle = find_quorum_obstacle(&view->partitions[index]);
+        if (obstacle) {
+            (void)fprintf(stderr,
+                          "pyralog: warning: the change is pending: %s keeps its old replicas and "
+                          "quorums until it has %s; run pyralog why %s\n",
+                          view->partitions[index].name, obstacle, name);
+            break;
+        }
+    }
+    view_close(session->client, view);
+}
+
 static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct topic_options *options = session->options;
@@ -353,7 +404,13 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
         print_alter_undo(session, &change, session->metadata->topics);
         (void)putchar('\n');
     }
-    return print_result(session, &change, reterr);
+    TRY(print_result(session, &change, reterr));
+    const struct topic_config_changes configs = {change.configs, change.config_count, false};
+    if (options->replicas > 0 || topic_config_is_named(&configs, TOPIC_CONFIG_WRITE_QUORUM) ||
+        topic_config_is_named(&configs, TOPIC_CONFIG_READ_QUORUM)) {
+        warn_about_pending_quorums(session, change.name);
+    }
+    return PYR_OK;
 }
 
 /* A deleted topic receives no transaction markers. */

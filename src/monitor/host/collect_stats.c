@@ -62,6 +62,22 @@ static bool is_joining(const struct hosted_partition *hosted)
     return !may_learn && !replica_status(hosted->replica).is_voter;
 }
 
+/* Note in @replica the quorums of @hosted, if they are not yet those of its topic. */
+static void collect_old_quorums(const struct hosted_partition *hosted,
+                                struct reported_replica *replica)
+{
+    const struct quorum_half *now = replica_quorums(hosted->replica);
+    const struct quorum_rules *wanted = &hosted->reassignment.wanted.rules;
+    bool is_same =
+        now->voter_count == wanted->voter_count && now->write_quorum == wanted->write_quorum;
+
+    if (hosted->reassignment.has_target && !hosted_is_metadata(hosted) && !is_same) {
+        replica->old_voter_count = (uint32_t)now->voter_count;
+        replica->old_write_quorum = (uint32_t)now->write_quorum;
+        replica->old_read_quorum = (uint32_t)now->read_quorum;
+    }
+}
+
 struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted)
 {
     static_assert((int)CONSENSUS_LEADER == REPORTED_LEADER &&
@@ -99,6 +115,7 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
         uint32_t excluded = absent != 0 ? absent : elections.uncounted;
         replica.excluded = status.voters->members[__builtin_ctz(excluded)].node;
     }
+    collect_old_quorums(hosted, &replica);
     collect_error(hosted, &replica);
     replica.role_name = role_name(&replica);
     partition_collect_log(hosted->partition, &replica);

@@ -56,6 +56,15 @@ bool replica_awaits_new_disks(const struct replica *replica)
            consensus_awaits_new_disks(&replica->consensus);
 }
 
+const struct quorum_half *replica_quorums(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+    const struct quorum_half *first = &consensus->forced.configured[0];
+    const struct quorum_half *last = &consensus->forced.configured[consensus->set.half_count - 1];
+
+    return last->prevote > first->prevote ? last : first;
+}
+
 struct replica_elections replica_elections(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;

@@ -143,6 +143,10 @@ bool replica_may_lack_changes(const struct replica *replica);
  * replica_elections().is_recovering, but is cheaper. */
 bool replica_is_recovering(const struct replica *replica);
 
+/** Return the voters and quorums in the log of @replica, regardless of a forced election. Of a
+ * joint configuration, return the half that needs more voters to be up. */
+const struct quorum_half *replica_quorums(const struct replica *replica);
+
 /** Return the state of the elections of @replica. */
 struct replica_elections replica_elections(const struct replica *replica);
 

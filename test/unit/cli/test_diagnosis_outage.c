@@ -123,3 +123,53 @@ TEST(outage, allows_for_a_forced_election_that_the_nodes_have_forgotten)
         CHECK(strstr(found->next, "acknowledged records are on it") == nullptr);
     }
 }
+
+/* Let the running replicas of @outage report that @write_quorum of all three is still in force. */
+static void keep_old_quorum(struct outage *outage, uint32_t write_quorum)
+{
+    for (int32_t index = 0; index < 2; index++) {
+        outage->replicas[index].status.old_voter_count = OUTAGE_NODES;
+        outage->replicas[index].status.old_write_quorum = write_quorum;
+        outage->replicas[index].status.old_read_quorum = 2;
+    }
+}
+
+static void expect_old_quorum(struct outage *outage)
+{
+    keep_old_quorum(outage, 3);
+    const struct finding *found = expect_finding(outage, "no_leader");
+    CHECK(strstr(found->why, "The write quorum is 3 of 3 replicas") != nullptr);
+    CHECK(strstr(found->next, "run pyralog cluster elect --without=3.") != nullptr);
+    CHECK_TEXT(expect_finding(outage, "quorum_pending")->what,
+               "The new quorums of topic orders are not in force: orders-0 still has the write "
+               "quorum 3 of 3 replicas.");
+}
+
+TEST(outage, goes_by_the_old_write_quorum_until_a_lower_one_is_in_force)
+{
+    expect_old_quorum(start_outage(2));
+}
+
+TEST(outage, goes_by_the_old_voters_until_the_partition_has_shrunk)
+{
+    struct outage *outage = start_outage(2);
+    outage->topic.replication_factor = 2;
+    outage->row =
+        (struct wire_partition){.replica_count = 2, .leaving_count = 1, .is_moving = true};
+    for (int32_t index = 0; index < OUTAGE_NODES; index++) {
+        outage->replicas[index].is_voter = true;
+    }
+
+    expect_old_quorum(outage);
+}
+
+TEST(outage, says_that_a_higher_write_quorum_is_not_in_force)
+{
+    struct outage *outage = start_outage(3);
+    outage->partition.leader.value = 1;
+    outage->replicas[0].status.role = REPORTED_LEADER;
+    keep_old_quorum(outage, 2);
+
+    CHECK(find_in_outage(outage, "no_appends") == nullptr);
+    CHECK(strstr(expect_finding(outage, "quorum_pending")->what, "quorum 2 of 3") != nullptr);
+}
