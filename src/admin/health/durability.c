@@ -2,10 +2,14 @@
 /*
  * Warns of topics that keep fewer copies than the operator probably expects.
  */
+#include <inttypes.h>
+#include <string.h>
+
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "base/own_topics.h"
 #include "client/admin/topics.h"
+#include "metadata/topic_settings.h"
 
 /* Warn of the partitions that have one replica, although other nodes could hold more. */
 static void report_single_replicas(const struct diagnosis *diagnosis)
@@ -85,12 +89,54 @@ static void report_pending_topics(const struct diagnosis *diagnosis)
     }
 }
 
+/* Return the quorums that new topics get while @node is the controller, as text. */
+static struct phrase describe_defaults(const struct view *view, const struct view_node *node)
+{
+    const struct topic_defaults defaults = {
+        .rules = {.voter_count = (int32_t)node->status.default_replicas,
+                  .write_quorum = (int32_t)node->status.default_write_quorum,
+                  .read_quorum = (int32_t)node->status.default_read_quorum}};
+    const struct quorum_rules rules =
+        topic_default_rules(&defaults, MAX(metadata_count_active_nodes(view->response), 1));
+    struct phrase phrase = {""};
+
+    phrase_add(&phrase, "%s, write quorum %" PRId32 " and read quorum %" PRId32,
+               plural((uint64_t)rules.voter_count, "replica").text, rules.write_quorum,
+               rules.read_quorum);
+    return phrase;
+}
+
+/* Warn of the first node whose default quorums differ from those of the nodes before it. */
+static void report_different_defaults(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
+    const struct view_node *first = nullptr;
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        if (node->status.default_write_quorum == 0 || node->row->is_leaving) {
+            continue; /* The node is down, is too old to report them, or will not be needed. */
+        }
+        if (!first) {
+            first = node;
+        }
+        const struct phrase expected = describe_defaults(view, first);
+        const struct phrase found = describe_defaults(view, node);
+        if (strcmp(expected.text, found.text) != 0) {
+            REPORT(diagnosis, RULE_DEFAULTS_DIFFER, node->row->node,
+                   format_number((uint32_t)first->row->node.value).text, expected.text, found.text);
+            return;
+        }
+    }
+}
+
 void diagnose_durability(const struct diagnosis *diagnosis)
 {
     const struct wire_topic *previous = nullptr;
 
     report_pending_topics(diagnosis);
     report_single_replicas(diagnosis);
+    report_different_defaults(diagnosis);
     if (diagnosis->now->response->replication_factor == 0) {
         return; /* Nodes before version 0.6.0 do not report their defaults. */
     }

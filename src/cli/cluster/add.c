@@ -91,6 +91,21 @@ static void put_store(struct json *json, const struct view *view)
     }
 }
 
+/* Print the controller's default quorums, if they are configured. */
+static void put_quorums(struct json *json, const struct view *view)
+{
+    const struct view_node *controller = view_find_node(view, view->response->controller);
+
+    if (controller && controller->status.default_replicas > 0) {
+        json_begin_object(json, "replication");
+        json_begin_object(json, "quorum");
+        json_put_uint(json, "replication_factor", controller->status.default_replicas);
+        json_put_uint(json, "write_quorum", controller->status.default_write_quorum);
+        json_put_uint(json, "read_quorum", controller->status.default_read_quorum);
+        json_end_to(json, 1);
+    }
+}
+
 static void print_config(const struct add_options *options,
                          const struct view *view,
                          const struct wire_node_add_response *cluster)
@@ -118,6 +133,7 @@ static void print_config(const struct add_options *options,
     put_network(&json, &options->address,
                 cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
     put_security(&json, cluster);
+    put_quorums(&json, view);
     put_store(&json, view);
     json_finish(&json);
     (void)fflush(stdout);

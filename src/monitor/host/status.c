@@ -66,6 +66,10 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
     string_copy(bytes_of_text(service_kafka_address(broker)), shard.kafka_address,
                 sizeof shard.kafka_address);
     if (may_describe) {
+        const struct quorum_rules *defaults = &broker->node->topic_defaults.rules;
+        shard.default_replicas = (uint32_t)defaults->voter_count;
+        shard.default_write_quorum = (uint32_t)defaults->write_quorum;
+        shard.default_read_quorum = (uint32_t)defaults->read_quorum;
         features_describe_shard(broker, &shard);
     }
     if (may_describe && broker->index == 0) {

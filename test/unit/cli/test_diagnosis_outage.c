@@ -173,3 +173,20 @@ TEST(outage, says_that_a_higher_write_quorum_is_not_in_force)
     CHECK(find_in_outage(outage, "no_appends") == nullptr);
     CHECK(strstr(expect_finding(outage, "quorum_pending")->what, "quorum 2 of 3") != nullptr);
 }
+
+TEST(outage, warns_of_nodes_with_different_default_quorums)
+{
+    struct outage *outage = start_outage(3);
+    struct reported_shard *configured = &outage->nodes[0].status;
+    configured->default_replicas = 3;
+    configured->default_write_quorum = 2;
+    configured->default_read_quorum = 2;
+    outage->nodes[1].status.default_write_quorum = 1; /* It started as a single node. */
+    outage->nodes[1].status.default_read_quorum = 1;
+    CHECK(find_in_outage(outage, "defaults_differ") == nullptr);
+
+    configured->default_write_quorum = 3;
+
+    CHECK_TEXT(expect_finding(outage, "defaults_differ")->what,
+               "Nodes 1 and 2 have different default quorums.");
+}
