@@ -210,6 +210,24 @@ static void restore_groups(struct backup *backup,
     free(offsets);
 }
 
+/* Warn if the topic that @change creates has fewer replicas than a new one, although nobody asked
+ * for that. */
+static void warn_about_replicas(const struct restore *restore,
+                                const struct client_topic_change *change)
+{
+    uint32_t wanted = MIN((uint32_t)restore->defaults.voter_count, restore->node_count);
+    struct pyr_error warning;
+
+    if (restore->backup->options.replicas == 0 && change->replication_factor < wanted) {
+        err_fill(&warning, PYR_ERR_CONDITION,
+                 "warning: topic '%s' gets %s as in the backup, fewer than the cluster's default; "
+                 "restore with --replicas=%" PRIu32
+                 ", or raise it afterward with pyralog topic alter",
+                 change->name, plural(change->replication_factor, "replica").text, wanted);
+        backup_warn(restore->backup, &warning, false);
+    }
+}
+
 /* Create @topic with temporary settings for the restore: it syncs every batch, and does not
  * recompress, compact or delete any. */
 static enum pyr_err create_plain(const struct restore *restore,
@@ -242,7 +260,9 @@ static enum pyr_err create_plain(const struct restore *restore,
     client_topic_ensure(&change, TOPIC_CONFIG_RETENTION_MS, "-1");
     client_topic_ensure(&change, TOPIC_CONFIG_RETENTION_BYTES, "-1");
     client_topic_ensure(&change, TOPIC_CONFIG_CLEANUP, "delete");
-    return client_topic_create(backup->client, &change, reterr);
+    TRY(client_topic_create(backup->client, &change, reterr));
+    warn_about_replicas(restore, &change);
+    return PYR_OK;
 }
 
 /* Convert the JSON field @item and its later siblings, which are settings, into @changes. Return
