@@ -20,6 +20,7 @@
 struct remove_options {
     bool is_cancel;
     bool is_async;
+    bool was_leaving; /* The node was being decommissioned before a cancellation. */
 };
 
 /* Replicas remaining on a node. */
@@ -143,9 +144,15 @@ static void print_removal_outcome(struct node_id node,
         json_put_uint(&json, "held", remaining->held);
         json_put_uint(&json, "deleted", remaining->deleted);
         json_finish(&json);
+    } else if (options->is_cancel && !options->was_leaving) {
+        (void)printf("nothing to do: node %" PRId32 " is not being decommissioned\n", node.value);
     } else if (options->is_cancel) {
         (void)printf("node %" PRId32
                      " stays in the cluster; run pyralog cluster rebalance to move replicas back\n",
+                     node.value);
+    } else if (options->is_async && remaining->held == remaining->deleted) {
+        (void)printf("node %" PRId32 " has no partitions left to move; run the command without "
+                     "--no-wait before you stop it\n",
                      node.value);
     } else if (options->is_async) {
         (void)printf("node %" PRId32 " is being decommissioned: moving %s to other nodes\n",
@@ -160,13 +167,26 @@ static void print_removal_outcome(struct node_id node,
     }
 }
 
+static bool is_leaving(const struct wire_metadata_response *cluster, struct node_id node)
+{
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        if (node_id_equal(cluster->nodes[index].node, node)) {
+            return cluster->nodes[index].is_leaving;
+        }
+    }
+    return false;
+}
+
 static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct remove_options *options = session->options;
+    struct remove_options *options = session->options;
     struct node_id node = {0};
     TRY(cli_parse_node(session, &node, reterr));
     TRY(cli_connect(session, reterr));
-    if (!options->is_cancel) {
+    if (options->is_cancel) {
+        TRY(cli_get_metadata(session, nullptr, reterr));
+        options->was_leaving = is_leaving(session->metadata, node);
+    } else {
         TRY(check_replicas_can_move(session, node, reterr));
     }
 
