@@ -15,6 +15,7 @@ enum { ROUNDS_MAX = 16 };
 
 struct node_load {
     bool is_eligible; /* The node is up, and is not being decommissioned. */
+    bool is_leaving;
     bool is_full;
     struct bytes rack;
     int64_t spare_bytes; /* The disk space left after the planned copies. */
@@ -181,12 +182,26 @@ static void consider_moves(struct planner *planner,
     }
 }
 
+static bool has_leaving_node(const struct planner *planner, const struct plan_row *row)
+{
+    for (uint32_t place = 0; place < row->count; place++) {
+        if (planner->loads[slot_of(row->nodes[place])].is_leaving) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Apply the move of one replica of @row that improves the balance most. Return false if no move
  * helps. */
 static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
 {
     struct move best = {.topic = INT64_MIN};
 
+    /* The controller is about to move a replica of this partition, and needs the others for it. */
+    if (!planner->is_leaders && has_leaving_node(planner, row)) {
+        return false;
+    }
     for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
         consider_moves(planner, row, place, for_totals, &best);
     }
@@ -355,7 +370,7 @@ static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
         row->new_replicas += count_replaced(row);
         const struct node_load *leader = &planner->loads[slot_of(row->nodes[0])];
         row->can_lead = leader->is_eligible && !leader->is_full;
-        if (now->is_moving && !can_finish) {
+        if (now->is_moving ? !can_finish : has_leaving_node(planner, row)) {
             plan->omitted++;
         }
         if (now->is_moving && can_finish) {
@@ -414,6 +429,7 @@ void plan_make(const struct view *view, struct plan *ret_plan)
         uint64_t spare_bytes = view->nodes[index].counters.disk_spare_bytes;
         planner->loads[slot_of(node->node)] = (struct node_load){
             .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
+            .is_leaving = node->is_leaving,
             .is_full = view->nodes[index].counters.storage.full_ns > 0,
             .spare_bytes = spare_bytes > 0 ? (int64_t)spare_bytes : INT64_MAX / 2,
             .rack = node->rack};

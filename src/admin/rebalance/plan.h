@@ -38,7 +38,8 @@ struct plan {
     uint32_t count;
     uint32_t copies; /* The number of partitions that get a new replica. */
     uint64_t bytes;  /* The total number of bytes to copy. */
-    /* The number of reassignments in progress that the plan can neither finish nor cancel. */
+    /* The number of reassignments that the plan can neither finish nor cancel. They are in
+     * progress, or are due for the removal of a node. */
     uint32_t omitted;
     struct node_id short_node; /* A node that lacks the disk space for its share, or 0. */
 };
