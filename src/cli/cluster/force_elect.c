@@ -34,6 +34,7 @@ struct elect_options {
     bool accepts_loss;
     struct wire_replica_node nodes[WIRE_REPLICAS_MAX];
     uint32_t node_count;
+    uint32_t lossless_count; /* Partitions that have accepted an election without a loss. */
 };
 
 static const char warning[] =
@@ -137,7 +138,10 @@ static bool send_force_request(struct cli_session *session,
         is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
     char text[sizeof error.message];
     (void)snprintf(text, sizeof text, "%.*s", (int)reason.count, (const char *)reason.data);
-    print_outcome(session, partition, node, is_done, text);
+    /* Elections without a loss are only counted, so that they do not hide the other lines. */
+    if (!is_done || options->accepts_loss || session->is_json) {
+        print_outcome(session, partition, node, is_done, text);
+    }
     client_call_release(session->client, &call);
     return is_done;
 }
@@ -263,7 +267,7 @@ static bool partition_elect(struct cli_session *session,
                             const struct snapshot_partition *partition,
                             const char *name)
 {
-    const struct elect_options *options = session->options;
+    struct elect_options *options = session->options;
     const struct view *view = session->view;
     const char *obstacle = find_obstacle(options, view, partition, name);
     if (obstacle) {
@@ -279,6 +283,9 @@ static bool partition_elect(struct cli_session *session,
             is_done |=
                 send_force_request(session, options, partition, partition->replicas[index].node);
         }
+    }
+    if (is_done && !options->accepts_loss) {
+        options->lossless_count++;
     }
     return is_done;
 }
@@ -491,6 +498,11 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         return PYR_OK;
     }
     TRY(elect_leaderless(session, first, count, reterr));
+    if (options->lossless_count > 0 && !session->is_json) {
+        (void)printf("%s %s without them: no records are lost\n",
+                     plural(options->lossless_count, "partition").text,
+                     options->lossless_count == 1 ? "continues" : "continue");
+    }
     if (may_lose_groups && !session->is_json) {
         (void)fputs(lost_offsets_hint, stdout);
     }
