@@ -81,8 +81,7 @@ class Membership(unittest.TestCase):
         self.pyralog("topic", "restore", "wide")
         harness.wait_for("the finding", lambda: "node 2 is waiting for wide-0" in cluster.type("why", "--json").stdout)
         harness.wait_for("the node's state", lambda: " leaving " in cluster.type("cluster", "status").stdout)
-        warnings = cluster.health.follow_advice()
-        self.assertRegex(warnings, "min.insync.replicas from 2 to 1\n.*pyralog.write.quorum from 2 to 1\n")
+        cluster.health.follow_advice()
         self.pyralog("cluster", "remove", "2")
 
     def test_leaders(self):

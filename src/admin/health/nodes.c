@@ -3,6 +3,7 @@
  * The part of cluster diagnosis that reports problems with nodes: unresponsive nodes, disk and
  * network problems, clock skew, replication lag, and the requests and work that keep failing.
  */
+#include <inttypes.h>
 #include <string.h>
 
 #include "admin/format.h"
@@ -10,6 +11,7 @@
 #include "admin/health/diagnosis.h"
 #include "admin/rates.h"
 #include "metadata/records.h"
+#include "wire/topic_row.h"
 
 /* Thresholds for reporting a problem. */
 #define FLUSHES_MIN    20 /* Minimum number of fsyncs needed to judge their median latency. */
@@ -787,6 +789,22 @@ void diagnose_requests(const struct diagnosis *diagnosis)
 
 /* -- Removals -- */
 
+/* Return the options that lower the own settings of @topic which @replica_count cannot meet. */
+static struct phrase list_lowered_settings(const struct wire_topic *topic, uint32_t replica_count)
+{
+    static const enum topic_config keys[] = {TOPIC_CONFIG_WRITE_QUORUM, TOPIC_CONFIG_MIN_IN_SYNC};
+    struct phrase options = {""};
+
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        if (topic_setting_of(topic, keys[index]).is_set &&
+            topic_number_of(topic, keys[index]) > replica_count) {
+            phrase_add(&options, " --config=%s=%" PRIu32, topic_config_info(keys[index])->name,
+                       replica_count);
+        }
+    }
+    return options;
+}
+
 /* If @node is being decommissioned, report the first partition whose replica cannot move off it
  * because too few other nodes remain. */
 static void report_blocked_removal(const struct diagnosis *diagnosis, const struct wire_node *node)
@@ -807,7 +825,8 @@ static void report_blocked_removal(const struct diagnosis *diagnosis, const stru
         uint32_t replica_count = MIN(staying, one->topic->replication_factor);
         REPORT(diagnosis, RULE_REMOVAL_BLOCKED, node->node, one->name,
                plural(one->row->replica_count, "replica").text, plural(staying, "node").text,
-               format_number(replica_count).text, format_printable(one->topic->name).text);
+               format_number(replica_count).text, format_printable(one->topic->name).text,
+               list_lowered_settings(one->topic, replica_count).text);
         return;
     }
 }
