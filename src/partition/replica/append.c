@@ -212,8 +212,7 @@ static enum pyr_err validate_batch(struct replica *replica,
                                             .expected_end = request->expected_end};
     ASSERT(state->conditions.committed == replica->partition->offset_committed);
     *ret_result = conditions_validate(&state->conditions, &state->producers, batch, &asked);
-    bool is_repeat = ret_result->producer.result == PRODUCER_DUPLICATE;
-    if (MUTANT(repeat_gets_new_offset) && is_repeat) {
+    if (MUTANT(repeat_gets_new_offset) && ret_result->producer.result == PRODUCER_DUPLICATE) {
         *ret_result = (struct condition_response){.action = CONDITION_APPEND};
     }
     return PYR_OK;
