@@ -79,6 +79,9 @@ struct dir {
      * log has a copy elsewhere. identity_start() sets both before recovery. */
     bool is_node;
     bool is_only_node;
+    /* Recovery has cut a write from the end of a WAL. It looked torn, but the device may have
+     * damaged it after it was acknowledged. */
+    _Atomic bool has_torn_wal;
     _Atomic uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;

@@ -612,6 +612,9 @@ static enum pyr_err recover_wal(struct shard *shard,
     report->bytes_scanned += found.bytes_scanned;
     report->bytes_truncated += found.bytes_truncated;
     report->was_clean = found.was_clean;
+    if (found.cut == WAL_CUT_TORN) {
+        shard->dir->has_torn_wal = true;
+    }
     if (found.truncate_reason[0] != '\0') {
         memcpy(report->truncate_reason, found.truncate_reason, sizeof report->truncate_reason);
     }

@@ -386,20 +386,20 @@ static enum txn_action action_of(const struct message_op *op)
     }
 }
 
-/* Abort the transaction @id if it is ongoing and includes @log. Return false if it must be tried
- * again. */
+/* Abort the transaction @id if it is ongoing, and includes @log or that is NULL. Return false if it
+ * must be tried again. */
 static bool abort_if_affected(struct txn_host *txns, struct bytes id, const struct log_id *log)
 {
     const struct txn latest = txn_table_latest(&txns->table, id);
 
-    if (latest.state != TXN_ONGOING || !txn_has_partition(&latest, log)) {
+    if (latest.state != TXN_ONGOING || (log && !txn_has_partition(&latest, log))) {
         return true;
     }
     if (!txn_host_run(txns, TXN_ACTION_TIME_OUT, id)) {
         return false;
     }
     broker_log_warning(txns->host.hosted->broker, "transaction_aborted",
-                       "aborted the transaction '%.*s', because one of its partitions has "
+                       "aborted the transaction '%.*s', because one of its partitions may have "
                        "lost records; its producer gets an error",
                        (int)id.count, (const char *)id.data);
     return true;
@@ -429,6 +429,28 @@ static enum status abort_after_loss(struct txn_host *txns, struct message_op *op
         *state_end = MAX(*state_end, txn_table_pending_end(&txns->table, cursor.txn.id));
     }
     return STATUS_OK;
+}
+
+/* A damaged last write of a WAL passes for a torn one, and no log then knows that it has lost
+ * records. So a single node aborts the transactions that were ongoing at such a crash (TXC-5).
+ * Return false if that must be tried again. */
+static bool abort_after_torn_wal(struct txn_host *txns)
+{
+    const struct dir *dir = txns->host.hosted->broker->node->dir;
+
+    if (txns->has_handled_torn_wal || !dir->has_torn_wal || !dir->is_only_node ||
+        MUTANT(txn_survives_torn_wal)) {
+        return true;
+    }
+    for (struct txn_cursor cursor = {.order = TXN_ORDER_OPEN};
+         txn_table_next(&txns->table, &cursor);) {
+        if (!txn_table_is_current(&txns->table) ||
+            !abort_if_affected(txns, cursor.txn.id, nullptr)) {
+            return false;
+        }
+    }
+    txns->has_handled_torn_wal = true;
+    return true;
 }
 
 static enum status run_op(struct txn_host *txns, struct message_op *op)
@@ -483,7 +505,11 @@ static void respond_to_txn_op(struct coordinator_host *host, struct op *op)
 static bool serve_change(struct txn_host *txns, struct message_op *op)
 {
     uint64_t now_ns = txns->host.hosted->broker->now_ns;
-    enum status status = op->op.kind == OP_TXN_LOSS ? abort_after_loss(txns, op) : run_op(txns, op);
+    enum status status = STATUS_BUSY;
+
+    if (abort_after_torn_wal(txns)) {
+        status = op->op.kind == OP_TXN_LOSS ? abort_after_loss(txns, op) : run_op(txns, op);
+    }
 
     /* Markers take less time than a client's backoff. But waiting does not help a version 1 batch,
      * which is late if it finds its transaction prepared. */

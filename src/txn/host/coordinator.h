@@ -40,6 +40,7 @@ struct txn_host {
     int64_t first_producer;
     int64_t retire_position;  /* Where in TXN_ORDER_ALL the retiring of producers continues. */
     int64_t retired_position; /* Before this position, that is known to be committed. */
+    bool has_handled_torn_wal;
 };
 
 extern const struct coordinator_kind txn_coordinator;

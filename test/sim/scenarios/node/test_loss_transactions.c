@@ -213,6 +213,46 @@ TEST(loss, an_open_transaction_that_has_lost_its_batch_cannot_be_committed)
     }
 }
 
+/* Flip a bit near the end of the newest WAL write of the stopped node. */
+static void damage_last_wal_write(struct fixture *fixture)
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    char newest[PATH_BYTES_MAX] = "";
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        bool has_writes =
+            strstr(path, ".wal") && sim_damage_used_bytes(disk, path) > 2 * BLOCK_BYTES;
+        if (has_writes && strcmp(path, newest) > 0) {
+            memcpy(newest, path, sizeof newest);
+        }
+    }
+    CHECK(sim_disk_flip(disk, newest, sim_damage_used_bytes(disk, newest) - 1, 3));
+}
+
+/* TXC-5 */
+TEST(loss, a_transaction_whose_damaged_batch_passes_for_torn_cannot_be_committed)
+{
+    static struct workload load;
+
+    for (int is_damaged = 0; is_damaged < 2; is_damaged++) {
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        cluster_sim_crash(load.fixture.cluster, 0);
+        if (is_damaged) {
+            damage_last_wal_write(&load.fixture);
+        }
+        fixture_resume(&load.fixture);
+
+        CHECK_INT(try_commit(&load, &load.writers[0]),
+                  is_damaged ? KAFKA_PRODUCER_FENCED : KAFKA_NONE);
+
+        txn_client_deinit(&load.client);
+        cluster_sim_destroy(load.fixture.cluster);
+    }
+}
+
 TEST(loss, the_report_names_a_committed_transaction_that_has_lost_its_batch)
 {
     static struct workload load;
