@@ -28,6 +28,7 @@ SCENARIOS = [
     ("groups", "time_lag"),
     ("txn_host", "no_coordinator_knows"),
     ("transactions_sim", "delet"),
+    ("loss", "has_lost_its_batch_cannot"),
     ("table_host", "repeated_increment"),
     ("table_host", "reads_evicted_values"),
     ("table_host", "its_end_is_committed"),
