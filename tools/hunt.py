@@ -228,7 +228,7 @@ def build_trials():
         if build.suites_of(test) & RANDOM_SUITES and test["name"] != "regressions"
     ]
     return {
-        "simulators": list(map(SimulatorTrial, ["replica", "cluster", "cluster", "repair"])),
+        "simulators": list(map(SimulatorTrial, ["replica", "cluster", "cluster", "repair", "heal"])),
         "randomized tests": list(map(TestTrial, tests)),
         "fuzzers": list(map(FuzzTrial, fuzzers)),
     }

@@ -304,6 +304,9 @@ static void try_strike(struct run *run, const struct strike *strike)
     int64_t bytes = sim_damage_used_bytes(cluster_sim_disk(run->cluster, wound->node), wound->path);
     bool is_up = cluster_sim_is_up(run->cluster, wound->node);
 
+    if (wound->node == run->whole_node) {
+        return;
+    }
     if (wound->position >= bytes || !spares_own_state(run, strike) || may_look_torn(run, strike) ||
         (is_up && may_hide_stale_log(run, strike))) {
         return;

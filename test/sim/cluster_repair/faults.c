@@ -127,7 +127,7 @@ static void restart_nodes(struct run *run)
         if (!cluster_sim_is_up(run->cluster, number) && run_chance(run, 25)) {
             crash_in_recovery(run, number);
         }
-        if (count == run->nodes || run_chance(run, 70)) {
+        if (count == run->nodes || number == run->whole_node || run_chance(run, 70)) {
             (void)faults_start(run, number);
         }
     }
@@ -184,6 +184,9 @@ void faults_inject(struct run *run)
     uint64_t choice = prng_below(&run->prng, 100);
     int32_t number = draw_victim(run);
 
+    while (number == run->whole_node) {
+        number = draw_victim(run);
+    }
     if (choice < 45) {
         damage_inflict(run, number);
     } else if (choice < 70) {

@@ -92,6 +92,7 @@ struct run_node {
 struct run {
     struct cluster_sim *cluster;
     int32_t nodes;
+    int32_t whole_node; /* The node that REPAIR_MODE_HEAL spares, or -1. */
     struct prng prng;
     FILE *history;
     struct fuzz_result *result;

@@ -144,14 +144,18 @@ static void run_episode(struct run *run)
     operator_recover(run);
 }
 
-void repair_profile_run(uint64_t seed, FILE *history, struct fuzz_result *ret_result)
+void repair_profile_run(enum repair_mode mode,
+                        uint64_t seed,
+                        FILE *history,
+                        struct fuzz_result *ret_result)
 {
     struct run *run = calloc(1, sizeof *run);
     ASSERT(run);
 
     *ret_result = (struct fuzz_result){.is_violated = false};
     run->prng = prng_of(seed, 1);
-    run->nodes = seed % 2 == 1 ? 1 : RUN_NODES_MAX;
+    run->nodes = mode == REPAIR_MODE_FULL && seed % 2 == 1 ? 1 : RUN_NODES_MAX;
+    run->whole_node = mode == REPAIR_MODE_HEAL ? (int32_t)(seed % RUN_NODES_MAX) : -1;
     run->cuts_wal = seed % 4 == 3;
     run->loses_snapshots =
         seed >= SNAPSHOT_SEEDS_END ? seed % 5 == 0 : seed >= SNAPSHOT_SEEDS_FIRST;

@@ -12,7 +12,7 @@ enum { SEEDS = 160 };
 
 static void run_seed(uint64_t seed, struct fuzz_result *ret_result)
 {
-    repair_profile_run(seed, nullptr, ret_result);
+    repair_profile_run(REPAIR_MODE_FULL, seed, nullptr, ret_result);
     if (ret_result->is_violated) {
         fail_msg("seed %" PRIu64 ": %s", seed, ret_result->violation);
     }

@@ -21,7 +21,8 @@ enum { JOBS_MAX = 256, WEIGHT_MAX = 1000000, NAME_BYTES = 32 };
 static const char *const simulator_names[] = {[SIM_BOTH] = "both",
                                               [SIM_REPLICA] = "replica",
                                               [SIM_CLUSTER] = "cluster",
-                                              [SIM_REPAIR] = "repair"};
+                                              [SIM_REPAIR] = "repair",
+                                              [SIM_HEAL] = "heal"};
 
 /* The options that are not generated from the simulator's tables. */
 static const struct args_option own_table[] = {
@@ -33,7 +34,8 @@ static const struct args_option own_table[] = {
      "run seeds for this long; without --seeds, choose seeds that no earlier run has used",
      ARGS_DURATION, FIELD(duration_ns), .range = {1000000, 1000 * HOUR_NS}},
     {"simulator", "NAME", "both",
-     "replica, cluster, repair (the cluster simulator with heavy disk damage), or both: every "
+     "replica, cluster, repair (the cluster simulator with heavy disk damage), heal (the same, but "
+     "one of three nodes stays whole), or both: every "
      "third "
      "seed runs the cluster simulator",
      ARGS_CHOICE, FIELD(simulator), .names = simulator_names,

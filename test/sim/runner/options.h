@@ -30,7 +30,7 @@ enum sim_number {
 };
 
 /* The values of --simulator. */
-enum sim_simulator { SIM_BOTH, SIM_REPLICA, SIM_CLUSTER, SIM_REPAIR };
+enum sim_simulator { SIM_BOTH, SIM_REPLICA, SIM_CLUSTER, SIM_REPAIR, SIM_HEAL };
 
 /* With both simulators, one seed in this many runs the cluster simulator. */
 enum { SIM_CLUSTER_EVERY = 3 };

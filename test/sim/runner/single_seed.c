@@ -44,8 +44,9 @@ static void print_command(const struct args_command *command,
 {
     struct world_options world;
     if (sim_options_is_cluster(options, seed)) {
-        (void)printf("%s --simulator=%s --seed=%" PRIu64 "\n", command->words,
-                     options->simulator == SIM_REPAIR ? "repair" : "cluster", seed);
+        (void)printf(
+            "%s --simulator=%s --seed=%" PRIu64 "\n", command->words,
+            options->simulator == SIM_BOTH ? "cluster" : sim_options_simulator_name(options), seed);
         return;
     }
     enum pyr_err err = sim_set_expand(options, seed, &world, nullptr);

@@ -63,7 +63,9 @@ void sim_workers_run_once(const struct sim_options *options,
     }
     struct fuzz_result *cluster = &ret_outcome->cluster;
     if (options->simulator == SIM_REPAIR) {
-        repair_profile_run(seed, history, cluster);
+        repair_profile_run(REPAIR_MODE_FULL, seed, history, cluster);
+    } else if (options->simulator == SIM_HEAL) {
+        repair_profile_run(REPAIR_MODE_HEAL, seed, history, cluster);
     } else {
         struct fuzz_options fuzz;
         fuzz_options_draw(seed, &fuzz);
