@@ -400,7 +400,7 @@ static int64_t pass_segments(struct run *run, int32_t number, enum sim_txn_log l
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
     char path[PATH_BYTES_MAX];
 
-    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+    for (size_t index = 0, count = sim_disk_file_count(disk); index < count; index++) {
         (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
         if (is_user_segment(path) && copies_log_of(path) == log) {
             end = pass_unbroken_batches(run, number, path, end);
