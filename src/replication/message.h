@@ -11,8 +11,7 @@
  *     TIMEOUT_NOW       tells a caught-up follower to campaign at once (leadership transfer)
  *     GET_LOG_END       asks for the receiver's log end, for quorum reads (quorum_read.h)
  *                       and the startup check for lost disk writes (rollback_check.c)
- *     REPAIR            asks for committed batches, or has one of the other subjects in
- *                       repair_subject.h
+ *     REPAIR            asks for committed batches, or has another enum repair_subject
  *
  * Every message carries the ids of its log, its sender, the sender's data directory and the
  * sender's current run (boot id). Messages from a node's previous disk or from a deleted log of the
@@ -156,19 +155,37 @@ struct consensus_log_end {
     struct consensus_lost_end lost_end; /* In a response: what the responder may have lost. */
 };
 
-/* The body of REPAIR and its response. Only repair_subject() tells its meanings apart. */
+/* What a REPAIR message, or its response, is about. The values are those on the wire. */
+enum repair_subject : uint8_t {
+    REPAIR_SUBJECT_INVALID, /* No correct replica sends this. The receiver ignores it. */
+    /* The original batches of a damaged range, which the requester verifies against its index. */
+    REPAIR_SUBJECT_RANGE,
+    /* Batches for new segments. They may be compacted (partition/replica/install_segments.c). */
+    REPAIR_SUBJECT_COPY,
+    /* A snapshot that ends past `offset`, for a requester that cannot read who the voters are. Such
+     * a requester also gets one in response to a RANGE that the responder no longer has. */
+    REPAIR_SUBJECT_SNAPSHOT,
+    /* How far the responder has compacted its log. */
+    REPAIR_SUBJECT_PROGRESS,
+    /* The sender's log is damaged. This has no response. */
+    REPAIR_SUBJECT_NOTICE,
+    /* The running hash after the last batch that ends at or before `offset_end`. The response has
+     * it in `boundary`, unless it says `is_missing`. */
+    REPAIR_SUBJECT_HASH,
+    /* The sender has rewritten a damaged segment, which can now be copied. This has no response. */
+    REPAIR_SUBJECT_REWRITE,
+};
+
+/* The body of REPAIR and its response. */
 struct consensus_repair {
-    int64_t offset;     /* Offset of the first batch. */
-    int64_t offset_end; /* End offset, exclusive. */
-    /* The requester is copying [offset, offset_end) into new segments, so it also accepts batches
-     * that compaction has rewritten (partition/replica/install_segments.c). */
-    bool is_copy;
+    enum repair_subject subject; /* Read that of a received message with repair_subject(). */
+    int64_t offset;              /* Offset of the first batch. */
+    int64_t offset_end;          /* End offset, exclusive. */
     /* The leader asks the recipient to make its gaps final (partition/replica/loss.c). */
     bool wants_final_gaps;
 
     /* The remaining fields are set only in a response. */
-    /* The responder has compacted the requested batches. It then sends them only if the requester
-     * accepts compacted batches (is_copy). */
+    /* The responder has compacted the requested batches. It then sends them only for a copy. */
     bool is_compacted;
     /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log.
      * For an empty range, the responder has no snapshot past `offset`. */
@@ -180,7 +197,7 @@ struct consensus_repair {
     int64_t purged_to;
     int64_t marker_span;
     uint64_t rewrite_id; /* Changes whenever the responder rewrites a segment. */
-    /* If `is_copy` is set: the number of control records in the log before the returned batches. */
+    /* For a copy: the number of control records in the log before the returned batches. */
     int64_t internal_count;
 
     /* The end of the segment that has the returned batches. With `is_missing`, it is the end of the

@@ -148,7 +148,8 @@ static int dropped_count;
 
 static void drop_copies(struct peer_msg *msg)
 {
-    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE && msg->message.as.repair.is_copy) {
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE &&
+        msg->message.as.repair.subject == REPAIR_SUBJECT_COPY) {
         msg->message.kind = CONSENSUS_MESSAGE_NONE;
         dropped_count++;
     }

@@ -155,8 +155,9 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     CHECK_INT(trio_append(leader, 1, &first), PYR_OK);
     CHECK_INT(trio_append(leader, 2, &second), PYR_OK);
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
-    request.message.as.repair =
-        (struct consensus_repair){.offset = first.offset, .offset_end = second.offset_end};
+    request.message.as.repair = (struct consensus_repair){.subject = REPAIR_SUBJECT_RANGE,
+                                                          .offset = first.offset,
+                                                          .offset_end = second.offset_end};
     uint32_t count = trio.msg_count;
     CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, nullptr), PYR_OK);
     CHECK_INT(trio.msg_count, count);
@@ -187,8 +188,9 @@ TEST(replica_messages, reports_an_uncommitted_batch_of_an_unknown_epoch_as_missi
     }
     CHECK_INT(trio.nodes[follower].log->offset_committed, batch.offset);
     struct peer_msg request = message_from(leader, CONSENSUS_REPAIR);
-    request.message.as.repair =
-        (struct consensus_repair){.offset = batch.offset, .offset_end = batch.offset_end};
+    request.message.as.repair = (struct consensus_repair){.subject = REPAIR_SUBJECT_RANGE,
+                                                          .offset = batch.offset,
+                                                          .offset_end = batch.offset_end};
 
     CHECK(exchange(follower, &request)->message.as.repair.is_missing);
     trio_deinit();
@@ -199,7 +201,7 @@ TEST(replica_messages, reports_a_hash_as_missing_without_memory_to_read_it)
     int leader = begin(40);
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
     request.message.as.repair =
-        (struct consensus_repair){.offset = REPAIR_OFFSET_OF_HASH, .offset_end = 1};
+        (struct consensus_repair){.subject = REPAIR_SUBJECT_HASH, .offset_end = 1};
     CHECK(trio.nodes[leader].log->offset_written > 1);
 
     io_testing_fail_allocation(trio.nodes[leader].fixture.io, 1);
@@ -294,7 +296,7 @@ TEST(replica_messages, takes_a_hash_only_from_an_original_segment)
     trio_await_flush();
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
     request.message.as.repair =
-        (struct consensus_repair){.offset = REPAIR_OFFSET_OF_HASH, .offset_end = 1};
+        (struct consensus_repair){.subject = REPAIR_SUBJECT_HASH, .offset_end = 1};
     struct peer_read *read = await_read(leader, &request);
     struct segment_view *view = &read->log.view;
     CHECK(log_hash_before_read(read, &hash));
@@ -359,7 +361,8 @@ TEST(replica_messages, sends_no_part_of_an_uncommitted_batch)
     request.message.config_end = QUORUM_END_UNKNOWN;
 
     for (int64_t offset = proposal.offset; offset < proposal.offset_end; offset++) {
-        request.message.as.repair = (struct consensus_repair){offset, .offset_end = offset + 1};
+        request.message.as.repair =
+            (struct consensus_repair){REPAIR_SUBJECT_RANGE, offset, .offset_end = offset + 1};
         CHECK(exchange(leader, &request)->message.as.repair.is_missing);
     }
     trio_deinit();
@@ -380,7 +383,8 @@ TEST(replica_messages, limits_what_it_does_for_repair_requests)
     CHECK_INT(response_count(leader, &request), 0);
 
     /* A copy gets no snapshot in place of deleted batches, and no response without batches. */
-    request.message.as.repair = (struct consensus_repair){.offset_end = 1, .is_copy = true};
+    request.message.as.repair =
+        (struct consensus_repair){.subject = REPAIR_SUBJECT_COPY, .offset_end = 1};
     CHECK_WITH(replica->consensus.log_start.end, 1, response_count(leader, &request) == 0);
     await_read(leader, &request)->log.reader.run.data.count = 0;
     uint32_t count = trio.msg_count;

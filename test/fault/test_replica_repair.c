@@ -782,10 +782,13 @@ static struct replica *begin_damaged(void)
 /* Give the repair of @replica a response for @offset to @offset_end. */
 static void respond(struct replica *replica, int64_t offset, int64_t offset_end, struct bytes data)
 {
-    const struct peer_msg msg = {.envelope = trio.nodes[1].replica->consensus.self,
-                                 .message = {.kind = CONSENSUS_REPAIR_RESPONSE,
-                                             .as.repair = {offset, .offset_end = offset_end}},
-                                 .batches = data};
+    const struct peer_msg msg = {
+        .envelope = trio.nodes[1].replica->consensus.self,
+        .message = {.kind = CONSENSUS_REPAIR_RESPONSE,
+                    .as.repair = {offset_end == offset ? REPAIR_SUBJECT_SNAPSHOT
+                                                       : REPAIR_SUBJECT_RANGE,
+                                  offset, .offset_end = offset_end}},
+        .batches = data};
 
     repair_on_response(replica, &msg);
 }

@@ -77,9 +77,9 @@ static const struct field install_snapshot[] = {
 };
 
 static const struct field repair[] = {
+    FIELD(repair.subject, repair.subject),
     FIELD(repair.offset, repair.offset),
     FIELD(repair.offset_end, repair.offset_end),
-    FIELD(repair.is_copy, repair.is_copy),
     FIELD(repair.is_compacted, repair.is_compacted),
     FIELD(repair.is_missing, repair.is_missing),
     FIELD(repair.checksum, repair.checksum),
@@ -163,6 +163,43 @@ static inline void copy_fields(enum consensus_message_kind kind,
     }
 }
 
+/* -- REPAIR messages of versions 0.4.0 and 0.5.0 -- */
+
+/* Before this version, a REPAIR message had no field for its subject. Its range implied the first
+ * three subjects, and the offsets from -1 down stood for the others. */
+static constexpr uint8_t VERSION_WITH_SUBJECT = 13;
+
+static bool is_repair(enum wire_kind kind)
+{
+    return kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE;
+}
+
+static enum repair_subject implied_subject(const struct wire_repair *body)
+{
+    if (body->offset < REPAIR_SUBJECT_SNAPSHOT - REPAIR_SUBJECT_REWRITE) {
+        return REPAIR_SUBJECT_INVALID;
+    }
+    if (body->offset < 0) {
+        return (enum repair_subject)(REPAIR_SUBJECT_SNAPSHOT - body->offset);
+    }
+    if (body->is_copy) {
+        return REPAIR_SUBJECT_COPY;
+    }
+    return body->offset_end == body->offset ? REPAIR_SUBJECT_SNAPSHOT : REPAIR_SUBJECT_RANGE;
+}
+
+void peer_msg_downgrade(struct wire_message *message, uint8_t version)
+{
+    struct wire_repair *body = &message->as.repair;
+    ASSERT(is_repair(message->kind));
+
+    if (version < VERSION_WITH_SUBJECT && body->subject > REPAIR_SUBJECT_SNAPSHOT) {
+        body->offset = REPAIR_SUBJECT_SNAPSHOT - body->subject;
+    }
+}
+
+/* -- Messages -- */
+
 void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_message)
 {
     const struct consensus_message *message = &msg->message;
@@ -188,6 +225,8 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     copy_fields(message->kind, true, ret_message, message);
     if (message->kind == CONSENSUS_APPEND_RESPONSE) {
         ret_message->as.append_response.outcome = (uint8_t)message->as.response.outcome;
+    } else if (is_repair(ret_message->kind)) {
+        ret_message->as.repair.is_copy = message->as.repair.subject == REPAIR_SUBJECT_COPY;
     }
 }
 
@@ -206,6 +245,8 @@ bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret
     copy_fields(inner.kind, false, &inner, message);
     if (inner.kind == CONSENSUS_APPEND_RESPONSE) {
         inner.as.response.outcome = (enum consensus_outcome)message->as.append_response.outcome;
+    } else if (is_repair(message->kind) && message->version < VERSION_WITH_SUBJECT) {
+        inner.as.repair.subject = implied_subject(&message->as.repair);
     }
     ASSERT(message->payload.count == 0 || inner.kind == CONSENSUS_APPEND ||
            inner.kind == CONSENSUS_INSTALL_SNAPSHOT || inner.kind == CONSENSUS_REPAIR_RESPONSE);

@@ -21,3 +21,6 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
 /** Convert @message to @ret_msg. Return false if it is not a valid replication message. The
  * sender and the batches are checked later, by replica_receive. */
 bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret_msg);
+
+/** Rewrite @message, a REPAIR message or its response, for a peer with the protocol @version. */
+void peer_msg_downgrade(struct wire_message *message, uint8_t version);

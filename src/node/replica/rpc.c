@@ -125,6 +125,10 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
         message.as.append_response.wal_write_ns = sync->wal_write_ns;
         message.as.append_response.fsync_ns = sync->fsync_ns;
     }
+    if (message.kind == WIRE_REPAIR || message.kind == WIRE_REPAIR_RESPONSE) {
+        const struct peer *peer = broker_find_peer(hosted->broker, to->node);
+        peer_msg_downgrade(&message, peer ? peer->version : WIRE_VERSION_MIN);
+    }
     enum broker_priority priority = priority_of(msg->message.kind);
     if (priority == BROKER_PRIORITY_LIVE || !gather(hosted->broker, to->node, priority, &message)) {
         broker_send(hosted->broker, to->node, priority, &message);

@@ -155,7 +155,7 @@ static int64_t peers_cleaned_to(struct replica *replica,
             replica->compaction_query_ns = now_ns;
             stream->unanswered_count++;
             repair_send_request(replica, id,
-                                (struct consensus_repair){.offset = REPAIR_OFFSET_OF_PROGRESS});
+                                (struct consensus_repair){.subject = REPAIR_SUBJECT_PROGRESS});
         }
         *wake_ns = MIN(replica->compaction_query_ns + interval_ns, *wake_ns);
         if (stream->unanswered_count <= QUERIES_PER_RETENTION && stream->cleaned_to < limit) {

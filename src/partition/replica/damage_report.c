@@ -11,14 +11,13 @@
 #include "partition/replica/peer_read.h"
 #include "partition/replica/repair_internal.h"
 
-/* Send all peers the notice for which @offset stands (replication/repair_subject.h). */
-static void notify_peers(struct replica *replica, int64_t offset)
+static void notify_peers(struct replica *replica, enum repair_subject subject)
 {
     const struct consensus *consensus = &replica->consensus;
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         repair_send_request(replica, consensus_peer(consensus, peer),
-                            (struct consensus_repair){.offset = offset});
+                            (struct consensus_repair){.subject = subject});
     }
 }
 
@@ -128,7 +127,7 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
         repair_record_success(replica);
     } else {
         resume_after_repair(replica);
-        notify_peers(replica, REPAIR_OFFSET_OF_REWRITE);
+        notify_peers(replica, REPAIR_SUBJECT_REWRITE);
     }
 }
 
@@ -138,7 +137,7 @@ void repair_on_rewrite(struct replica *replica)
 
     damage_queue_next(replica);
     repair_record_success(replica);
-    notify_peers(replica, REPAIR_OFFSET_OF_REWRITE);
+    notify_peers(replica, REPAIR_SUBJECT_REWRITE);
 }
 
 void repair_on_peer_rewrite(struct replica *replica)
@@ -198,6 +197,6 @@ void damage_report_step(struct replica *replica)
     take_flush_signals(replica);
     if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
         replica->damage_notice_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
-        notify_peers(replica, REPAIR_OFFSET_OF_NOTICE);
+        notify_peers(replica, REPAIR_SUBJECT_NOTICE);
     }
 }

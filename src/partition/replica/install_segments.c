@@ -440,9 +440,10 @@ static void request_send(struct replica_install *install)
     }
     install->state = INSTALL_ASKING;
     install->due_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
-    repair_send_request(
-        replica, source_of(install),
-        (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
+    repair_send_request(replica, source_of(install),
+                        (struct consensus_repair){.subject = REPAIR_SUBJECT_COPY,
+                                                  .offset = install->offset,
+                                                  .offset_end = end});
 }
 
 /* Call when a repair gives up its copy. Handle a conflict, if that is the reason. */

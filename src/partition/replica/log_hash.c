@@ -238,7 +238,7 @@ static void search_query(struct replica *replica)
     search->asked_ns = replica_now_ns(replica);
     memset(search->responses, 0, sizeof search->responses);
 
-    const struct consensus_repair query = {.offset = REPAIR_OFFSET_OF_HASH,
+    const struct consensus_repair query = {.subject = REPAIR_SUBJECT_HASH,
                                            .offset_end = search->offset};
     repair_send_request(replica, &replica->options.self, query);
     repair_send_request(replica, &search->follower, query);

@@ -111,9 +111,13 @@ void repair_request(struct replica *replica)
     repair->asked_ns = replica_now_ns(replica);
     /* Once a peer lacks a batch, ask the local log too: that batch may be intact here. */
     if (to->node.value > 0 && (!replica_is_self(replica, to) || repair->refusals > 0)) {
+        int64_t end = repair->place.after.offset;
         repair_send_request(replica, to,
-                            (struct consensus_repair){.offset = repair->next,
-                                                      .offset_end = repair->place.after.offset});
+                            (struct consensus_repair){.subject = repair->next < end
+                                                                     ? REPAIR_SUBJECT_RANGE
+                                                                     : REPAIR_SUBJECT_SNAPSHOT,
+                                                      .offset = repair->next,
+                                                      .offset_end = end});
     } else {
         /* There is no peer at this index, so ask the next peer without waiting. */
         repair->asked_ns = 0;

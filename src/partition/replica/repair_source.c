@@ -13,6 +13,11 @@
 /* Maximum response size, unless a single batch is larger. */
 enum { RESPONSE_BYTES = 256 * 1024 };
 
+static bool is_copy(const struct consensus_repair *body)
+{
+    return body->subject == REPAIR_SUBJECT_COPY;
+}
+
 static struct consensus_message repair_response_to(const struct replica *replica,
                                                    const struct consensus_message *request)
 {
@@ -47,7 +52,7 @@ static bool send_snapshot_for_config(struct replica *replica,
                                      const struct replica_id *to,
                                      const struct consensus_message *request)
 {
-    bool is_asked = request->config_end == QUORUM_END_UNKNOWN && !request->as.repair.is_copy &&
+    bool is_asked = request->config_end == QUORUM_END_UNKNOWN && !is_copy(&request->as.repair) &&
                     !replica_is_self(replica, to);
     if (!is_asked || !replica_may_snapshot(replica) || MUTANT(unknown_config_waits_forever)) {
         return false;
@@ -56,6 +61,7 @@ static bool send_snapshot_for_config(struct replica *replica,
     uint8_t *data = replica_snapshot_encode(replica, true, &count);
     if (data) {
         struct consensus_message message = repair_response_to(replica, request);
+        message.as.repair.subject = REPAIR_SUBJECT_SNAPSHOT;
         message.as.repair.offset_end = message.as.repair.offset;
         replica_send_to(replica, to, &message, (struct bytes){data, count});
         io_free(replica->partition->shard->io, data);
@@ -89,7 +95,7 @@ struct peer_read *repair_source_add(struct replica *replica,
  * so that a delayed response holds no buffer. */
 static void start_or_delay_read(struct replica *replica, struct peer_read *read)
 {
-    if (read->message.as.repair.is_copy &&
+    if (is_copy(&read->message.as.repair) &&
         replica->copy_throttled_until_ns > replica_now_ns(replica)) {
         read->start_ns = replica->copy_throttled_until_ns;
         replica_schedule(replica); /* The next step sets the replica's timer. */
@@ -175,7 +181,7 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
      * answer, it would wait for a deleted batch forever. A build may still yield a snapshot. */
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
-    bool may_skip = wanted->is_copy || wanted->offset_end <= first.offset ||
+    bool may_skip = is_copy(wanted) || wanted->offset_end <= first.offset ||
                     msg->message.config_end == QUORUM_END_UNKNOWN;
     if (may_skip && wanted->offset < first.offset && !wants_snapshot && !replica->build) {
         send_missing_before(replica, msg, first);
@@ -325,7 +331,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
         return;
     }
     response->is_compacted = read->log.view.info.is_cleaned;
-    if (response->is_compacted && !response->is_copy) {
+    if (response->is_compacted && !is_copy(response)) {
         msg.batches = (struct bytes){0};
     } else if (read->log.err != PYR_OK || (run->data.count == 0 && !response->is_compacted)) {
         return;
@@ -340,8 +346,8 @@ static void repair_send_response(struct replica *replica, const struct peer_read
                                                      .clock_ms = info->end.clock_ms,
                                                      .epoch = info->end.epoch};
     response->internal_count = run->internal_count;
-    response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
-    if (response->is_copy && msg.batches.count > 0) {
+    response->checksum = is_copy(response) ? checksum_crc32c(0, msg.batches) : 0;
+    if (is_copy(response) && msg.batches.count > 0) {
         replica->copy_throttled_until_ns = throttle_schedule(
             &replica->partition->shard->throttle, msg.batches.count, replica_now_ns(replica));
     }
@@ -363,7 +369,7 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         return true;
     }
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
-    if (!read->message.as.repair.is_copy) {
+    if (!is_copy(&read->message.as.repair)) {
         if (is_damaged && !read->log.view.passes_gaps) {
             /* Read again, skipping the damage, because the first batches may be intact. Such a read
              * cannot verify the segment's running hash, but the requester verifies the batches

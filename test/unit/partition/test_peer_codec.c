@@ -23,11 +23,24 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_GET_LOG_END_RESPONSE] =
         {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}, {58, true}}},
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37, 38}},
-    [CONSENSUS_REPAIR] =
-        {.as.repair = {43, 44, false, true, true, false, false, false, 0, 0, 0, 0, 0, 0, {0}}},
-    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45,
+    [CONSENSUS_REPAIR] = {.as.repair = {REPAIR_SUBJECT_RANGE,
+                                        43,
+                                        44,
+                                        true,
+                                        true,
+                                        false,
+                                        false,
+                                        false,
+                                        0,
+                                        0,
+                                        0,
+                                        0,
+                                        0,
+                                        0,
+                                        {0}}},
+    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {REPAIR_SUBJECT_COPY,
+                                                 45,
                                                  46,
-                                                 true,
                                                  false,
                                                  false,
                                                  true,
@@ -47,12 +60,15 @@ static const struct consensus_envelope envelope = {.log = {{1, 2}},
                                                    .incarnation = 6,
                                                    .boot_id = 7};
 
-/* Encode @msg as a frame and decode it again. */
-static struct peer_msg round_trip(const struct peer_msg *msg)
+/* Encode @msg as a frame of @version, and decode it again. */
+static struct peer_msg round_trip(const struct peer_msg *msg, uint8_t version)
 {
     static uint8_t frame[FRAME_BYTES];
-    struct wire_message message = {.version = WIRE_VERSION};
+    struct wire_message message = {.version = version};
     peer_msg_to_wire(msg, &message);
+    if (message.kind == WIRE_REPAIR) {
+        peer_msg_downgrade(&message, version);
+    }
     size_t bytes = 0;
     struct bytes_mut space = {frame, sizeof frame};
     CHECK_INT(wire_encode(&message, space, &bytes, nullptr), PYR_OK);
@@ -121,7 +137,7 @@ static bool is_same(const struct consensus_message *left, const struct consensus
     case CONSENSUS_REPAIR_RESPONSE:
         return left->as.repair.offset == right->as.repair.offset &&
                left->as.repair.offset_end == right->as.repair.offset_end &&
-               left->as.repair.is_copy == right->as.repair.is_copy &&
+               left->as.repair.subject == right->as.repair.subject &&
                left->as.repair.is_compacted == right->as.repair.is_compacted &&
                left->as.repair.is_missing == right->as.repair.is_missing &&
                left->as.repair.checksum == right->as.repair.checksum &&
@@ -151,7 +167,7 @@ TEST(msg, round_trips)
                            kind == CONSENSUS_REPAIR_RESPONSE;
         msg.batches = bytes_of_text(has_batches ? "batches" : "");
 
-        struct peer_msg found = round_trip(&msg);
+        struct peer_msg found = round_trip(&msg, WIRE_VERSION);
 
         CHECK_INT(found.message.kind, kind);
         CHECK_INT(found.message.epoch, 8);
@@ -165,6 +181,35 @@ TEST(msg, round_trips)
         CHECK(replica_id_equal(&found.envelope.from, &envelope.from));
         CHECK_INT(found.envelope.incarnation, 6);
         CHECK_INT(found.envelope.boot_id, 7);
+    }
+}
+
+TEST(msg, tells_an_old_peer_the_subject_by_the_range)
+{
+    enum { VERSION_OF_0_5_0 = 12 };
+
+    static const struct {
+        struct consensus_repair sent;
+        int64_t offset; /* The offset by which version 0.5.0 knows that subject. */
+    } rows[] = {
+        {{.subject = REPAIR_SUBJECT_RANGE, .offset = 5, .offset_end = 9}, 5},
+        {{.subject = REPAIR_SUBJECT_COPY, .offset = 5, .offset_end = 9}, 5},
+        {{.subject = REPAIR_SUBJECT_SNAPSHOT, .offset = 5, .offset_end = 5}, 5},
+        {{.subject = REPAIR_SUBJECT_PROGRESS}, -1},
+        {{.subject = REPAIR_SUBJECT_NOTICE}, -2},
+        {{.subject = REPAIR_SUBJECT_HASH, .offset_end = 9}, -3},
+        {{.subject = REPAIR_SUBJECT_REWRITE}, -4},
+    };
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        const struct peer_msg msg = {
+            .envelope = envelope,
+            .message = {.kind = CONSENSUS_REPAIR, .as.repair = rows[row].sent}};
+
+        const struct peer_msg found = round_trip(&msg, VERSION_OF_0_5_0);
+
+        CHECK_INT(found.message.as.repair.offset, rows[row].offset);
+        CHECK_INT(found.message.as.repair.subject, rows[row].sent.subject);
     }
 }
 

@@ -72,11 +72,13 @@ TEST(follower, ignores_a_snapshot_at_an_impossible_position)
 TEST(repair, has_no_subject_with_an_impossible_range)
 {
     static const struct consensus_repair rows[] = {
-        {.offset = REPAIR_OFFSET_OF_HASH},
-        {.offset = REPAIR_OFFSET_OF_HASH, .offset_end = -1},
-        {.offset = INT64_MIN},
-        {.offset = 2, .offset_end = 1},
-        {.offset = 1, .offset_end = 1, .is_copy = true},
+        {.subject = REPAIR_SUBJECT_HASH},
+        {.subject = REPAIR_SUBJECT_HASH, .offset_end = -1},
+        {.subject = REPAIR_SUBJECT_RANGE, .offset = INT64_MIN},
+        {.subject = REPAIR_SUBJECT_RANGE, .offset = 2, .offset_end = 1},
+        {.subject = REPAIR_SUBJECT_COPY, .offset = 1, .offset_end = 1},
+        {.subject = REPAIR_SUBJECT_SNAPSHOT, .offset = 1, .offset_end = 2},
+        {.subject = (enum repair_subject)UINT8_MAX, .offset = 1, .offset_end = 2},
     };
 
     for (size_t row = 0; row < COUNT_OF(rows); row++) {
