@@ -39,6 +39,7 @@ static enum pyr_err assign_new_replicas(const struct controller_ctx *ctx,
     partition->reassignments = assignment_epoch;
     partition->is_reassignment_done = true;
     partition->rate_code = 0;
+    partition->salvage = (struct partition_salvage){0};
     return PYR_OK;
 }
 

@@ -348,8 +348,9 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
         bool is_current =
             metadata_image_partition_by_log(ctx->meta, &reports[index].log, partition) &&
             partition->reassignments == reports[index].move && !partition->is_reassignment_done;
-        if (is_current) {
+        if (is_current && partition->salvage.phase != SALVAGE_SHRINKING) {
             partition->is_reassignment_done = true;
+            partition->salvage = (struct partition_salvage){0};
             TRY(controller_result_add(ret_result, &record, reterr));
         }
     }

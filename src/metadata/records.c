@@ -3,9 +3,12 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "quorum/epoch.h"
 
 /* The cluster's record adds the feature level to this, so that an older node cannot apply it. */
 #define RECORD_VERSION 1
+/* A partition has this version while it is in a salvage. */
+#define RECORD_VERSION_WITH_SALVAGE 2
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
@@ -240,6 +243,14 @@ static void code_partition(struct codec *codec, struct cluster_partition *partit
     }
 }
 
+static void code_salvage(struct codec *codec, struct cluster_partition *partition)
+{
+    CODE_RANGE(codec, partition->salvage.phase, 1, SALVAGE_SHRINKING, SALVAGE_GROWING);
+    CODE(codec, partition->salvage.epoch, 4);
+    require(codec, epoch_is_valid(partition->salvage.epoch));
+    require(codec, cluster_partition_is_reassigning(partition));
+}
+
 static void code_request(struct codec *codec, struct cluster_request *request)
 {
     CODE_RANGE(codec, request->action, 1, CLUSTER_ACTION_CREATE, CLUSTER_ACTION_RESTORE);
@@ -292,6 +303,9 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
         break;
     case METADATA_RECORD_PARTITION:
         code_partition(codec, &record->as.partition);
+        if (version == RECORD_VERSION_WITH_SALVAGE) {
+            code_salvage(codec, &record->as.partition);
+        }
         break;
     case METADATA_RECORD_REQUEST:
         code_request(codec, &record->as.request);
@@ -319,12 +333,17 @@ static uint8_t version_of(const struct metadata_record *record)
     if (record->kind == METADATA_RECORD_CLUSTER) {
         return (uint8_t)(RECORD_VERSION + record->as.self.feature_level);
     }
-    return RECORD_VERSION;
+    bool has_salvage = record->kind == METADATA_RECORD_PARTITION &&
+                       record->as.partition.salvage.phase != SALVAGE_NONE;
+    return has_salvage ? RECORD_VERSION_WITH_SALVAGE : RECORD_VERSION;
 }
 
 static uint8_t newest_version(enum metadata_record_kind kind)
 {
-    return kind == METADATA_RECORD_CLUSTER ? RECORD_VERSION + FEATURE_LEVEL_MAX : RECORD_VERSION;
+    if (kind == METADATA_RECORD_CLUSTER) {
+        return RECORD_VERSION + FEATURE_LEVEL_MAX;
+    }
+    return kind == METADATA_RECORD_PARTITION ? RECORD_VERSION_WITH_SALVAGE : RECORD_VERSION;
 }
 
 /* -- Keys -- */

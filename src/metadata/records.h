@@ -84,7 +84,8 @@ enum feature_level {
     FEATURE_LEVEL_NONE = 0, /* The cluster's record is not known yet. */
     FEATURE_LEVEL_MIN = 5,
     FEATURE_LEVEL_COMPRESSED_WAL = 6,
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_COMPRESSED_WAL
+    FEATURE_LEVEL_SALVAGE = 7,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_SALVAGE
 };
 
 /* The cluster's identity. */
@@ -172,6 +173,14 @@ struct cluster_topic {
     uint64_t version;
 };
 
+/* The steps in which a replicated partition gives up damaged records; see metadata/salvage.h. */
+enum salvage_phase : uint8_t { SALVAGE_NONE, SALVAGE_SHRINKING, SALVAGE_GROWING };
+
+struct partition_salvage {
+    enum salvage_phase phase;
+    int32_t epoch; /* The leader epoch in which the salvage began. Its node has the keeper. */
+};
+
 /* The target replicas of a partition. The actual membership is in the partition's own log. */
 struct cluster_partition {
     struct topic_id topic;
@@ -195,6 +204,7 @@ struct cluster_partition {
     int32_t removed_count;
     /* The replicas removed by the latest reassignment. */
     struct replica_id removed[REPLICATION_FACTOR_MAX];
+    struct partition_salvage salvage; /* Zeros unless the latest reassignment is part of one. */
 };
 
 enum cluster_action {

@@ -37,6 +37,7 @@ static const struct op_handler node_handlers[] = {
     {OP_REASSIGN, .start = forwarder_start, .evaluate = controller_reassign},
     {OP_FORCE_RECONFIGURE, .start_on = force_reconfigure_start},
     {OP_PARTITION_RECREATE, .start = controller_enqueue, .evaluate = controller_recreate_partition},
+    {OP_PARTITION_SALVAGE, .start = controller_enqueue, .evaluate = controller_salvage_partition},
     {OP_LEADER_MOVE, .start_on = leader_move_start},
     {OP_LEADER_REQUEST, .start = leader_request_start},
     {OP_DECOMMISSION, .start = controller_enqueue, .evaluate = node_list_decommission},

@@ -28,6 +28,7 @@
 #include "node/replica/reassignment.h"
 #include "node/replica/replica_manager.h"
 #include "node/replica/rpc.h"
+#include "node/replica/salvage.h"
 #include "node/service/admin_ops.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
@@ -110,7 +111,8 @@ struct hosted_partition {
     struct deferred_msgs deferred;       /* Owner: replica/rpc.c. Queued peer messages. */
     struct hosted_leadership leadership; /* Owner: replica/leadership.c. Leadership transfers. */
     struct hosted_reassignment reassignment; /* Owner: replica/reassignment.c. */
-    struct node_id preferred; /* Owner: replica/reassignment.c. The preferred leader. */
+    struct node_id preferred;      /* Owner: replica/reassignment.c. The preferred leader. */
+    struct hosted_salvage salvage; /* Owner: replica/salvage.c. */
 };
 
 /* The state of the controller and of the metadata log, as shard 0 knows it. It is all zeros on the

@@ -395,6 +395,7 @@ struct consensus_leadership {
     uint64_t transfer_ns; /* When the timeout of the leadership transfer last started. */
     bool has_sent_timeout_now;
     bool is_final_config_pending; /* The append that ends joint consensus was requested. */
+    bool commits_only_own;        /* See consensus_commit_only_own(). */
 };
 
 /* A commit offset that the leader times until it is durable locally. */
@@ -551,6 +552,10 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
 /** Return a bitmask of the voters that no quorum counts, because their disks are lost
  * and too few others remain. */
 uint32_t consensus_uncounted_voters(const struct consensus *consensus);
+
+/** Have the leader commit only what it has stored itself, for the rest of its epoch. Otherwise a
+ * write quorum of followers is enough. */
+void consensus_commit_only_own(struct consensus *consensus);
 
 /** Return whether the log may lack records that were acknowledged before fsync and lost in a
  * crash. */

@@ -79,6 +79,24 @@ static void advance_reconfiguration(struct consensus *consensus)
     }
 }
 
+void consensus_commit_only_own(struct consensus *consensus)
+{
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+
+    consensus->leadership.commits_only_own = true;
+}
+
+static void commit_matched(struct consensus *consensus)
+{
+    int64_t offset = quorum_commit_offset(&consensus->set, consensus->matches,
+                                          consensus->leadership.epoch_start, consensus->committed);
+
+    if (consensus->leadership.commits_only_own && offset > consensus->durable) {
+        offset = MAX(consensus->durable, consensus->committed);
+    }
+    consensus_commit(consensus, offset);
+}
+
 void leader_on_matched(struct consensus *consensus, int32_t peer)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
@@ -87,9 +105,7 @@ void leader_on_matched(struct consensus *consensus, int32_t peer)
     bool may_commit =
         consensus->leadership.epoch_start >= 0 && consensus->matches[peer] > consensus->committed;
     if (may_commit) { /* RPL-6 */
-        consensus_commit(consensus, quorum_commit_offset(&consensus->set, consensus->matches,
-                                                         consensus->leadership.epoch_start,
-                                                         consensus->committed));
+        commit_matched(consensus);
     }
     if (consensus->set.half_count > 1) {
         advance_reconfiguration(consensus);
@@ -200,9 +216,7 @@ void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
     consensus->leadership.is_final_config_pending = false;
     (void)progress_match_self(consensus);
     /* The new write quorum may be smaller. */
-    consensus_commit(consensus,
-                     quorum_commit_offset(&consensus->set, consensus->matches,
-                                          consensus->leadership.epoch_start, consensus->committed));
+    commit_matched(consensus);
     advance_reconfiguration(consensus);
     progress_send(consensus);
     ASSERT(now_ns >= consensus->leadership.since_ns);

@@ -162,8 +162,7 @@ enum repair_subject : uint8_t {
     REPAIR_SUBJECT_RANGE,
     /* Batches for new segments. They may be compacted (partition/replica/install_segments.c). */
     REPAIR_SUBJECT_COPY,
-    /* A snapshot that ends past `offset`, for a requester that cannot read who the voters are. Such
-     * a requester also gets one in response to a RANGE that the responder no longer has. */
+    /* A snapshot that ends past `offset`, for a requester that cannot build its state. */
     REPAIR_SUBJECT_SNAPSHOT,
     /* How far the responder has compacted its log. */
     REPAIR_SUBJECT_PROGRESS,
@@ -172,8 +171,8 @@ enum repair_subject : uint8_t {
     /* The running hash after the last batch that ends at or before `offset_end`. The response has
      * it in `boundary`, unless it says `is_missing`. */
     REPAIR_SUBJECT_HASH,
-    /* The sender has rewritten a damaged segment, which can now be copied. This has no response. */
-    REPAIR_SUBJECT_REWRITE,
+    /* Which replica the node has. The sender of the response is the answer. */
+    REPAIR_SUBJECT_PRESENCE,
 };
 
 /* The body of REPAIR and its response. */
@@ -181,8 +180,6 @@ struct consensus_repair {
     enum repair_subject subject; /* Read that of a received message with repair_subject(). */
     int64_t offset;              /* Offset of the first batch. */
     int64_t offset_end;          /* End offset, exclusive. */
-    /* The leader asks the recipient to make its gaps final (partition/replica/loss.c). */
-    bool wants_final_gaps;
 
     /* The remaining fields are set only in a response. */
     /* The responder has compacted the requested batches. It then sends them only for a copy. */
@@ -190,13 +187,10 @@ struct consensus_repair {
     /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log.
      * For an empty range, the responder has no snapshot past `offset`. */
     bool is_missing;
-    bool may_return;    /* With `is_missing`: the responder's gap is not final. */
-    bool is_given_up;   /* With `is_missing`: a follower that catches up may pass the gap. */
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
     int64_t marker_span;
-    uint64_t rewrite_id; /* Changes whenever the responder rewrites a segment. */
     /* For a copy: the number of control records in the log before the returned batches. */
     int64_t internal_count;
 

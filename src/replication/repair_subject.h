@@ -28,7 +28,7 @@ static inline enum repair_subject repair_subject(const struct consensus_repair *
         break;
     case REPAIR_SUBJECT_PROGRESS:
     case REPAIR_SUBJECT_NOTICE:
-    case REPAIR_SUBJECT_REWRITE:
+    case REPAIR_SUBJECT_PRESENCE:
         fits = true;
         break;
     case REPAIR_SUBJECT_INVALID:

@@ -40,16 +40,6 @@ void segment_damage_check_all(struct segment_log *log)
     }
 }
 
-void segment_damage_check_gaps(struct segment_log *log)
-{
-    for (size_t index = 0; index < log->count; index++) {
-        struct segment_damage *damage = &log->rows[index]->damage;
-        if (damage->has_gaps) {
-            damage->needs_check = true;
-        }
-    }
-}
-
 static void summarize_gaps(struct segment_damage_summary *sum, const struct segment_damage *damage)
 {
     ASSERT(damage->loss.margin_count <= damage->loss.record_count);
@@ -57,11 +47,10 @@ static void summarize_gaps(struct segment_damage_summary *sum, const struct segm
     if (sum->gap_segment_count++ == 0) {
         sum->gap_offset = damage->gap_offset;
     }
-    sum->last_gap_offset = damage->gap_offset;
     if (!damage->is_measured && sum->unmeasured_offset < 0) {
         sum->unmeasured_offset = damage->gap_offset;
     }
-    if (damage->loss.may_return || (damage->loss.record_count > 0 && !damage->is_final_on_peers)) {
+    if (damage->loss.may_return) {
         sum->returnable_offset = damage->gap_offset;
     }
     if (damage->loss.record_count == 0) {
@@ -81,7 +70,6 @@ struct segment_damage_summary segment_damage_summarize(const struct segment_log 
 {
     struct segment_damage_summary sum = {.check_offset = -1,
                                          .gap_offset = -1,
-                                         .last_gap_offset = -1,
                                          .unmeasured_offset = -1,
                                          .returnable_offset = -1};
 

@@ -542,8 +542,9 @@ enum pyr_err segment_gap_read(struct segment_view *view,
 
 /* -- Gaps -- */
 
-/* Load the interval that holds @offset, and find its first gap that ends after @offset. */
-static enum pyr_err seek_gap(struct interval *interval, int64_t offset, struct pyr_error *reterr)
+static enum pyr_err find_in_interval(struct interval *interval,
+                                     int64_t offset,
+                                     struct pyr_error *reterr)
 {
     TRY(interval_seek(interval, SEGMENT_KEY_OFFSET, offset, reterr));
     if (!interval_is_last(interval)) {
@@ -553,14 +554,6 @@ static enum pyr_err seek_gap(struct interval *interval, int64_t offset, struct p
            interval->gap_end.position < interval->after.position) {
         find_next_gap(interval);
     }
-    return PYR_OK;
-}
-
-static enum pyr_err find_in_interval(struct interval *interval,
-                                     int64_t offset,
-                                     struct pyr_error *reterr)
-{
-    TRY(seek_gap(interval, offset, reterr));
     if (offset < interval->gap_start.offset || offset >= interval->gap_end.offset) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "offset %" PRId64 " of '%s' could not be read at first, but is intact",
@@ -579,28 +572,6 @@ enum pyr_err segment_gap_find(struct segment_view *view,
     enum pyr_err err = find_in_interval(&interval, offset, reterr);
     if (err == PYR_OK) {
         *ret_gap = interval_gap(&interval);
-    }
-    io_free(view->io, interval.data.data);
-    return err;
-}
-
-enum pyr_err segment_gap_find_next(struct segment_view *view,
-                                   int64_t offset,
-                                   struct segment_gap *ret_gap,
-                                   struct pyr_error *reterr)
-{
-    struct interval interval = {.view = view};
-    ASSERT(offset < view->info.end.offset);
-
-    enum pyr_err err = seek_gap(&interval, offset, reterr);
-    bool is_found =
-        interval.gap_start.position < interval.gap_end.position && offset < interval.gap_end.offset;
-    if (err == PYR_OK && is_found) {
-        *ret_gap = interval_gap(&interval);
-    } else if (err == PYR_OK) {
-        *ret_gap = (struct segment_gap){.offset = interval.after.offset,
-                                        .offset_end = interval.after.offset,
-                                        .batch_offset = interval.after.offset};
     }
     io_free(view->io, interval.data.data);
     return err;

@@ -64,13 +64,6 @@ enum pyr_err segment_gap_find(struct segment_view *view,
                               struct segment_gap *ret_gap,
                               struct pyr_error *reterr);
 
-/** Find the first gap that ends after the raw @offset, in the index interval that holds @offset. If
- * there is none, get an empty gap at the end of that interval. */
-enum pyr_err segment_gap_find_next(struct segment_view *view,
-                                   int64_t offset,
-                                   struct segment_gap *ret_gap,
-                                   struct pyr_error *reterr);
-
 /** Read the .log from @position to @position_end into *@ret_data, which the caller must free with
  * io_free(). Missing and unreadable blocks become zeros. @view must be open. */
 enum pyr_err segment_gap_load(struct segment_view *view,

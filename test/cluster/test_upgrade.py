@@ -101,7 +101,7 @@ class Case(unittest.TestCase):
         self.start()
         self.type("backup", "restore", self.directory / "backup")
         self.check_content()
-        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 6, "level_max": 6}])
+        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 7, "level_max": 7}])
 
 
 class Upgrade(Case):

@@ -312,104 +312,6 @@ TEST(replica_compaction, repairs_compacted_segments)
     trio_deinit();
 }
 
-/* Flip a bit in the record at @offset of replica @number. */
-static void flip_record(int number, int64_t offset)
-{
-    static uint8_t data[4 * SEGMENT_BYTES];
-    struct test_replica *node = node_of(number);
-    char path[PATH_BYTES_MAX];
-    uint32_t file = 0;
-
-    segment_log_path(path, "/data/replica-0", segment_log_segment_of(node->log->segments, offset));
-    CHECK_INT(disk_find(node->disk, path, &file), 0);
-    struct batch_iter iter = {
-        .rest = {data, disk_read(node->disk, file, 0, (struct bytes_mut){data, sizeof data})}};
-    while (batch_iter_try_next(&iter) && iter.header.base_offset < offset) {
-    }
-    CHECK_INT(iter.header.base_offset, offset);
-    CHECK(sim_disk_flip(node->disk, path, iter.data.data - data + BATCH_HEADER_BYTES + 20, 0));
-}
-
-/* Return whether a file in the quarantine directory of replica @number has a whole record. */
-static bool has_quarantined_record(int number)
-{
-    struct sim_disk *disk = node_of(number)->disk;
-    char path[PATH_BYTES_MAX];
-
-    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-        int64_t bytes =
-            sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, ".damaged") && bytes > BATCH_HEADER_BYTES + VALUE_BYTES) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A part of a backup that finds no memory leaves the loss of @replica as it is. */
-static void check_fill_needs_memory(struct replica *replica)
-{
-    uint8_t memory[2 * BATCH_HEADER_BYTES];
-    struct builder builder;
-    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
-    const struct fill_part part = {
-        .batches = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},
-        .compacted_end = replica_loss_compacted_end(replica)};
-
-    io_testing_fail_allocation(replica->partition->shard->io, 1);
-    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_NO_MEMORY);
-    CHECK_INT(replica_check_loss(replica, nullptr), PYR_OK);
-}
-
-/* Each replica has lost one record that all have lost, and another one that the others have. */
-static void check_own_and_shared_damage(int shared_key, int own_key, bool is_rewritten)
-{
-    struct written keys;
-    int leader = begin(&keys);
-    put_cold_keys(&keys, leader, false);
-    for (int key = KEYS_HOT + 1; is_rewritten && key < KEYS; key += 20) {
-        put(&keys, leader, (uint8_t)key, false); /* Compaction rewrites each segment. */
-    }
-    for (int number = 0; number < REPLICAS; number++) {
-        write_until_past(&keys, leader, &node_of(number)->log->cleaned.end);
-    }
-    trio_await_sync();
-    for (int round = 0; round < 500; round++) {
-        tick();
-    }
-    for (int number = 0; number < REPLICAS; number++) {
-        flip_record(number, keys.newest[shared_key]);
-        flip_record(number, keys.newest[own_key + number]);
-        partition_report_damage(node_of(number)->log, keys.newest[own_key + number]);
-        replica_check_log(node_of(number)->replica);
-    }
-
-    struct replica *replica = node_of(leader)->replica;
-    TICK_UNTIL(replica_check_loss(replica, nullptr) == PYR_OK);
-    CHECK_INT(replica_damage(replica).loss.record_count, 1);
-    check_fill_needs_memory(replica);
-    CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
-    CHECK_INT(replica_fill_loss(replica, &(struct fill_part){0}, nullptr), PYR_ERR_BUSY);
-
-    for (int number = 0; number < REPLICAS; number++) {
-        TICK_UNTIL(node_of(number)->replica->damage < 0);
-    }
-    CHECK(has_quarantined_record(leader));
-    keys.newest[shared_key] = NO_VALUE;
-    check_replicas(&keys);
-    trio_deinit();
-}
-
-TEST(replica_compaction, own_damage_is_repaired_despite_shared_damage)
-{
-    static const int keys[][2] = {{25, 30}, {30, 25}, {25, 26}, {28, 25}, {25, 145}, {145, 25}};
-
-    for (size_t turn = 0; turn < 2 * COUNT_OF(keys); turn += MIN(case_step(), 3)) {
-        check_own_and_shared_damage(keys[turn / 2][0], keys[turn / 2][1], turn % 2 == 1);
-    }
-}
-
 /* Nothing but a follower's compaction reads the damaged file. */
 TEST(replica_compaction, reports_damage)
 {
@@ -504,14 +406,12 @@ TEST(replica_compaction, repair_keeps_keys_deleted)
     flip(0, first_tombstone, SEGMENT_KIND_LOG, 100);
     partition_report_damage(node_of(0)->log,
                             segment_log_segment_of(node_of(0)->log->segments, first_tombstone));
-    CHECK(install_start_repair(replica, 0)); /* The replica itself is the first source. */
     for (int round = 0; replica->counts.repairs == 0; round++) {
         assert_true(round < GROUP_TICKS_MAX);
         replica->repair_ns = 0;
         tick();
     }
 
-    CHECK_INT(replica->counts.installs_abandoned, 1);
     trio_stop(0, false); /* The cache may still hold the original batches. */
     trio_start(0);
     put(&keys, trio_await_leader(), 0, false);

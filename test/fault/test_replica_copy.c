@@ -392,56 +392,12 @@ TEST(replica_copy, takes_only_the_response_that_it_has_asked_for)
     CHECK_WITH(response->offset_end, INT64_MAX, !is_taken(replica, msg));
     CHECK_WITH(response->marker_span, -1, !is_taken(replica, msg));
     CHECK_WITH(response->is_missing, true,
-               OVERRIDE(response->boundary.internal_count, -1) && !is_taken(replica, msg));
-    CHECK_WITH(response->is_missing, true,
                OVERRIDE(msg->envelope.from.node.value, 9) && !is_taken(replica, msg));
 
     /* No replica purges more than it has compacted. The later responses do not fit this one. */
     response->cleaned_to = 0;
     response->purged_to = response->offset_end;
     CHECK(is_taken(replica, msg));
-    finish_copy(&copy);
-}
-
-static int txn_response_count;
-
-/* Make the batches of all copies transactional, and let only the second response come from another
- * source than the others. */
-static void mix_transactions(struct peer_msg *msg)
-{
-    struct consensus_repair *response = &msg->message.as.repair;
-    if (!repair_is_about(&msg->message, REPAIR_SUBJECT_COPY) || msg->batches.count == 0) {
-        return;
-    }
-    hold(&held_response, msg);
-    *msg = held_response.msg;
-    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_next(&iter);) {
-        uint8_t *batch = held_response.payload + iter.position;
-        if (!batch_is_control(&iter.header)) {
-            put_be16(batch + BATCH_ATTRIBUTES_POSITION,
-                     iter.header.attributes | BATCH_ATTRIBUTE_TRANSACTIONAL);
-            const struct bytes checked = bytes_after(iter.data, BATCH_ATTRIBUTES_POSITION);
-            put_be32(batch + BATCH_CRC_POSITION, checksum_crc32c(0, checked));
-        }
-    }
-    response->checksum = checksum_crc32c(0, msg->batches);
-    msg->envelope.from.node.value = 9;
-    response->rewrite_id = ++txn_response_count == 2;
-    response->is_compacted = txn_response_count != 2;
-}
-
-/* LOS-2: not even the first source may now leave out a marker. */
-TEST(replica_copy, refuses_compacted_batches_after_transactions_of_two_sources)
-{
-    struct copy copy;
-    prepare_catch_up(&copy);
-    struct replica *replica = await_response(&copy);
-    trio.tamper = mix_transactions;
-
-    TICK_UNTIL(replica->counts.installs_abandoned > 0);
-
-    CHECK(txn_response_count > 2 + REPLICAS);
-    CHECK_INT(replica->counts.installs, 0);
     finish_copy(&copy);
 }
 
@@ -588,15 +544,7 @@ TEST(replica_copy, repair_ends_if_all_its_records_are_deleted)
     prepare_repair(&copy);
     struct replica *replica = await_response(&copy);
     struct partition *log = replica->partition;
-    struct peer_msg missing = held_response.msg;
     held_response.msg.message.as.repair.marker_span = -1;
-
-    /* All replicas lack a batch whose local segment is gone, so no lost batch is written for it. */
-    missing.message.as.repair.is_missing = true;
-    for (int number = 0; number < REPLICAS; number++) {
-        missing.envelope.from = node_of(number)->self;
-        CHECK_WITH(log->segments->count, 0, !is_taken(replica, &missing));
-    }
 
     CHECK(OVERRIDE(log->offset_start, log->offset_committed));
     install_on_batches(replica, &held_response.msg);

@@ -380,17 +380,8 @@ static void change_config(int leader)
     CHECK_INT(err, PYR_OK);
 }
 
-/*
- * BLD-1: a replica whose configuration records are corrupt, and already deleted on its peers, gets
- * the configuration from a peer. Its log stays unchanged until the leader resets it.
- *
- *   1. All replicas store a configuration in their first segment, then 150 records.
- *   2. One crashes, and its first segment is corrupted.
- *   3. The others append 150 more records and advance the log start past its log end.
- *   4. It restarts without a configuration and receives one from a peer.
- *   5. The leader resets its log.
- */
-TEST(replica_log_start, recovers_config_from_peer)
+/* BLD-1, MBS-3. The peers have deleted the batch that has the configuration. */
+TEST(replica_log_start, takes_a_damaged_config_from_the_checkpoint)
 {
     int leader = begin(0);
     change_config(leader);
@@ -401,10 +392,6 @@ TEST(replica_log_start, recovers_config_from_peer)
     flip(one, "replica-0/00000000000000000000.log");
 
     trio_start(one);
-    CHECK(is_config_unknown(one));
-    /* No configuration matches yet. */
-    CHECK(!replica_has_config(node_of(one)->replica, &trio.config));
-    await_config(one);
 
     struct replica_config config;
     replica_config(node_of(one)->replica, &config);
@@ -548,7 +535,7 @@ TEST(replica_log_start, counts_internal_entries_without_a_snapshot_after_a_trim)
  *
  *   1. The log start advances past the first segment; replica `one` does not checkpoint this.
  *   2. The leader and `one` commit 10 records while `behind` is isolated.
- *   3. `one` crashes, restarts with that segment corrupt, and gets the configuration from a peer.
+ *   3. `one` crashes, restarts with that segment corrupt, and gets a snapshot from a peer.
  *   4. The leader crashes. `one` must be elected, with the 10 records.
  */
 TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
@@ -576,8 +563,10 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
 
     trio_start(one);
     CHECK_INT(node_of(one)->log->offset_start, 0);
-    CHECK(is_config_unknown(one));
-    await_config(one);
+    for (int round = 0; !node_of(one)->replica->state.is_known; round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        trio_tick();
+    }
     CHECK(node_of(one)->log->offset_end >= proposal.offset_end);
     trio_stop(leader, true);
     node_of(behind)->is_isolated = false;
@@ -673,17 +662,19 @@ SLOW_TEST(replica_log_start, reset_survives_a_restart_after_any_failure)
     trio_deinit();
 }
 
-/* Leave the replicas down, one of them with a damaged configuration. Return that one. */
+/* Leave the replicas down, one of them without the snapshot of its trimmed log. Return that one. */
 static int damage_config(void)
 {
-    int one = (begin_reconfigured() + 1) % REPLICAS;
+    int leader = begin_reconfigured();
+    int one = (leader + 1) % REPLICAS;
+    delete_before(leader, node_of(leader)->log->offset_committed - 5);
+    trio_stop(one, false);
+    trio_start(one);
     trio_stop_all();
-    sim_damage_delete_wal(node_of(one)->disk);
     IGNORE_ERROR(disk_remove(node_of(one)->disk, "/data/replica-0/replica.state"),
                  "the file may not exist");
     IGNORE_ERROR(disk_remove(node_of(one)->disk, "/data/replica-0/replica.state.copy"),
                  "the file may not exist");
-    flip(one, "replica-0/00000000000000000000.log");
     return one;
 }
 
@@ -733,22 +724,26 @@ SLOW_TEST(replica_log_start, recovers_config_whichever_allocation_fails)
     trio_deinit();
 }
 
-/* The segment must be replaced, which takes the configuration. A peer's snapshot has it. */
-TEST(replica_log_start, recovers_config_from_a_snapshot_if_its_segment_cannot_be_written)
+/* BLD-1 */
+TEST(replica_log_start, takes_no_part_until_it_has_the_snapshot_of_a_peer)
 {
     int one = damage_config();
-    for (int number = 0; number < REPLICAS; number++) {
-        trio_start(number);
-    }
-    sim_fault_add(node_of(one)->fixture.sim,
-                  &(struct sim_fault){.kind = SIM_WRITE, .name = "00000000000000000000.log"});
+    trio_start((one + 1) % REPLICAS);
+    trio_start((one + 2) % REPLICAS);
+    trio_append_many(trio_await_leader(), 0, 3); /* Their snapshot will be ahead of its log. */
+    trio_run(100);
+    trio_start(one);
     CHECK(is_config_unknown(one));
+    CHECK(!replica_has_config(node_of(one)->replica, &trio.config));
     const struct consensus_force_request order = {0};
     CHECK_INT(replica_force_reconfigure(node_of(one)->replica, &order, &(int64_t){0}, nullptr),
               PYR_ERR_BUSY);
 
     await_config(one);
 
+    struct replica_config config;
+    replica_config(node_of(one)->replica, &config);
+    CHECK_INT(config.config.rules.read_quorum, REPLICAS);
     trio_run(1000);
     CHECK_INT(node_of(one)->replica->damage, -1);
     check_catch_up(&one);

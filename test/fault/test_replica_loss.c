@@ -13,6 +13,7 @@
 #include "partition/log/loss_scan.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/lost_batch.h"
+#include "partition/replica/shrink.h"
 #include "record/marker.h"
 #include "segment/internal.h"
 #include "sim/io/damage.h"
@@ -29,8 +30,24 @@ static struct replica *begin(uint64_t record_count)
     return trio.nodes[leader].replica;
 }
 
-/* Destroy one record of the only segment on all replicas, and return the leader once it has
- * counted the loss. */
+/* Make @replica, which leads, the sole replica, and stop the others. */
+static struct replica *shrink_to(struct replica *replica)
+{
+    for (int round = 0; !replica_is_sole(replica); round++) {
+        CHECK(round < GROUP_TICKS_MAX);
+        replica_shrink(replica);
+        trio_tick();
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        if (trio.nodes[number].replica != replica) {
+            trio_stop(number, false);
+        }
+    }
+    return replica;
+}
+
+/* Destroy one record of the only segment, and return the sole replica once it has counted the
+ * loss. */
 static struct replica *begin_with_loss(void)
 {
     (void)begin(4);
@@ -44,7 +61,7 @@ static struct replica *begin_with_loss(void)
     }
     struct replica *replica = trio.nodes[trio_await_leader()].replica;
     trio_await_sync();
-    partition_report_damage(replica->partition, 0);
+    partition_report_damage(shrink_to(replica)->partition, 0);
     for (int round = 0; replica_check_loss(replica, nullptr) != PYR_OK; round++) {
         CHECK(round < GROUP_TICKS_MAX);
         CHECK(!loss_is_busy(replica) || !replica_loss(replica));
@@ -79,6 +96,10 @@ TEST(replica_loss, is_filled_only_with_intact_records_in_order)
     CHECK_INT(replica_fill_loss(replica, &(struct fill_part){.position = -1}, nullptr),
               PYR_ERR_INVALID);
     CHECK_WITH(replica->damage, -1, fill_with(replica, space) == PYR_ERR_NOT_FOUND);
+    builder_init(&builder, space);
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
+    io_testing_fail_allocation(replica->partition->shard->io, 1);
+    CHECK_INT(fill_with(replica, builder_seal(&builder, &BATCH_IDENTITY_NONE)), PYR_ERR_NO_MEMORY);
     CHECK_WITH(replica->damage, -1, replica_accept_loss(replica, nullptr) == PYR_ERR_NOT_FOUND);
 
     CHECK(!loss_is_busy(replica) && !loss_is_accepted(replica));
@@ -165,22 +186,13 @@ TEST(replica_loss, is_counted_again_if_its_count_is_out_of_date)
     CHECK(OVERRIDE(log->options.is_tiered, true) && OVERRIDE(replica->state.is_known, false));
     measure(replica);
     CHECK(override_restore(loss_is_busy(replica)));
-
-    /* It has them, but a trim needs a snapshot, which a possibly lost marker prevents. */
-    CHECK(OVERRIDE(replica->state.tier.committed.phase, TIER_FIRST_PHASE) &&
-          OVERRIDE(replica->state.tier.committed.end, RECORDS) &&
-          OVERRIDE(replica->state.producers.gap_end, offset + 1) &&
-          OVERRIDE(replica->state.producers.header.txns.is_used, true) &&
-          OVERRIDE(marks->loss.record_count, 1));
-    loss_step(replica);
-    CHECK(override_restore(replica_loss(replica) != nullptr));
     trio_deinit();
 }
 
 /* The sector has not healed since the WAL last repaired it. */
 TEST(replica_loss, rewrites_a_segment_that_the_wal_must_repair_twice)
 {
-    struct replica *replica = begin(2);
+    struct replica *replica = shrink_to(begin(2));
     struct test_replica *node = replica->options.ctx;
     CHECK(sim_disk_flip(node->disk, FIRST_SEGMENT, 1000, 3));
     replica->damage = 1;
@@ -209,12 +221,6 @@ TEST(replica_loss, is_dropped_only_once_its_segment_is_committed)
 
     CHECK_WITH(replica->state.conditions.committed, 1, waits_to_drop(replica));
     CHECK_WITH(replica->has_reserved, true, waits_to_drop(replica));
-
-    /* A replica that no longer leads leaves the loss to its leader, and its own repair alone. */
-    CHECK(OVERRIDE(replica->consensus.role, CONSENSUS_FOLLOWER) &&
-          OVERRIDE(replica->repair, (void *)replica));
-    loss_step(replica);
-    CHECK(override_restore(replica->loss == nullptr));
     trio_deinit();
 }
 
@@ -276,9 +282,6 @@ TEST(replica_loss, ignores_damage_outside_the_segments)
     replica->damage = outside;
     repair_on_install(replica, outside);
     CHECK_INT(replica->counts.repairs, 0);
-    CHECK(OVERRIDE(replica->is_config_unknown, true));
-    damage_queue_postpone(replica);
-    CHECK(override_restore(replica->damage == -1));
     CHECK_INT(replica_damage(replica).check_offset, -1);
 
     *marks = (struct segment_damage){.has_gaps = true, .gap_offset = RECORDS / 2};

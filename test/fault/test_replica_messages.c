@@ -11,7 +11,6 @@
 #include "fault/replica_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 
@@ -146,8 +145,8 @@ TEST(replica_messages, never_appends_a_batch_that_spans_the_truncated_log_end)
     trio_deinit();
 }
 
-/* The requester cannot vote, so the batch may not be committed here until it is repaired. */
-TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_configuration)
+/* The batch may not be committed here until the requester has repaired it. */
+TEST(replica_messages, sends_one_uncommitted_batch_for_a_range_if_it_is_intact)
 {
     struct replica_proposal first;
     struct replica_proposal second;
@@ -158,11 +157,7 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
     request.message.as.repair = (struct consensus_repair){.subject = REPAIR_SUBJECT_RANGE,
                                                           .offset = first.offset,
                                                           .offset_end = second.offset_end};
-    uint32_t count = trio.msg_count;
-    CHECK_INT(replica_receive(trio.nodes[leader].replica, &request, nullptr), PYR_OK);
-    CHECK_INT(trio.msg_count, count);
 
-    request.message.config_end = QUORUM_END_UNKNOWN;
     const struct peer_msg *response = exchange(leader, &request);
     CHECK_INT(response->message.as.repair.offset_end, first.offset_end);
     CHECK_INT(batch_header_of(response->batches).base_offset, first.offset);
@@ -177,7 +172,7 @@ TEST(replica_messages, sends_an_uncommitted_batch_only_to_a_peer_without_a_confi
 }
 
 /* The requester has forgotten the batch's epoch, so nobody can ever confirm the local batch. */
-TEST(replica_messages, reports_an_uncommitted_batch_of_an_unknown_epoch_as_missing)
+TEST(replica_messages, copies_no_uncommitted_batch_of_an_unknown_epoch)
 {
     struct replica_proposal batch;
     int leader = begin(1);
@@ -188,7 +183,7 @@ TEST(replica_messages, reports_an_uncommitted_batch_of_an_unknown_epoch_as_missi
     }
     CHECK_INT(trio.nodes[follower].log->offset_committed, batch.offset);
     struct peer_msg request = message_from(leader, CONSENSUS_REPAIR);
-    request.message.as.repair = (struct consensus_repair){.subject = REPAIR_SUBJECT_RANGE,
+    request.message.as.repair = (struct consensus_repair){.subject = REPAIR_SUBJECT_COPY,
                                                           .offset = batch.offset,
                                                           .offset_end = batch.offset_end};
 
@@ -358,7 +353,6 @@ TEST(replica_messages, sends_no_part_of_an_uncommitted_batch)
     CHECK_INT(replica_reserve(replica, 200, &space, nullptr), PYR_OK);
     CHECK_INT(replica_append(replica, batch_of(space, 2).count, 0, &proposal, nullptr), PYR_OK);
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
-    request.message.config_end = QUORUM_END_UNKNOWN;
 
     for (int64_t offset = proposal.offset; offset < proposal.offset_end; offset++) {
         request.message.as.repair =
@@ -374,8 +368,8 @@ TEST(replica_messages, limits_what_it_does_for_repair_requests)
     trio_await_flush();
     struct replica *replica = trio.nodes[leader].replica;
     struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
-    request.message.config_end = QUORUM_END_UNKNOWN;
-    CHECK_INT(response_count(leader, &request), 1); /* It is a snapshot. */
+    request.message.as.repair.subject = REPAIR_SUBJECT_SNAPSHOT;
+    CHECK_INT(response_count(leader, &request), 1);
     CHECK_WITH(replica->is_stopping, true, response_count(leader, &request) == 0);
     CHECK_WITH(replica->is_stopping, true,
                replica_receive(replica, &request, nullptr) == PYR_ERR_BUSY);
@@ -397,34 +391,6 @@ TEST(replica_messages, limits_what_it_does_for_repair_requests)
         repair_on_request(replica, &request);
     }
     CHECK_INT(replica->reads - reads, CONSENSUS_PEERS_MAX);
-    trio_deinit();
-}
-
-TEST(replica_messages, excludes_only_other_members_from_a_copy)
-{
-    int leader = begin(0);
-    int other = (leader + 1) % REPLICAS;
-    struct replica *replica = trio.nodes[leader].replica;
-    struct peer_msg response = message_from(other, CONSENSUS_REPAIR_RESPONSE);
-    struct copy_conflict conflict = {.refused = 7, .obstacles = 1U << leader};
-
-    /* The local batches are the obstacle, so the peers are of no use for the rest of the copy. */
-    copy_conflict_exclude(&conflict, replica, 5, 9);
-    CHECK_INT(replica->streams[other].excluded_end, 9);
-    CHECK_INT(replica->streams[leader].excluded_end, 0);
-    CHECK(copy_conflict_is_excluded(replica, &response));
-    CHECK_WITH(response.message.as.repair.rewrite_id, 1,
-               !copy_conflict_is_excluded(replica, &response));
-    CHECK_WITH(response.envelope.from.node.value, 9,
-               !copy_conflict_is_excluded(replica, &response));
-    CHECK_WITH(replica->consensus.leader, CONSENSUS_NON_MEMBER_LEADER,
-               copy_conflict_leader(replica) == QUORUM_NO_MEMBER);
-
-    /* A replica that has been removed is no obstacle. An exclusion never gets shorter. */
-    conflict.obstacles = 1U << other;
-    CHECK(OVERRIDE(replica->consensus.peer, QUORUM_NO_MEMBER));
-    copy_conflict_exclude(&conflict, replica, 5, 20);
-    CHECK(override_restore(replica->streams[other].excluded_end == 9));
     trio_deinit();
 }
 

@@ -425,7 +425,6 @@ static void await_synced_config(struct partition *log)
 TEST(config, is_taken_from_the_checkpoint_during_a_change)
 {
     static struct replica_repair repair;
-    struct config_history_row row;
     trio_init(2, 0);
     int leader = trio_await_leader();
     struct replica *replica = trio.nodes[leader].replica;
@@ -445,7 +444,6 @@ TEST(config, is_taken_from_the_checkpoint_during_a_change)
     repair_list_holders(&repair);
     CHECK(override_restore(repair.holder_count == REPLICAS));
     struct config_history_row *newest = &replica->membership.rows[replica->membership.count - 1];
-    CHECK_WITH(newest->offset_end, 1, config_find_skipped(replica, &row) && row.is_joint);
 
     /* The checkpoint holds another kind of batch. */
     const union {
@@ -457,8 +455,7 @@ TEST(config, is_taken_from_the_checkpoint_during_a_change)
           OVERRIDE(replica->is_config_unknown, true));
     repair.holder_count = 0;
     repair_list_holders(&repair);
-    CHECK_WITH(newest->offset_end, 1,
-               !config_find_skipped(replica, &row) && repair.holder_count == REPLICAS);
+    CHECK(override_restore(repair.holder_count == REPLICAS));
 
     /* The new voters list this disk under another node. */
     const struct replica_id misplaced = {{9}, replica->options.self.storage};

@@ -736,24 +736,3 @@ TEST(replica_validate, expires_only_the_idle_producer)
     check_state_machines();
     trio_deinit();
 }
-
-/* LOS-5: a repair may yet bring back the first batch of the transaction. */
-TEST(replica_validate, appends_no_marker_while_a_gap_is_unexamined)
-{
-    const struct marker marker = {.producer_id = 7};
-    struct replica_response response;
-    struct pyr_error error;
-    int leader = trio_init_small(4096);
-    trio_append_many(leader, 0, 1);
-    trio_await_sync();
-    struct replica *replica = trio.nodes[leader].replica;
-    int64_t end = replica->partition->offset_end;
-    replica->state.producers.gap_end = end;
-    replica->damage_queue.gaps = GAPS_UNCONFIRMED;
-
-    CHECK_INT(replica_append_marker(replica, &marker, 0, &response, &error), PYR_ERR_BUSY);
-
-    CHECK(strstr(error.message, "until its damage is examined"));
-    CHECK_INT(replica->partition->offset_end, end);
-    trio_deinit();
-}

@@ -16,6 +16,7 @@
 #include "base/time_units.h"
 #include "metadata/access.h"
 #include "metadata/lost_partition.h"
+#include "metadata/salvage.h"
 #include "metadata/topics.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
@@ -204,6 +205,21 @@ enum pyr_err controller_recreate_partition(struct metadata_manager *manager,
         return err_set(reterr, PYR_ERR_CONDITION, "the partition already has a leader");
     }
     return PYR_OK;
+}
+
+enum pyr_err controller_salvage_partition(struct metadata_manager *manager,
+                                          const struct controller_ctx *ctx,
+                                          struct op *op,
+                                          struct pyr_error *reterr)
+{
+    const struct wire_partition_salvage *args = &((struct message_op *)op)->args.partition_salvage;
+    const struct cluster_salvage_step step = {.log = args->log,
+                                              .phase = (enum salvage_phase)args->phase,
+                                              .epoch = args->epoch,
+                                              .keeper = args->keeper,
+                                              .moves = args->moves};
+
+    return cluster_partition_salvage(ctx, &step, &manager->change, reterr);
 }
 
 enum pyr_err controller_change_access(struct metadata_manager *manager,

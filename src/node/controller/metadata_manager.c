@@ -185,7 +185,9 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
         }
     }
     others.rules.write_quorum = others.rules.read_quorum = others.rules.voter_count / 2 + 1;
-    return is_first || others.rules.voter_count == 0 ? config : others;
+    /* In a shrink, the local replica may still be the one that @self replaces. */
+    bool may_be_first = is_first || partition->salvage.phase == SALVAGE_SHRINKING;
+    return may_be_first || others.rules.voter_count == 0 ? config : others;
 }
 
 /* Adjust the settings in @msg for a topic that `pyralog migrate` copies from another cluster.
@@ -307,6 +309,10 @@ static void fill_start_msg(const struct metadata_manager *manager,
     bool has_changed = partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
     msg->has_target = has_changed && manager->is_current;
     msg->move = cluster_partition_is_reassigning(partition) ? partition->reassignments : 0;
+    msg->salvage = (struct salvage_target){.state = partition->salvage,
+                                           .moves = partition->reassignments,
+                                           .removed_count = partition->removed_count};
+    memcpy(msg->salvage.removed, partition->removed, sizeof partition->removed);
     msg->copy_rates = move_copy_rates(&manager->moves, manager->meta, topic, partition);
     msg->is_current = manager->is_current; /* OFC-3 */
 }

@@ -214,6 +214,7 @@ controller_op_fn controller_reassign;
 
 /** Give an empty log to a partition that has lost all of its replicas. */
 controller_op_fn controller_recreate_partition;
+controller_op_fn controller_salvage_partition;
 
 /** Store or delete credentials, quotas and ACLs. */
 controller_op_fn controller_change_access;

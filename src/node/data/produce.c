@@ -53,9 +53,10 @@ static enum pyr_err check_copies(const struct hosted_partition *hosted,
 {
     if (hosted_awaits_new_disks(hosted)) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s' has no write quorum until it has been copied to a replaced disk; "
-                       "retry",
-                       hosted->name);
+                       "log '%s' has no write quorum until it has been copied to %s; retry",
+                       hosted->name,
+                       hosted->salvage.target ? "its new replicas, after giving up damaged records"
+                                              : "a replaced disk");
     }
     return needs_extra_copies(hosted, produce) ? check_in_sync(hosted, reterr) : PYR_OK;
 }

@@ -92,10 +92,6 @@ static const struct field repair[] = {
     FIELD(repair.boundary.digest, repair.boundary_digest),
     FIELD(repair.boundary.clock_ms, repair.boundary_clock_ms),
     FIELD(repair.boundary.epoch, repair.boundary_epoch),
-    FIELD(repair.rewrite_id, repair.rewrite_id),
-    FIELD(repair.may_return, repair.may_return),
-    FIELD(repair.wants_final_gaps, repair.wants_final_gaps),
-    FIELD(repair.is_given_up, repair.is_given_up),
 };
 
 /* The wire kind and the fields of each kind of consensus message. The fields exclude the struct
@@ -166,7 +162,7 @@ static inline void copy_fields(enum consensus_message_kind kind,
 /* -- REPAIR messages of versions 0.4.0 and 0.5.0 -- */
 
 /* Before this version, a REPAIR message had no field for its subject. Its range implied the first
- * three subjects, and the offsets from -1 down stood for the others. */
+ * three subjects, and the offsets from -1 down stood for the next three. */
 static constexpr uint8_t VERSION_WITH_SUBJECT = 13;
 
 static bool is_repair(enum wire_kind kind)
@@ -176,7 +172,7 @@ static bool is_repair(enum wire_kind kind)
 
 static enum repair_subject implied_subject(const struct wire_repair *body)
 {
-    if (body->offset < REPAIR_SUBJECT_SNAPSHOT - REPAIR_SUBJECT_REWRITE) {
+    if (body->offset < REPAIR_SUBJECT_SNAPSHOT - REPAIR_SUBJECT_HASH) {
         return REPAIR_SUBJECT_INVALID;
     }
     if (body->offset < 0) {

@@ -100,6 +100,13 @@ static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr
     return PYR_OK;
 }
 
+/* Give up the records that check_loss() has allowed, once @hosted is the sole replica. */
+static enum pyr_err accept_loss(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    TRY(salvage_isolate(hosted, reterr));
+    return replica_accept_loss(hosted->replica, reterr);
+}
+
 void damage_accept_by_setting(struct hosted_partition *hosted)
 {
     /* Only an operator may give up offsets, transactions or schemas. */
@@ -107,8 +114,7 @@ void damage_accept_by_setting(struct hosted_partition *hosted)
 
     if (!is_own && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS) &&
         check_loss(hosted, nullptr) == PYR_OK) {
-        IGNORE_ERROR(replica_accept_loss(hosted->replica, nullptr),
-                     "the next report of the loss tries again");
+        IGNORE_ERROR(accept_loss(hosted, nullptr), "the next report of the loss tries again");
     }
 }
 
@@ -124,7 +130,7 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     if (err == PYR_OK) {
-        err = replica_accept_loss(hosted->replica, &error);
+        err = accept_loss(hosted, &error);
     }
     if (err == PYR_OK) {
         const struct segment_loss *loss = replica_loss(hosted->replica);
@@ -177,6 +183,9 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
     /* A repair request normally carries copies of the lost batches. For a compacted segment it may
      * carry none, if newer records with the same keys have superseded all the lost records. */
     bool has_copies = request->batches.count > 0 || request->compacted_end > 0;
+    if (err == PYR_OK && has_copies) {
+        err = salvage_isolate(hosted, &error);
+    }
     if (err == PYR_OK && has_copies) {
         const struct fill_part part = {.batches = request->batches,
                                        .position = request->position,
@@ -241,6 +250,12 @@ static void report_unrepaired(struct hosted_partition *hosted)
     struct pyr_error obstacle;
 
     enum pyr_err err = replica_check_loss(hosted->replica, &obstacle);
+    bool is_harmless =
+        err == PYR_OK && damage.loss.record_count == 0 && !hosted_is_metadata(hosted);
+    if (is_harmless && replica_may_drop_loss(hosted->replica)) {
+        /* Only internal entries are lost, but even those only a sole replica can drop. */
+        IGNORE_ERROR(salvage_isolate(hosted, nullptr), "the next report of the loss tries again");
+    }
     if (err == PYR_ERR_CORRUPT) {
         record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
     } else if (err == PYR_ERR_UNSUPPORTED || damage.loss.record_count == 0) {
@@ -376,14 +391,6 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
     if (counts->states_lost > logged->states_lost) {
         logged->states_lost = counts->states_lost;
         report_lost_state(hosted);
-    }
-    if (counts->exclusions > logged->exclusions) {
-        logged->exclusions = counts->exclusions;
-        broker_log_error(hosted->broker, "log_damaged",
-                         "log '%s': node %d has some of the damaged records, but they cannot be "
-                         "combined with this replica, because only one of the two has compacted "
-                         "them; they count as lost",
-                         hosted->name, counts->last_excluded.value);
     }
     bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs ||
                         counts->gap_closures > logged->gap_closures;

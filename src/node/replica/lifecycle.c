@@ -258,6 +258,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     features_close(hosted);
     validator_release(hosted);
     reassignment_cancel(hosted);
+    salvage_free(hosted);
     in_sync_close(hosted);
     replica_close(hosted->replica);
     heartbeat_remove_partition(hosted);

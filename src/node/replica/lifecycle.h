@@ -20,7 +20,6 @@ struct logged_events {
     int64_t loss_ms;
     uint64_t lost_ends;
     uint64_t states_lost;
-    uint64_t exclusions;
     uint64_t gap_closures;
     bool was_leader; /* The replica was the leader at the last call of damage_report(). */
     /* How many times the replica has replaced its segment files with copies from other replicas. */

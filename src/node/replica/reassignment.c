@@ -121,6 +121,9 @@ static bool advance_reassignment(struct hosted_partition *hosted)
     int64_t end = replica_status(hosted->replica).end;
     struct pyr_error error;
 
+    if (salvage_step(hosted)) {
+        return false;
+    }
     if (replica_has_config(hosted->replica, &hosted->reassignment.wanted)) {
         report_completion(hosted);
         return false;

@@ -107,7 +107,7 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
 }
 
 /* Remove the deleted replica of the log in @msg, if its assignment epoch is at most @epoch_max. A
- * replica from before the partition was recreated may have the only copy of its records, and goes
+ * replica from before the partition was recreated or salvaged may have the only copy of some records, and goes
  * to quarantine instead. */
 static void discard_old_replica(struct broker_shard *broker,
                                 const struct shard_msg *msg,
@@ -121,6 +121,13 @@ static void discard_old_replica(struct broker_shard *broker,
                            "node's replica is outdated; any records in it are moved to quarantine/",
                            msg->name);
     }
+    if (msg->salvage.state.phase != SALVAGE_NONE &&
+        shard_deleted_quarantine(broker->shard, &msg->log, epoch_max)) {
+        broker_log_warning(broker, "quarantined",
+                           "log '%s' is giving up damaged records on its leader; this node's "
+                           "replica is moved to quarantine/, and then copied from the leader again",
+                           msg->name);
+    }
     shard_deleted_expire(broker->shard, &msg->log, epoch_max);
 }
 
@@ -128,13 +135,17 @@ static void discard_old_replica(struct broker_shard *broker,
  * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
  * this node's metadata has not caught up yet. */
 static enum pyr_err prepare_assignment(struct broker_shard *broker,
-                                       const struct shard_msg *msg,
+                                       struct shard_msg *msg,
                                        bool *ret_is_due,
                                        struct pyr_error *reterr)
 {
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     bool is_there = partition && log_id_equal(&partition->id, &msg->log);
 
+    if (is_there && salvage_spares_replica(&msg->salvage, partition)) {
+        msg->options.assignment_epoch =
+            MIN(msg->options.assignment_epoch, partition->assignment_epoch);
+    }
     bool has_same_epoch = is_there && partition->assignment_epoch == msg->options.assignment_epoch;
     bool is_outdated = is_there && partition->assignment_epoch > msg->options.assignment_epoch;
     *ret_is_due = !is_outdated && (msg->creation || msg->is_current || has_same_epoch); /* OFC-3 */
@@ -184,6 +195,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     const struct start_replica_msg *start = (const struct start_replica_msg *)msg;
     TRY(features_configure(hosted, &start->topic, start->number, reterr));
     if (msg->is_current) {
+        TRY(salvage_set_target(hosted, &msg->salvage, reterr));
         hosted->is_confirmed = true; /* NOD-7 */
         hosted->is_configured = true;
         hosted_wake(hosted);

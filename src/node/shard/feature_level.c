@@ -5,6 +5,9 @@
 
 enum feature_level feature_level_of_version(uint32_t version)
 {
+    if (version >= 13) {
+        return FEATURE_LEVEL_SALVAGE;
+    }
     if (version >= 12) {
         return FEATURE_LEVEL_COMPRESSED_WAL;
     }

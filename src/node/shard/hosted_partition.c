@@ -210,7 +210,9 @@ int32_t hosted_write_quorum(const struct hosted_partition *hosted)
 
 bool hosted_awaits_new_disks(const struct hosted_partition *hosted)
 {
-    return replica_awaits_new_disks(hosted->replica) && !hosted->is_internal;
+    bool lacks_copies = hosted->salvage.target || replica_awaits_new_disks(hosted->replica);
+
+    return lacks_copies && !hosted->is_internal;
 }
 
 bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic)

@@ -46,6 +46,7 @@ struct shard_msg {
     struct produce_limits limits;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
+    struct salvage_target salvage;
     struct copy_rates copy_rates;
     /* A new replica starts its election rounds (Raft terms) above this value, so that its leader
      * epochs exceed those of a deleted topic with the same name. */

@@ -11,13 +11,13 @@
 #include "partition/replica/peer_read.h"
 #include "partition/replica/repair_internal.h"
 
-static void notify_peers(struct replica *replica, enum repair_subject subject)
+static void notify_peers(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         repair_send_request(replica, consensus_peer(consensus, peer),
-                            (struct consensus_repair){.subject = subject});
+                            (struct consensus_repair){.subject = REPAIR_SUBJECT_NOTICE});
     }
 }
 
@@ -127,7 +127,6 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
         repair_record_success(replica);
     } else {
         resume_after_repair(replica);
-        notify_peers(replica, REPAIR_SUBJECT_REWRITE);
     }
 }
 
@@ -137,13 +136,6 @@ void repair_on_rewrite(struct replica *replica)
 
     damage_queue_next(replica);
     repair_record_success(replica);
-    notify_peers(replica, REPAIR_SUBJECT_REWRITE);
-}
-
-void repair_on_peer_rewrite(struct replica *replica)
-{
-    replica->repair_ns = 0;
-    replica_schedule(replica);
 }
 
 void repair_on_intact_segment(struct replica *replica,
@@ -197,6 +189,6 @@ void damage_report_step(struct replica *replica)
     take_flush_signals(replica);
     if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
         replica->damage_notice_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
-        notify_peers(replica, REPAIR_SUBJECT_NOTICE);
+        notify_peers(replica);
     }
 }

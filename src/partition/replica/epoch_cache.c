@@ -52,7 +52,7 @@ void replica_epochs_follow_segments(struct replica *replica)
     if (consensus->epochs.count > segment_log_epochs_max(segments)) {
         epochs_drop_before(&consensus->epochs, segment_log_epochs_start(segments));
     }
-    int64_t copy_end = install_snapshot_copy_end(replica);
+    int64_t copy_end = segment_log_cleaned_end(segments);
     if (copy_end != consensus->compacted_end.end) {
         const struct segment_end end = segment_log_end(segments);
         int32_t epoch =

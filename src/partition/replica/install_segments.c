@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Replaces the compacted part of a log with a copy from other replicas.
+ * Replaces the compacted part of a log with a copy from one other replica.
  *
  * A replica normally catches up or repairs damage by fetching the batches as they were first
  * written. Once compaction has rewritten them, it instead copies the compacted batches into new
@@ -14,22 +14,16 @@
  *   to repair     The replica replaces its own segments, up to the damaged or the last
  *                 compacted one. The rest of the log stays, and the replica keeps working.
  *
- * The batches are committed, so any replica, even the local one, may supply any offset range. But
- * replicas compact independently: after a record has been copied, the source of a later range may
- * already have dropped the tombstone that deletes it. The deleted key would then reappear, so a
- * range that may lack such a tombstone is rejected (CMP-1). If no replica can supply an acceptable
- * range, the copy starts over (copy_conflict.h).
- *
- * Likewise, a replica that has dropped damaged batches lacks the transaction markers among them,
- * and has rewritten the batches of those transactions instead (loss.c). Its rewritten ranges must
- * therefore not follow transactional batches that were copied from another replica (LOS-2).
+ * The batches are committed, so any replica may be the source. But replicas compact independently,
+ * so a copy never has two. If its source lacks a batch or falls silent, it starts over with the
+ * next one. The source may itself compact during the copy, and drop the tombstone of a record that
+ * it has already sent. The deleted key would then reappear, so the copy starts over too (CMP-1).
  *
  * A placeholder for lost segment files (segment/repair/reconstruct.h) may stand for many segments,
  * so its replacement is split where the source's segments end.
  *
- * A repair puts a lost batch in the place of the batches that every replica lacks, and keeps their
- * damaged bytes in quarantine/. loss.c then has to handle only the damage that all replicas share.
- * Even a sole replica copies its segments for that reason, when its gaps must become final (LOS-6).
+ * A sole replica copies itself when its gaps must become final (LOS-6). It puts a lost batch in the
+ * place of each gap, and keeps the damaged bytes in quarantine/.
  *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
@@ -41,14 +35,13 @@
 #include "base/checksum.h"
 #include "io/by_path.h"
 #include "partition/log/internal.h"
-#include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
 #include "segment/gap.h"
 #include "segment/install.h"
 #include "segment/repair/gap_repair.h"
 #include "segment/state_file.h"
 
-enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };
+enum { INSTALL_POLLS_PER_TIMEOUT = 8 };
 
 /* The states of copying segments from other replicas. In a state whose comment starts with "Job:",
  * a background job is running or has just finished. */
@@ -92,20 +85,13 @@ struct replica_install {
     /* Number of internal entries (record/control.h) in the log before the batches in `input`. */
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
-    struct replica_id leader;
-    uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
-    /* Each replica in `lacking` has reported where its corrupt range ends. This is the lowest of
-     * those ends, from which the copy can continue. */
-    struct digest_entry gap_end;
-    /* If no replica has the next batches, the background job writes a placeholder for them instead
-     * of `input`. This is the placeholder's first offset, or -1. */
+    struct replica_id source;
+    /* If the source is this replica and lacks the next batches, the background job writes a
+     * placeholder for them instead of `input`. This is its first offset, or -1, and its end. */
     int64_t gap_offset;
+    struct digest_entry gap_end;
     struct segment_view damaged; /* While that job runs: the local segment with those batches. */
     bool has_gaps;
-    struct copy_conflict conflict;
-    /* After a conflict: the peer that supplies all that it has. Otherwise QUORUM_NO_MEMBER. */
-    int32_t preferred;
-    uint32_t source;   /* A counter that selects the replica to copy from; see source_of(). */
     uint32_t failures; /* Requests in a row that brought no batches. */
     uint64_t due_ns;   /* When to stop waiting for a response, or to poll again. */
     /* The earliest time of the next request, if a partition reassignment has limited the copy
@@ -135,10 +121,6 @@ static enum pyr_err write_gap(struct replica_install *install)
     struct segment_gap_file saved = {0};
     struct segment_gap gap;
 
-    if (!install->is_repair) { /* The gap is the leader's, so it may hold any marker. */
-        return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end,
-                                         true);
-    }
     install->damaged.has_gaps = true; /* Its index may be unreadable too. */
     enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, nullptr);
     if (err == PYR_OK) {
@@ -150,9 +132,7 @@ static enum pyr_err write_gap(struct replica_install *install)
     io_close(install->io, saved.file);
     TRY(err);
 
-    /* Compaction may have purged a marker here that the batches from a peer still need (LOS-2). */
-    bool may_have_abort = gap.abort_count > 0 || gap.offset_end < install->gap_end.offset ||
-                          segment_is_compacted(&install->damaged.info);
+    bool may_have_abort = gap.abort_count > 0 || gap.offset_end < install->gap_end.offset;
     return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end,
                                      may_have_abort);
 }
@@ -280,7 +260,6 @@ static struct replica_install *install_create(struct replica *replica, enum inst
         install->replica = replica;
         install->io = io;
         install->state = state;
-        install->preferred = QUORUM_NO_MEMBER;
         dir_path(partition->shard->dir, partition->name, install->dir);
         replica->install = install;
         partition->is_compaction_paused = true;
@@ -315,24 +294,54 @@ static bool staging_init(struct replica_install *install, const struct segment_m
     return has_memory;
 }
 
-bool install_start_repair(struct replica *replica, int32_t source)
+/* Return whether @peer is another replica whose copy has had @result in this round. */
+static bool has_result(const struct replica *replica, int32_t peer, enum copy_result result)
 {
+    return !replica_is_self(replica, consensus_peer(&replica->consensus, peer)) &&
+           replica->streams[peer].copy_result == result;
+}
+
+static int32_t find_peer_with(const struct replica *replica, enum copy_result result)
+{
+    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
+        if (has_result(replica, peer, result)) {
+            return peer;
+        }
+    }
+    return QUORUM_NO_MEMBER;
+}
+
+bool install_is_refused(const struct replica *replica)
+{
+    return !replica_is_only_copy(replica) &&
+           find_peer_with(replica, COPY_UNTRIED) == QUORUM_NO_MEMBER &&
+           find_peer_with(replica, COPY_FAILED) == QUORUM_NO_MEMBER;
+}
+
+void install_end_round(struct replica *replica)
+{
+    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
+        replica->streams[peer].copy_result = COPY_UNTRIED;
+    }
+}
+
+bool install_start_repair(struct replica *replica, int32_t preferred)
+{
+    bool is_preferred =
+        preferred != QUORUM_NO_MEMBER && has_result(replica, preferred, COPY_UNTRIED);
+    int32_t peer = is_preferred ? preferred : find_peer_with(replica, COPY_UNTRIED);
+
+    if (peer == QUORUM_NO_MEMBER && !replica_is_only_copy(replica)) {
+        install_end_round(replica); /* A change of members has removed the last one to try. */
+        return false;
+    }
     bool may_start = !replica->install && !replica->partition->has_install_file;
     struct replica_install *install =
         may_start ? install_create(replica, INSTALL_STARTING) : nullptr;
     if (install) {
         install->is_repair = true;
-        /* Start each attempt with a different replica as the source, in case the last source caused
-         * the failure. */
-        install->source = (uint32_t)replica->counts.installs_abandoned;
-        if (replica->has_copy_conflict) {
-            replica->has_copy_conflict = false;
-            install->preferred = replica->conflict_peer;
-            source = replica->conflict_peer;
-        }
-        if (source != QUORUM_NO_MEMBER) {
-            install->source = (uint32_t)source;
-        }
+        install->source = peer == QUORUM_NO_MEMBER ? replica->options.self
+                                                   : *consensus_peer(&replica->consensus, peer);
     }
     return install != nullptr;
 }
@@ -409,18 +418,17 @@ void install_free(struct replica *replica)
 
 /* -- Copying -- */
 
-/* Return the replica to copy segments from. A follower that is catching up tries the leader first,
- * then each peer in turn. A replica that is repairing corruption just tries each peer in turn. */
-static const struct replica_id *source_of(const struct replica_install *install)
+/* Return the source of a copy that is made to catch up: first the @leader, and after failures each
+ * peer in turn. */
+static struct replica_id catch_up_source(const struct replica *replica,
+                                         const struct replica_id *leader)
 {
-    const struct consensus *consensus = &install->replica->consensus;
-    uint32_t peer_count = (uint32_t)consensus->peer_count;
+    const struct consensus *consensus = &replica->consensus;
+    uint32_t turn = replica->catch_up_turn % (uint32_t)(consensus->peer_count + 1);
 
-    if (install->is_repair) {
-        return consensus_peer(consensus, (int32_t)(install->source % peer_count));
-    }
-    uint32_t turn = install->source % (peer_count + 1);
-    return turn == 0 ? &install->leader : consensus_peer(consensus, (int32_t)(turn - 1));
+    const struct replica_id *source =
+        turn == 0 ? leader : consensus_peer(consensus, (int32_t)turn - 1);
+    return replica_is_self(replica, source) ? *leader : *source;
 }
 
 static void request_send(struct replica_install *install)
@@ -432,65 +440,50 @@ static void request_send(struct replica_install *install)
         install->is_repair ? repair_needed_start(replica) : replica->partition->offset_start;
     if (start > install->offset && start < end) {
         install->offset = start;
-        install->lacking = 0;
-        install->conflict.refused = 0;
-    }
-    if (install->preferred != QUORUM_NO_MEMBER && install->lacking != 0) {
-        end = install->gap_end.offset;
     }
     install->state = INSTALL_ASKING;
     install->due_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
-    repair_send_request(replica, source_of(install),
+    repair_send_request(replica, &install->source,
                         (struct consensus_repair){.subject = REPAIR_SUBJECT_COPY,
                                                   .offset = install->offset,
                                                   .offset_end = end});
 }
 
-/* Call when a repair gives up its copy. Handle a conflict, if that is the reason. */
-static void resolve_conflict(const struct replica_install *install)
+/* Give up the copy from the source of @install, with @result, and prepare that from the next. */
+static void leave_source(struct replica_install *install, enum copy_result result)
 {
     struct replica *replica = install->replica;
-    const struct copy_conflict *conflict = &install->conflict;
+    const struct consensus *consensus = &replica->consensus;
 
-    int32_t response_count = __builtin_popcount(install->lacking | conflict->refused);
-    if (conflict->refused == 0 || response_count < replica->consensus.peer_count) {
-        return;
-    }
-    if (copy_conflict_leader(replica) != QUORUM_NO_MEMBER) {
-        replica->has_copy_conflict = true;
-        replica->conflict_peer = copy_conflict_leader(replica);
-    } else if (install->preferred == QUORUM_NO_MEMBER) {
-        replica->has_copy_conflict = true;
-        replica->conflict_peer = conflict->refused_peer;
-    } else {
-        copy_conflict_exclude(conflict, replica, install->offset,
-                              install->files.manifest.end.offset);
-    }
-}
-
-/* Ask the next replica, or give up after too many failures. */
-static void request_retry(struct replica_install *install)
-{
-    struct replica *replica = install->replica;
-    uint32_t sources = (uint32_t)replica->consensus.peer_count + 1;
-
-    install->source++;
-    if (++install->failures < INSTALL_REQUESTS_PER_PEER * sources) {
-        request_send(install);
-        return;
-    }
     install_abandon(install);
     if (!install->is_repair) {
+        replica->catch_up_turn++;
         /* This copy takes the place of any repair, which the leader's offers cancel. */
         replica->has_repair_failed = replica->damage >= 0;
         return;
     }
-    resolve_conflict(install);
-    if (replica->has_copy_conflict && install->preferred == QUORUM_NO_MEMBER) {
-        replica->repair_ns = 0; /* A copy from a single source avoids the conflict. */
+    /* A node has only one replica of a log, so its answer counts for an earlier one too. */
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        if (node_id_equal(consensus_peer(consensus, peer)->node, install->source.node)) {
+            replica->streams[peer].copy_result = result;
+        }
+    }
+    if (find_peer_with(replica, COPY_UNTRIED) != QUORUM_NO_MEMBER || install_is_refused(replica)) {
+        replica->repair_ns = 0;
+        return;
+    }
+    install_end_round(replica);
+    replica->has_repair_failed = true;
+    repair_record_failure(replica);
+}
+
+/* Repeat the last request, or give up the source after too many failures. */
+static void request_retry(struct replica_install *install)
+{
+    if (++install->failures < SILENT_TIMEOUTS) {
+        request_send(install);
     } else {
-        replica->has_repair_failed = true;
-        repair_record_failure(replica);
+        leave_source(install, COPY_FAILED);
     }
 }
 
@@ -517,12 +510,7 @@ static struct digest_entry boundary_of(const struct consensus_repair *response)
 static void write_up_to(struct replica_install *install, int64_t offset_end)
 {
     install->failures = 0;
-    install->lacking = 0;
-    install->conflict.refused = 0;
     install->offset = offset_end;
-    if (install->preferred != QUORUM_NO_MEMBER) {
-        install->source = (uint32_t)install->preferred;
-    }
     job_start(install, INSTALL_WRITING);
 }
 
@@ -535,29 +523,20 @@ static bool view_damaged_segment(struct replica_install *install)
 /* Handle the response @msg, whose sender lacks the next batch. */
 static void install_on_missing(struct replica_install *install, const struct peer_msg *msg)
 {
-    const struct replica *replica = install->replica;
     const struct digest_entry end = boundary_of(&msg->message.as.repair);
-    uint32_t peers = repair_responded_peers(replica, &msg->envelope.from);
 
-    if (install->lacking == 0) {
-        install->gap_end = install->files.manifest.end;
+    if (!replica_is_self(install->replica, &install->source)) {
+        leave_source(install, COPY_REFUSED);
+        return;
     }
-    if (peers != 0 && end.offset > install->offset && end.internal_count >= 0) {
-        install->lacking |= peers;
-        if (end.offset < install->gap_end.offset) {
-            install->gap_end = end;
-        }
-    }
-    bool is_shared = __builtin_popcount(install->lacking) == replica->consensus.peer_count;
-    bool may_pass = install->is_repair
-                        ? is_shared && view_damaged_segment(install)
-                        : install->lacking != 0 && msg->message.as.repair.is_given_up;
-    if (!may_pass) {
-        request_retry(install);
+    if (end.offset <= install->offset || !view_damaged_segment(install)) {
+        leave_source(install, COPY_FAILED);
         return;
     }
     install->has_gaps = true;
     install->gap_offset = install->offset;
+    install->gap_end =
+        end.offset < install->files.manifest.end.offset ? end : install->files.manifest.end;
     write_up_to(install, install->gap_end.offset);
 }
 
@@ -588,10 +567,11 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     const struct consensus_repair *response = &msg->message.as.repair;
     ASSERT(repair_subject(response) == REPAIR_SUBJECT_COPY);
 
-    if (!install || install->state != INSTALL_ASKING || response->offset != install->offset) {
+    if (!install || install->state != INSTALL_ASKING || response->offset != install->offset ||
+        !node_id_equal(msg->envelope.from.node, install->source.node)) {
         return;
     }
-    if (response->is_missing || (install->is_repair && copy_conflict_is_excluded(replica, msg))) {
+    if (response->is_missing) {
         install_on_missing(install, msg);
         return;
     }
@@ -606,11 +586,11 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
-    bool may_lack_marker = copy_conflict_may_lack_marker(&install->conflict, msg); /* LOS-2 */
-    if (!is_complete || may_lack_marker) {
-        copy_conflict_on_refusal(&install->conflict, replica, msg, may_lack_marker);
+    if (!is_complete) {
+        leave_source(install, COPY_FAILED);
+        return;
     }
-    if (!is_complete || may_lack_marker || !input_set(install, msg->batches)) {
+    if (!input_set(install, msg->batches)) {
         request_retry(install);
         return;
     }
@@ -627,7 +607,6 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         }
     }
     manifest->cleaned_to = cleaned_to;
-    copy_conflict_on_accept(&install->conflict, replica, msg);
     install->gap_offset = -1;
     install->internal_count = response->internal_count;
     if (replica->consensus.number == QUORUM_NO_MEMBER) {
@@ -688,12 +667,11 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
             /* INL-1: the copied segments are not in the WAL, so a checkpoint must first record that
              * the log has a directory. */
             checkpoint_await(install);
-            install->leader = msg->envelope.from;
+            install->source = catch_up_source(replica, &msg->envelope.from);
             install->is_canceled = !staging_init(install, &offered);
         }
         return false;
     }
-    install->leader = msg->envelope.from;
     if (!is_useful(install, &offered)) {
         install->is_canceled = true;
     }
@@ -775,6 +753,7 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     TRY(io_task_result(&install->task, reterr));
     install->state = INSTALL_APPLIED;
     replica->counts.installs++;
+    replica->catch_up_turn = 0;
     if (install->is_repair && replica->snapshot_offset < manifest->end.offset) {
         replica->forgoes_snapshot = true;
         replica->has_closed_gap = true;

@@ -17,21 +17,12 @@
  * starts at offset 0, and otherwise waits until the log reaches the snapshot's offset.
  *
  * If the leader has compacted segments, the message also lists them. The follower then replaces its
- * log with a copy of those segments, and replicates from their end (install_segments.c). The same
- * applies to the damaged segments that a leader offers (loss.c).
+ * log with a copy of those segments, and replicates from their end (install_segments.c).
  */
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
 #include "segment/install.h"
-
-int64_t install_snapshot_copy_end(const struct replica *replica)
-{
-    int64_t cleaned_end = segment_log_cleaned_end(replica->partition->segments);
-    int64_t offered_end = loss_offered_end(replica);
-
-    return MAX(cleaned_end, offered_end);
-}
 
 void install_snapshot_send(struct replica *replica,
                            const struct replica_id *to,
@@ -49,10 +40,10 @@ void install_snapshot_send(struct replica *replica,
         copy_ns > 0 && io_now_mono_ns(io) - copy_ns < replica->consensus.timeout_ns / 4;
     struct segment_end base = segment_log_base(partition->segments, position);
     bool has_segments = position > partition->offset_start;
-    bool is_boundary =
-        has_segments ? position == install_snapshot_copy_end(replica) : position == base.offset;
+    bool is_boundary = has_segments ? position == segment_log_cleaned_end(partition->segments)
+                                    : position == base.offset;
     struct bytes_mut snapshot = {0};
-    if (replica_may_offer_snapshot(replica) && is_boundary && !is_copying) {
+    if (replica_may_snapshot(replica) && is_boundary && !is_copying) {
         snapshot.data = replica_snapshot_encode(replica, true, &snapshot.count);
     }
     struct bytes_mut payload = snapshot;

@@ -28,6 +28,13 @@ enum { REPLICA_DEFERRED_MAX = 8 };
  * many election timeouts. */
 enum { SILENT_TIMEOUTS = 8 };
 
+/* What has become of a copy of segments from one peer, in the current round of attempts. */
+enum copy_result : uint8_t {
+    COPY_UNTRIED,
+    COPY_FAILED,  /* The peer was silent, or has compacted its log meanwhile. */
+    COPY_REFUSED, /* The peer lacks some of the batches. */
+};
+
 /* Replication state for one follower; see replicator.c. */
 struct follower_stream {
     /* The follower that this state belongs to. Its index in the array of peers cannot identify it,
@@ -57,10 +64,8 @@ struct follower_stream {
      * it has left unanswered in a row. Followers track this too, not only the leader. */
     int64_t cleaned_to;
     uint32_t unanswered_count;
-    /* A repair does without this peer's batches below this offset, while the peer's responses have
-     * that rewrite id. See copy_conflict.h. */
-    int64_t excluded_end;
-    uint64_t excluded_rewrite_id;
+    enum copy_result copy_result; /* Of this replica's attempt to repair its log from this peer. */
+    struct storage_id present;    /* The replica that the peer's node has last named as its own. */
     /* The last hash that was sent to this peer or compared with its own, and the promised epoch at
      * that time (log_hash.c). */
     int32_t hash_epoch;
@@ -123,9 +128,6 @@ struct replica_turn {
  * corruption is left. */
 enum log_check { LOG_CHECK_NONE, LOG_CHECK_WANTED, LOG_CHECK_STARTED };
 
-/* Whether the replica has checked that no peer has any batch in its gaps; see damage_queue.c. */
-enum gap_check { GAPS_CONFIRMED, GAPS_UNCONFIRMED, GAPS_CONFIRMING };
-
 /* A replica repairs one corrupt offset at a time, and marks the other corrupt segments for later.
  * This struct summarizes those marks; see damage_queue.c. */
 struct damage_queue {
@@ -133,7 +135,6 @@ struct damage_queue {
      * repair is running. */
     bool has_marks;
     enum log_check check;
-    enum gap_check gaps;
     uint32_t gap_segment_count;
     bool wants_final_gaps; /* An operator is giving up records that may still return (LOS-6). */
 };
@@ -216,7 +217,9 @@ struct replica {
      * until the log catches up. `snapshot_awaited.end` is 0 if there is no such snapshot. */
     struct quorum_position snapshot_awaited;
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
-    uint32_t state_failures;    /* Failed attempts in a row to rebuild `state` from the log. */
+    /* With PYR_ERR_CORRUPT: where the rebuild has met damage, or -1 if it lacks a snapshot. */
+    int64_t state_damage;
+    uint32_t state_failures; /* Failed attempts in a row to rebuild `state` from the log. */
     uint64_t state_retry_ns;
     /* When the leader next looks for expired producers, as a time of partition_now_ms(). */
     int64_t producers_due_ms;
@@ -225,15 +228,10 @@ struct replica {
     uint64_t refused_account;
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
-    /* The last copy has ended in a first conflict (copy_conflict.h). The next one prefers the peer
-     * `conflict_peer`. */
-    bool has_copy_conflict;
-    int32_t conflict_peer;
-    /* Corruption has made the configuration unreadable. The replica takes no part in consensus
-     * until the corrupt data is repaired. */
+    uint32_t catch_up_turn; /* Selects the source of the next copy that is made to catch up. */
+    /* The snapshot is lost, and may have had the newest configuration. The replica takes no part in
+     * consensus until it has a peer's snapshot, or knows that there is none. */
     bool is_config_unknown;
-    /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
-    bool lacks_snapshot;
     /* No snapshot of the removed batches is available, here or from a peer. The state is then built
      * from what is left of the log. */
     bool forgoes_snapshot;
@@ -241,7 +239,7 @@ struct replica {
      * corruption (lost_batch.h). */
     int64_t reported_gap_end;
     /* The last peer that sent batches while this replica's configuration was unreadable. It is
-     * assumed to be the leader, so it can be asked for data to repair the log. */
+     * assumed to be the leader, so it can be asked for a snapshot. */
     struct replica_id presumed_leader;
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
@@ -418,17 +416,15 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Check whether the replica missed a membership configuration because it had to skip corrupt
- * batches when it replayed its log. The checkpoint keeps a copy of the newest configuration in the
- * synced segments (MBS-3). If that copy is newer than every configuration that was replayed, store
- * it in @ret_row and return true. */
-bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row);
-
-/** Start using the configuration that was read from the log at startup. Set is_config_unknown
- * instead if corruption made it unreadable and another voter could repair that, or if the log has
- * lost its end and no checkpoint records that yet. Errors are those of replica_open(), and
+/** Start using the configuration that was read from the log at startup. Set is_config_unknown instead if the snapshot is lost and a peer could supply one. Errors are those of replica_open(), and
  * leave the configuration unknown. */
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
+
+/** Return whether @replica is the only member of its log. */
+static inline bool replica_is_only_copy(const struct replica *replica)
+{
+    return segment_log_is_only_copy(replica->partition->segments);
+}
 
 /** Allocate memory for the configurations (voters and learners) in the received @batches. Returns
  * PYR_ERR_BUSY on failure. */
@@ -674,9 +670,6 @@ void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
 
 /* -- install_snapshot.c -- */
 
-/** Return the offset up to which a follower must copy whole segments from @replica, or 0. */
-int64_t install_snapshot_copy_end(const struct replica *replica);
-
 /** Send the INSTALL_SNAPSHOT @message to @to, with a snapshot of the replica's state as of the
  * commit offset. @copy_ns is when @to last asked for compacted batches, or 0; nothing is sent while
  * @to is busy copying them. */
@@ -707,11 +700,17 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
  * copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
-/** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
- * its start through the damaged segment, and also any later segments that have been compacted.
- * It begins with the peer @source, unless that is QUORUM_NO_MEMBER. Returns false if the repair
- * cannot start now. */
-bool install_start_repair(struct replica *replica, int32_t source);
+/** Start repairing a damaged segment by copying from one other replica. The copy replaces the log
+ * from its start through the damaged segment, and also any later segments that have been compacted.
+ * Its source is the peer @preferred, unless that is QUORUM_NO_MEMBER or was tried in this round.
+ * A sole replica copies itself. Returns false if the repair cannot start now. */
+bool install_start_repair(struct replica *replica, int32_t preferred);
+
+/** Return whether every peer has refused a copy in this round, because it lacks some batches. */
+bool install_is_refused(const struct replica *replica);
+
+/** End the round of copies, so that each peer may be tried again. */
+void install_end_round(struct replica *replica);
 
 /** Handle @msg, a peer's response to a request for batches, by writing the batches to the new
  * segments that are being copied. */
@@ -763,10 +762,6 @@ void damage_queue_add(struct replica *replica, int64_t offset);
  * first such batch of its segment. */
 void damage_queue_add_gap(struct replica *replica, int64_t offset);
 
-/** Postpone the current repair of corrupt data until @replica has been able to read its membership
- * configuration. */
-void damage_queue_postpone(struct replica *replica);
-
 /** Select the next corrupt offset for @replica to repair. Call this once the corruption at the
  * current offset (replica->damage) has been repaired, or its segment has been marked for a later
  * attempt. */
@@ -779,8 +774,8 @@ void damage_queue_init(struct replica *replica);
  * offset. */
 void damage_queue_step(struct replica *replica);
 
-/** Start to make the gaps of @replica final, by replacing their segments with copies. A leader also
- * has its peers do so. That is finished when replica_damage() has no `returnable_offset`. */
+/** Start to make the gaps of @replica, a sole one, final, by replacing their segments with copies.
+ * That is finished when replica_damage() has no `returnable_offset`. */
 void damage_queue_make_gaps_final(struct replica *replica);
 
 /* -- damage_report.c -- */
@@ -801,9 +796,6 @@ void repair_record_failure(struct replica *replica);
 /** Record a successful repair, because the damaged segment has been rewritten without its damaged
  * batches. */
 void repair_on_rewrite(struct replica *replica);
-
-/** Retry a repair at once, because a peer has rewritten a damaged segment. */
-void repair_on_peer_rewrite(struct replica *replica);
 
 /* -- repair.c -- */
 
@@ -836,10 +828,6 @@ void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
 
-/** Return a bit mask of the peers for which a response of @from counts: that replica, and any that
- * it has replaced on its node. */
-uint32_t repair_responded_peers(const struct replica *replica, const struct replica_id *from);
-
 /** Handle @msg, a response to a REPAIR message of any subject. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
@@ -859,6 +847,11 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
 /** Answer each peer's request for repair data whose local segment read has finished. */
 void repair_source_step(struct replica *replica);
+
+/* -- shrink.c -- */
+
+/** Handle @msg, with which a node says which replica it has. */
+void shrink_on_presence(struct replica *replica, const struct peer_msg *msg);
 
 /* -- loss.c -- */
 
@@ -885,10 +878,6 @@ void loss_step(struct replica *replica);
  * `topic accept-loss` or the setting storage.accept_loss), and the rewrite that removes them from
  * their segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
-
-/** Return the end of the damaged segments that this leader offers to followers whose logs end
- * before it, or 0. */
-int64_t loss_offered_end(const struct replica *replica);
 
 /** Return whether the state of @replica was built around lost records that nobody has given up, so
  * that they may become readable again (LOS-5). */
@@ -938,15 +927,15 @@ void replica_state_cancel_build(struct replica *replica);
  * it may lack a whole transaction (LOS-5). */
 bool replica_state_is_provisional(const struct replica *replica);
 
+/** Return whether @replica has peers, and cannot build its state without a repair or a snapshot of
+ * theirs. */
+bool replica_state_is_blocked(const struct replica *replica);
+
 /** Return whether the state of @replica is certain enough to be saved or sent to a peer (LOS-3). */
 bool replica_may_snapshot(const struct replica *replica);
 
-/** Like replica_may_snapshot(), for INSTALL_SNAPSHOT. That may also send a state whose transactions
- * may have ended in the gaps that it offers (LOS-3). */
-bool replica_may_offer_snapshot(const struct replica *replica);
-
 /** Encode a snapshot of the state that @replica derives from its log; see partition_state_encode().
- * Requires replica_may_snapshot() or replica_may_offer_snapshot(). */
+ * Requires replica_may_snapshot(). */
 uint8_t *replica_snapshot_encode(const struct replica *replica,
                                  bool is_for_peer,
                                  size_t *ret_count);

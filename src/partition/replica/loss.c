@@ -20,12 +20,8 @@
  * has repaired completely is not rewritten. These states do not survive a restart: the damage is
  * then found again, unless the new segment is already in place.
  *
- * Every replica counts its own lost records, but only the leader rewrites a segment. The repairs of
- * the followers then find that the leader has compacted the range, and copy its segments.
- *
- * A follower whose log ends before a gap normally waits for that rewrite too. But the leader may
- * have to commit a batch first. So if no write quorum is past the gaps when the loss is accepted,
- * the leader offers its damaged segments. The followers copy them with lost batches in the gaps.
+ * Every replica counts its own lost records, but only a sole replica goes on from FOUND. A cluster
+ * first shrinks the partition to its leader (node/replica/salvage.h).
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
  * ended, compaction applies the outcome to its batches (segment/repair/lost_markers.h). But if the
@@ -38,8 +34,7 @@
  *          none outside their range
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
- *          next transaction would merge with it. No snapshot is saved. One is sent only with the
- *          damaged segments, and then records the gap, so that the follower shares the doubt.
+ *          next transaction would merge with it. No snapshot is saved or sent.
  *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
@@ -47,10 +42,10 @@
  *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
  *          is required and the log never had transactions. A sector can become readable at any
  *          time, so this lasts until the batches are repaired, given up or deleted.
- *   LOS-6  in a log with transactions, such batches are given up only when their gap is final on
- *          every replica. If they came back before every replica has dropped them, the markers that
- *          were written meanwhile would not cover them. A replica makes its gaps final by copying
- *          its segments, which puts lost batches in their place (install_segments.c).
+ *   LOS-6  in a log with transactions, such batches are given up only when their gap is final. If
+ *          they came back before the replica has dropped them, the markers that were written
+ *          meanwhile would not cover them. A replica makes its gaps final by copying its segments,
+ *          which puts lost batches in their place (install_segments.c).
  */
 #include <inttypes.h>
 
@@ -62,7 +57,6 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
-#include "quorum/commit.h"
 #include "segment/repair/fill_file.h"
 
 enum { MEASURE_STEP_BYTES = 8 * MIB };
@@ -97,7 +91,6 @@ struct replica_loss {
     /* Every transaction with records in the corrupt segment has its marker below this offset; 0 if
      * that offset is not known yet. */
     int64_t markers_end;
-    int64_t offered_end; /* See loss_offered_end(). */
     uint64_t due_ns;
     /* A large restore from a backup stores its earlier batches in a temporary file. This is their
      * size. The batches in `copies` follow them. */
@@ -134,8 +127,13 @@ bool loss_is_measured(const struct replica *replica, int64_t offset)
     const struct replica_loss *loss = replica->loss;
     const struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
 
-    return loss && loss->error.code == PYR_OK && loss->offset == offset && marks &&
-           marks->is_measured && loss->scan.start.value == replica->partition->record_start.value;
+    if (!loss || loss->error.code != PYR_OK || loss->offset != offset || !marks) {
+        return false;
+    }
+    /* A replica that has become the only one need not wait with a gap that holds no records. */
+    bool must_wait = loss->scan.found.record_count > 0 || !replica_is_only_copy(replica);
+    return must_wait && marks->is_measured &&
+           loss->scan.start.value == replica->partition->record_start.value;
 }
 
 /* Report to the node how many records no replica can repair. An operator must decide whether to
@@ -150,7 +148,9 @@ static void announce_loss(struct replica *replica)
     loss->state = LOSS_FOUND;
     marks->loss = *found;
     marks->is_measured = true;
-    bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count;
+    /* With peers, all other damage must be found while they can still repair it. */
+    bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count &&
+                     replica_is_only_copy(replica);
     if (is_margin && replica->damage_queue.check == LOG_CHECK_WANTED) {
         /* No record is known to be corrupt. Recovery only skipped these offsets as a precaution,
          * because part of the WAL was unreadable. That affects many logs at once, and is no reason
@@ -195,6 +195,7 @@ static void accept_records(struct replica_loss *loss, int64_t record_count)
     ASSERT(loss->state == LOSS_MEASURING || loss->state == LOSS_FOUND);
     ASSERT(loss->state == LOSS_FOUND || record_count == 0); /* LOS-1: the loss has been reported. */
     ASSERT(record_count <= loss->scan.found.record_count);
+    ASSERT(replica_is_only_copy(loss->replica));
 
     loss->drop =
         (struct loss_drop){.permission = {.offset = loss->offset,
@@ -270,7 +271,7 @@ static void measure_step(struct replica *replica)
         announce_loss(replica);
     } else if (is_restored && !marks->was_restored) {
         finish_restore(replica, marks);
-    } else if (loss->scan.found.record_count == 0) {
+    } else if (loss->scan.found.record_count == 0 && replica_is_only_copy(replica)) {
         marks->loss = loss->scan.found; /* An earlier count may have been higher. */
         accept_records(loss, 0);
     } else {
@@ -291,11 +292,14 @@ static void evict_step(struct replica *replica)
         return;
     }
     if (partition->options.is_tiered && !replica->state.is_known) {
+        if (replica_state_is_blocked(replica)) {
+            announce_loss(replica);
+        }
         return;
     }
     const struct record_offset uploaded_end = replica_uploaded_end(replica);
     bool can_trim = !replica_loss_holds_transactions(replica); /* Trimming needs a snapshot. */
-    if (uploaded_end.value > found->first.value && can_trim) {
+    if (found->record_count > 0 && uploaded_end.value > found->first.value && can_trim) {
         replica_tier_evict(replica,
                            (struct record_offset){MIN(uploaded_end.value, found->end.value)});
         return;
@@ -372,14 +376,15 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (replica->damage < 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no damage is known in log '%s'", name);
     }
-    if (!loss && replica->has_repair_failed) {
+    if (replica->has_repair_failed && (!loss || !replica_is_only_copy(replica))) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "another replica of log '%s' may have the damaged records; start any node "
                        "that is down (with an empty data directory if its disk is lost), and retry "
                        "in a minute",
                        name);
     }
-    if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {
+    bool is_building = !replica->state.is_known && replica_is_only_copy(replica);
+    if (!loss || loss->state < LOSS_FOUND || is_building) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined", name);
     }
     if (loss->error.code != PYR_OK) {
@@ -387,6 +392,10 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
                        name, loss->error.message);
     }
     bool has_other_work = replica->repair || replica->damage != loss->offset;
+    if (!replica_is_only_copy(replica)) { /* The peers may still repair some other damage. */
+        const struct segment_damage_summary all = replica_damage(replica);
+        has_other_work |= replica->install || all.check_offset >= 0 || all.unmeasured_offset >= 0;
+    }
     if (loss->state == LOSS_FOUND && has_other_work) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being checked for more damage", name);
     }
@@ -543,7 +552,7 @@ bool loss_may_return(const struct replica *replica)
         return false;
     }
     /* Only a peer can supply the batches of a final gap. */
-    if (!replica->has_skipped_damage && segment_log_is_only_copy(replica->partition->segments)) {
+    if (!replica->has_skipped_damage && replica_is_only_copy(replica)) {
         return false;
     }
     bool is_deleted = state->producers.gap_end <= conditions_start(&state->conditions);
@@ -745,12 +754,10 @@ bool loss_uses_files(const struct replica *replica)
 
 bool replica_may_drop_loss(const struct replica *replica)
 {
-    return replica->consensus.role == CONSENSUS_LEADER ||
-           segment_log_is_only_copy(replica->partition->segments);
+    return replica->consensus.role == CONSENSUS_LEADER || replica_is_only_copy(replica);
 }
 
-/* Return whether @replica can stop tracking its unrepairable records. It can if their segment was
- * deleted or repaired, or if another replica is responsible for rewriting that segment. */
+/* Return whether @replica can stop tracking its unrepairable records. It can if their segment was deleted or repaired. */
 static bool is_loss_obsolete(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
@@ -760,31 +767,7 @@ static bool is_loss_obsolete(const struct replica *replica)
     if (loss->state == LOSS_DROPPING) {
         return !segment_damage_at(segments, loss->offset);
     }
-    if (loss->state == LOSS_ACCEPTED && !replica_may_drop_loss(replica)) {
-        return true;
-    }
     return !segment_damage_has_gaps(segments, loss->offset);
-}
-
-/* Offer the damaged segments to the followers, for as long as no write quorum is past them. */
-static void offer_damaged_segments(struct replica *replica, int64_t last_gap_offset)
-{
-    const struct consensus *consensus = &replica->consensus;
-    struct partition *partition = replica->partition;
-    if (consensus->role != CONSENSUS_LEADER || partition->works[WORK_APPEND]) {
-        return;
-    }
-    int64_t end = segment_log_close_at(partition->segments, last_gap_offset);
-    bool has_quorum = quorum_durable_offset(&consensus->set, consensus->matches) >= end;
-
-    replica->loss->offered_end = has_quorum || MUTANT(followers_wait_at_gap) ? 0 : end;
-}
-
-int64_t loss_offered_end(const struct replica *replica)
-{
-    const struct replica_loss *loss = replica->loss;
-
-    return loss && loss->state == LOSS_ACCEPTED ? loss->offered_end : 0;
 }
 
 /* Start to drop the accepted loss, or turn to other damage that prevents a snapshot. */
@@ -794,15 +777,13 @@ static void accepted_step(struct replica *replica)
     const struct producers *producers = &replica->state.producers;
     const struct segment_damage_summary other = replica_damage(replica);
 
-    offer_damaged_segments(replica, other.last_gap_offset);
-    bool needs_whole_log = replica->state_failure == PYR_ERR_CORRUPT || loss->offered_end > 0;
-    if (needs_whole_log && other.check_offset >= 0) {
-        turn_to_damage(replica, other.check_offset); /* No build and no follower gets past it. */
+    if (replica->state_failure == PYR_ERR_CORRUPT && other.check_offset >= 0) {
+        turn_to_damage(replica, other.check_offset); /* No build gets past it. */
     } else if (producers->gap_end > 0 && other.unmeasured_offset >= 0) { /* LOS-5 */
         turn_to_damage(replica, other.unmeasured_offset);
     } else if (!loss_is_accepted(replica) && replica_loss_holds_transactions(replica)) {
         turn_to_gap(replica, producers->gap_end - 1);
-    } else if (replica_may_drop_loss(replica) && prepare_drop(replica)) {
+    } else if (prepare_drop(replica)) {
         ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */
         loss->state = LOSS_DROPPING;
         loss_request_drop(replica->partition, &loss->drop);
@@ -821,11 +802,7 @@ void loss_step(struct replica *replica)
     }
     struct partition *partition = replica->partition;
     if (is_loss_obsolete(replica)) {
-        bool is_left_to_leader = loss->state == LOSS_ACCEPTED;
         loss_free(replica); /* The next repair attempt checks whether any corruption remains. */
-        if (is_left_to_leader && !replica->repair) {
-            damage_queue_next(replica); /* The leader may be waiting for news of other damage. */
-        }
         return;
     }
     if (loss->state == LOSS_STORING) {

@@ -195,16 +195,32 @@ struct consensus_event config_event(struct replica *replica)
     return event;
 }
 
-bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row)
+/* Adopt the newest configuration in the segments, if damage has hidden it from the rebuild of the
+ * state. The checkpoint has a copy (MBS-3). Then apply the cached batches, if the rebuild has not
+ * got to them. */
+static enum pyr_err complete_membership(struct replica *replica)
 {
-    const struct config_history_row *newest = config_history_newest(&replica->membership);
-    struct batch_iter iter = {.rest = flushed_config_synced(replica->partition)};
+    struct partition *partition = replica->partition;
+    struct config_history *membership = &replica->membership;
+    const struct config_history_row *newest = config_history_newest(membership);
+    struct batch_iter flushed = {.rest = flushed_config_newest(partition)};
+    struct config_history_row row;
 
-    if (!batch_iter_next(&iter)) {
-        return false;
+    membership->offset_end = MAX(membership->offset_end, partition->offset_written);
+    bool is_hidden = batch_iter_next(&flushed) &&
+                     (!newest || newest->offset_end < batch_offset_end(&flushed.header));
+    if (is_hidden && config_history_read_batch(flushed.data, &flushed.header, &row)) {
+        TRY(config_history_start(membership, &row, membership->offset_end, membership->committed));
     }
-    bool is_newer = !newest || newest->offset_end < batch_offset_end(&iter.header);
-    return is_newer && config_history_read_batch(iter.data, &iter.header, ret_row);
+    for (struct cache_cursor cursor = {0}; membership->offset_end < partition->offset_end;) {
+        struct batch_iter iter = {
+            .rest = cache_slice(&partition->cached, membership->offset_end, INT64_MAX, &cursor)};
+        ASSERT(iter.rest.count > 0); /* PAR-9 */
+        while (batch_iter_next(&iter)) {
+            TRY(config_history_append(membership, iter.data, &iter.header));
+        }
+    }
+    return PYR_OK;
 }
 
 /* Complete the configurations that the rebuild of the state has found, and allocate their per-peer
@@ -213,18 +229,14 @@ static enum pyr_err config_load(struct replica *replica, bool is_awaited, struct
 {
     struct config_history *membership = &replica->membership;
 
-    if (replica->state_failure != PYR_OK && !is_awaited) {
+    if (replica->state_failure != PYR_OK && !is_awaited && replica->state_damage < 0) {
         return err_set(reterr, replica->state_failure,
                        "log '%s': cannot read its replica configuration: %s",
                        replica->partition->name, err_text(replica->state_failure));
     }
-    ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
-    struct config_history_row skipped;
-    enum pyr_err err = PYR_OK;
-    if (!is_awaited && config_find_skipped(replica, &skipped)) { /* MBS-3 */
-        err = config_history_start(membership, &skipped, membership->offset_end,
-                                   membership->committed);
-    }
+    enum pyr_err err = is_awaited ? PYR_OK : complete_membership(replica);
+    ASSERT(err != PYR_OK || is_awaited ||
+           membership->offset_end == replica->partition->offset_end); /* MBS-1 */
     /* Allocate enough per-peer state for past configurations too: truncating the log may make one
      * of them current again. */
     for (uint32_t index = 0; err == PYR_OK && index < membership->count; index++) {
@@ -248,16 +260,13 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     bool has_grown =
         replica->options.has_peers && !segment_log_is_only_copy(replica->partition->segments);
     bool may_have_peers = replica->config.rules.voter_count > 1 || has_grown;
-    replica->is_config_unknown =
-        replica->state_failure == PYR_ERR_CORRUPT && !is_awaited && may_have_peers;
-    replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* Corruption has made the configuration unreadable, and an older one must not be used (BLD-1).
-     * Mark the log as corrupt at its start offset, so that repair fetches a peer's snapshot. Any
-     * snapshot past that offset contains the configuration. */
-    if (replica->lacks_snapshot) {
-        replica->damage = replica->partition->offset_start;
-    }
+    bool lacks_snapshot = replica->state_failure == PYR_ERR_CORRUPT && replica->state_damage < 0;
+    replica->is_config_unknown = lacks_snapshot && !is_awaited && may_have_peers;
+    /* An older configuration must not be used (BLD-1). Mark the log as corrupt at its start offset,
+     * so that repair fetches a peer's snapshot. Any snapshot past that offset has the
+     * configuration. */
     if (replica->is_config_unknown) {
+        replica->damage = replica->partition->offset_start;
         return PYR_OK;
     }
     enum pyr_err err = config_load(replica, is_awaited, reterr);
@@ -511,6 +520,10 @@ static enum pyr_err change_step(struct replica *replica,
     struct config_history_row row = {.config = *wanted};
     ASSERT(consensus_can_reconfigure(&replica->consensus)); /* RPL-9 */
 
+    if (replica_is_only_copy(replica) && replica_has_damage(replica)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' gets no other replica while it is damaged",
+                       replica->partition->name);
+    }
     if (!same_voters(now, wanted) && !learners_admit(now, wanted, &row)) {
         row = (struct config_history_row){.is_joint = true, .config = *now, .next = *wanted};
         row.config.learner_count = 0;

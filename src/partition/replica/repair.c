@@ -26,11 +26,12 @@
  * it back.
  *
  * A peer that lacks a batch says so. The range is then put together from all replicas, including
- * this one. If they all lack the same batch, the repair goes through the whole segment to repair
- * what it can. Other damage between the same two index entries can never reproduce their digest, so
- * whole segments are replaced if a peer has any of it. The repair leaves the rest to loss.c. From
- * then on it only checks whether the first gap is still there. A replica that is silent may have
- * the batch, so it prevents that conclusion, unless its replacement on the same node responds.
+ * this one. If they all lack the same batch, or if every peer refuses the copy, the repair goes
+ * through the whole segment to repair what the digests can prove. It leaves the rest to loss.c. From
+ * then on it only retries the first gap. A replica that is silent may have the batch, so it
+ * prevents that conclusion, unless its replacement on the same node responds.
+ *
+ * A replica whose state the damage blocks first asks for a peer's snapshot.
  *
  * A replica repairs one range at a time. If no peer supplies the range, it retries later. If the
  * range begins before the log start offset, the peers may have deleted it, so whole segments are
@@ -62,15 +63,11 @@ static enum pyr_err find_damaged_range(struct replica_repair *repair)
 {
     struct segment_gap gap;
 
-    if (!repair_is_probe(repair)) {
+    if (!repair_lacks_hashes(repair)) {
         return segment_repair_find(&repair->view, repair->offset, repair->end, &repair->place,
                                    &repair->error);
     }
-    if (repair->is_beside_gap) {
-        TRY(segment_gap_find_next(&repair->view, repair->offset, &gap, &repair->error));
-    } else {
-        TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
-    }
+    TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
     repair->place =
         (struct segment_repair){.before.offset = gap.batch_offset, .after.offset = gap.offset_end};
     return PYR_OK;
@@ -142,15 +139,32 @@ static void repair_forget_responses(struct replica_repair *repair)
 
 /* -- Ending -- */
 
+/* No replica can repair the corruption at @offset, so treat its records as lost (loss.c). */
+static void repair_leave_damage(struct replica *replica, int64_t offset)
+{
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
+
+    repair_release_buffers(replica);
+    install_end_round(replica);
+    replica->damage = offset;
+    replica->has_repair_failed = false;
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
+    if (!marks) {
+        damage_queue_next(replica);
+        return;
+    }
+    marks->needs_check = false;
+    damage_queue_add_gap(replica, offset);
+    loss_on_damage(replica, offset);
+}
+
 void repair_give_up(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
 
-    if (repair->must_replace && replica->is_config_unknown) {
-        /* A copy of segments needs the configuration, which a peer's snapshot has. */
-        repair_forget_responses(repair);
-        repair_request_snapshot(replica, MAX(repair->offset, replica->damage));
+    if (repair->must_replace && install_is_refused(replica)) {
+        repair_pass_gap(replica);
         return;
     }
     if (repair->end == SEGMENT_REPAIR_END_GROWS && !replica->partition->works[WORK_APPEND]) {
@@ -158,13 +172,15 @@ void repair_give_up(struct replica *replica)
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
-    loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
-    bool is_replaced =
-        repair->must_replace && install_start_repair(replica, repair->compacted_peer);
+    bool is_replaced = repair->must_replace && !repair->awaits_snapshot &&
+                       install_start_repair(replica, repair->supplier);
     if (is_replaced) {
         replica->damage = repair->offset;
     } else {
         replica->has_repair_failed = repair->state != REPAIR_FINDING;
+    }
+    if (!is_replaced || replica_is_only_copy(replica)) {
+        loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
     }
     repair_release_buffers(replica);
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
@@ -182,31 +198,6 @@ static void repair_give_up_after(struct replica *replica, enum pyr_err err)
         replica->repair->must_replace = true;
     }
     repair_give_up(replica);
-}
-
-void repair_leave_damage(struct replica *replica, int64_t offset)
-{
-    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
-    const struct replica_repair *repair = replica->repair;
-
-    /* Only the check of a whole segment asks the peers about all of its gaps. */
-    if (marks &&
-        (repair->check_end > 0 || segment_log_is_only_copy(replica->partition->segments))) {
-        marks->is_final_on_peers = !repair->may_return;
-    }
-    repair_release_buffers(replica);
-    replica->damage = offset;
-    replica->has_repair_failed = false;
-    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
-    if (marks) {
-        marks->needs_check = false;
-        damage_queue_add_gap(replica, offset);
-    }
-    if (marks && replica->damage_queue.gaps == GAPS_CONFIRMED) {
-        loss_on_damage(replica, offset);
-    } else {
-        damage_queue_next(replica);
-    }
 }
 
 /* End the repair, because its scan has found no more damage. */
@@ -236,9 +227,11 @@ static void repair_release_range(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     repair_forget_responses(repair);
-    segment_log_view_release(replica->partition->segments, &repair->view);
+    if (repair->view.segment) {
+        segment_log_view_release(replica->partition->segments, &repair->view);
+    }
     repair->view = (struct segment_view){0};
-    repair->is_beside_gap = false;
+    repair->must_replace = false;
 }
 
 /* Scan for damage from @offset onward. */
@@ -279,27 +272,19 @@ static void repair_check_segment(struct replica *replica)
     repair_seek(replica, base);
 }
 
-/* Go on with the check of a segment, after a range of which every replica lacks a batch. */
+/* Go on with the check of a segment, after a range that cannot be repaired. */
 static void check_beyond_gap(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
-    int64_t next = repair_is_probe(repair) ? repair->place.after.offset : repair->offset;
+    /* If not even the range is known, the index is damaged, and can prove no later range either. */
+    bool has_range = repair->place.after.offset > repair->offset;
+    int64_t next = has_range ? repair->place.after.offset : repair->check_end;
 
     if (repair->gap_offset < 0) {
         repair->gap_offset = repair->offset;
     }
-    /* A range with hashes is a whole interval, which may have more damage than the shared batch. */
-    bool may_hide_damage = !repair_lacks_hashes(repair) && next < repair->view.info.end.offset;
-    if (may_hide_damage && !replica->is_config_unknown) {
-        repair_forget_responses(repair);
-        repair->is_beside_gap = true;
-        repair->must_replace = true;
-        repair->offset = next;
-        repair_start_job(repair, REPAIR_FINDING);
-    } else {
-        repair_release_range(replica);
-        repair_seek(replica, repair->place.after.offset);
-    }
+    repair_release_range(replica);
+    repair_seek(replica, next);
 }
 
 void repair_pass_gap(struct replica *replica)
@@ -318,15 +303,6 @@ void repair_pass_gap(struct replica *replica)
     }
 }
 
-/* Return whether the log cannot be written to, so that even its last block can be repaired. */
-static bool is_repair_quiescent(const struct replica *replica)
-{
-    const struct partition *partition = replica->partition;
-
-    return replica->is_config_unknown && partition->offset_written == flush_end(partition) &&
-           !partition->works[WORK_APPEND];
-}
-
 static enum segment_repair_end repair_end_of(const struct replica *replica,
                                              const struct segment_view *view)
 {
@@ -337,7 +313,7 @@ static enum segment_repair_end repair_end_of(const struct replica *replica,
         view->info.identity.offset_base != segment_log_end(partition->segments).segment) {
         return SEGMENT_REPAIR_END_FINAL;
     }
-    return is_repair_quiescent(replica) ? SEGMENT_REPAIR_END_PAUSED : SEGMENT_REPAIR_END_GROWS;
+    return SEGMENT_REPAIR_END_GROWS;
 }
 
 /* Ask mirror.c to check the index files around @offset, and to rebuild any damaged ones. */
@@ -394,7 +370,7 @@ static void repair_on_seek_done(struct replica *replica)
         /* Roll the segment: its last block, which the next append reads, may be the bad one. */
         (void)segment_log_close_at(segments, repair->offset);
     }
-    if (segment_log_is_only_copy(segments) && !replica->is_config_unknown) {
+    if (replica_is_only_copy(replica)) {
         repair_leave_damage(replica, repair->offset);
         return;
     }
@@ -403,16 +379,24 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Make the gaps in the segment with @marks final (LOS-6). Copying the segment does that locally.
- * Checking it asks the peers to do the same, and finds out whether they have. */
-static void repair_make_gaps_final(struct replica *replica, const struct segment_damage *marks)
+void repair_begin_scan(struct replica *replica)
 {
-    if (marks->loss.may_return && !replica->install) {
-        replica->repair->offset = replica->damage;
-        replica->repair->must_replace = true;
+    struct replica_repair *repair = replica->repair;
+    struct segment_log *segments = replica->partition->segments;
+    const struct segment_damage *marks = segment_damage_at(segments, replica->damage);
+    ASSERT(!replica->is_config_unknown);
+
+    repair_forget_responses(repair);
+    if (marks && marks->needs_check) {
+        repair_check_segment(replica);
+    } else if (marks && marks->loss.may_return && replica->damage_queue.wants_final_gaps &&
+               !replica->install) {
+        repair->offset = replica->damage; /* LOS-6: a copy of the segment makes its gaps final. */
+        repair->must_replace = true;
         repair_give_up(replica);
     } else {
-        repair_check_segment(replica);
+        request_index_check(segments, replica->damage);
+        repair_seek(replica, replica->damage);
     }
 }
 
@@ -435,19 +419,13 @@ static void repair_start(struct replica *replica)
     }
     repair->replica = replica;
     repair->gap_offset = -1;
-    repair->compacted_peer = QUORUM_NO_MEMBER;
+    repair->supplier = QUORUM_NO_MEMBER;
     replica->repair = repair;
     repair_list_holders(repair);
-    const struct segment_damage *marks = segment_damage_at(partition->segments, replica->damage);
-    if (replica->lacks_snapshot) {
-        repair_request_snapshot(replica, replica->damage);
-    } else if (marks && marks->needs_check) {
-        repair_check_segment(replica);
-    } else if (marks && marks->is_measured && replica->damage_queue.wants_final_gaps) {
-        repair_make_gaps_final(replica, marks);
+    if (replica->is_config_unknown || replica_state_is_blocked(replica)) {
+        repair_request_snapshot(replica);
     } else {
-        request_index_check(partition->segments, replica->damage);
-        repair_seek(replica, replica->damage);
+        repair_begin_scan(replica);
     }
 }
 
@@ -463,13 +441,11 @@ static void repair_on_find_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
 
-    size_t bytes = repair->place.after.position - repair->place.before.position;
-    bool is_probe = repair->err == PYR_OK && repair_is_probe(repair);
-    if (is_probe && repair->place.before.offset == repair->place.after.offset) {
-        repair_release_range(replica); /* The interval has no further gap. */
-        repair_seek(replica, repair->place.after.offset);
-        return;
+    if (repair->err != PYR_OK) {
+        repair->place = (struct segment_repair){0};
     }
+    size_t bytes = repair->place.after.position - repair->place.before.position;
+    bool is_probe = repair->err == PYR_OK && repair_lacks_hashes(repair);
     int64_t start = repair_needed_start(replica);
     if (repair->err == PYR_OK && repair->place.before.offset < start) {
         /* The peers may have deleted the range's beginning. A copy of segments does not need it. */
@@ -482,10 +458,8 @@ static void repair_on_find_done(struct replica *replica)
         repair->space =
             (struct bytes_mut){io_alloc_raw(replica->partition->shard->io, bytes, 1), bytes};
     }
-    if (repair->space.data || (is_probe && !replica->is_config_unknown)) {
+    if (repair->space.data || is_probe) {
         repair_request_range(replica);
-    } else if (replica->is_config_unknown) {
-        repair_request_snapshot(replica, MAX(repair->offset, replica->damage));
     } else {
         /* Do not blame the disk if the files could not be opened, unless they are missing. */
         bool is_disk_fault = repair->view.handle || repair->err == PYR_ERR_NOT_FOUND;

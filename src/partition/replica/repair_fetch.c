@@ -2,16 +2,14 @@
 /*
  * The ASKING state of a repair (repair.c): requests a damaged range or a snapshot from the peers.
  *
- * A replica that cannot read its membership configuration stays out of elections and replication.
- * If it fell back to an older configuration, voters that have since been removed could elect it.
+ * A replica whose state cannot be built asks for a snapshot that ends past the damage. Committed
+ * state is the same everywhere, so one response suffices.
  *
- * Configurations are stored in the log, so the replica requests the corrupt range of its log. It
- * asks the log's original members, any peer that sends it batches, and the nodes that the cluster
- * metadata lists, which may be unable to elect a leader without this replica. A peer returns the
- * range or, if it has deleted the range, a snapshot as of its commit offset. Committed state is the
- * same everywhere, so one response suffices. The snapshot is accepted only if it extends past the
- * damage, so that its configuration is at least as new as any unreadable one (BLD-1). A damaged
- * local snapshot is also replaced with a peer's snapshot.
+ * If the replica has lost its own snapshot, it may have lost its newest configuration too, and stays
+ * out of elections and replication. If it fell back to an older configuration, voters that have
+ * since been removed could elect it. It asks the members that it knows, any peer that sends it
+ * batches, and the nodes that the cluster metadata lists, which may be unable to elect a leader
+ * without this replica.
  *
  * The repair does not discard the local log, whose newest batches may have counted toward a commit.
  * The replica keeps its log and its current epoch (Raft's term), and rejoins as after any outage.
@@ -23,7 +21,6 @@
  *
  * Threads: the shard's thread. A peer's snapshot is written to disk by a task (io/turn.h).
  */
-#include "partition/replica/copy_conflict.h"
 #include "partition/replica/repair_internal.h"
 #include "partition/shard/flushed_config.h"
 #include "quorum/commit.h"
@@ -52,7 +49,9 @@ void repair_list_holders(struct replica_repair *repair)
     }
 }
 
-uint32_t repair_requests_max(const struct replica *replica)
+/* Return how many requests a repair may send. If the configuration is unknown, the known peers may no
+ * longer be voters, so the presumed leader and options.other_node() are asked too. */
+static uint32_t repair_requests_max(const struct replica *replica)
 {
     uint32_t others = replica->options.other_node ? 2 : 1;
     return REQUESTS_PER_PEER *
@@ -68,8 +67,6 @@ void repair_send_request(struct replica *replica,
     if (range.offset >= 0 && range.offset < consensus->committed) {
         range.boundary.epoch = epochs_before(&consensus->epochs, range.offset + 1);
     }
-    range.wants_final_gaps =
-        replica->damage_queue.wants_final_gaps && consensus->role == CONSENSUS_LEADER;
     const struct peer_msg msg = {.envelope = consensus->self,
                                  .message = {.kind = CONSENSUS_REPAIR,
                                              .epoch = consensus->promised_epoch,
@@ -86,6 +83,11 @@ void repair_send_request(struct replica *replica,
     }
 }
 
+static bool wants_snapshot(const struct replica_repair *repair)
+{
+    return repair->next == repair->place.after.offset;
+}
+
 void repair_request(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -93,7 +95,12 @@ void repair_request(struct replica *replica)
     ASSERT(repair->next <= repair->place.after.offset);
 
     if (repair->requests >= repair_requests_max(replica) + repair->refusals) {
-        repair_give_up(replica);
+        if (wants_snapshot(repair) && !replica->is_config_unknown) {
+            repair->awaits_snapshot = true;
+            repair_begin_scan(replica);
+        } else {
+            repair_give_up(replica);
+        }
         return;
     }
     uint32_t target_count = repair_requests_max(replica) / REQUESTS_PER_PEER;
@@ -111,13 +118,11 @@ void repair_request(struct replica *replica)
     repair->asked_ns = replica_now_ns(replica);
     /* Once a peer lacks a batch, ask the local log too: that batch may be intact here. */
     if (to->node.value > 0 && (!replica_is_self(replica, to) || repair->refusals > 0)) {
-        int64_t end = repair->place.after.offset;
-        repair_send_request(replica, to,
-                            (struct consensus_repair){.subject = repair->next < end
-                                                                     ? REPAIR_SUBJECT_RANGE
-                                                                     : REPAIR_SUBJECT_SNAPSHOT,
-                                                      .offset = repair->next,
-                                                      .offset_end = end});
+        const struct consensus_repair request = {
+            .subject = wants_snapshot(repair) ? REPAIR_SUBJECT_SNAPSHOT : REPAIR_SUBJECT_RANGE,
+            .offset = repair->next,
+            .offset_end = repair->place.after.offset};
+        repair_send_request(replica, to, request);
     } else {
         /* There is no peer at this index, so ask the next peer without waiting. */
         repair->asked_ns = 0;
@@ -134,13 +139,12 @@ void repair_request_range(struct replica *replica)
     repair_request(replica);
 }
 
-void repair_request_snapshot(struct replica *replica, int64_t offset)
+void repair_request_snapshot(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
-    ASSERT(replica->is_config_unknown);
+    int64_t offset = MAX(replica->state_damage, replica->partition->offset_start);
     ASSERT(!repair->space.data);
 
-    repair->must_replace = false;
     repair->place.before.offset = offset;
     repair->place.after.offset = offset;
     repair_request_range(replica);
@@ -164,50 +168,45 @@ static bool is_snapshot_usable(const struct replica *replica, struct bytes paylo
 
     return partition_state_inspect(payload, &replica->partition->id, &place) == PYR_OK &&
            place.position.end >= replica_replay_start(replica) &&
-           place.position.end > replica->damage;
+           place.position.end > replica->repair->next;
 }
 
-/* Save @payload, a usable snapshot from a peer, and return whether it was accepted. The state is
+/* End the repair, so that the state is built again. Any damage is examined afterward. */
+static void end_for_rebuild(struct replica *replica)
+{
+    repair_release_buffers(replica);
+    if (replica->is_config_unknown) {
+        replica->damage_queue.has_marks = true;
+        replica->damage = -1;
+    }
+    replica->repair_ns = replica_now_ns(replica) + replica->consensus.timeout_ns / 10;
+    replica_schedule(replica);
+}
+
+/* Save @payload, a usable snapshot from a peer, unless other work uses the file. The state is
  * rebuilt after the write; if the write fails, that finds the damage again. */
-static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
+static void accept_peer_snapshot(struct replica *replica, struct bytes payload)
 {
-    if (!replica->is_config_unknown || replica->build || file_write_is_running(replica->write)) {
-        return false;
+    if (replica->build || file_write_is_running(replica->write) || install_is_committing(replica) ||
+        !replica_snapshot_is_idle(replica)) {
+        return;
     }
-    ASSERT(replica_snapshot_is_idle(replica)); /* There is no state to save. */
     enum pyr_err err = replica_snapshot_write(replica, payload, nullptr);
-    if (err != PYR_OK && !file_write_is_running(replica->write)) {
-        return false;
+    if (err == PYR_OK || file_write_is_running(replica->write)) {
+        replica->counts.configs_recovered++;
+        end_for_rebuild(replica);
     }
-    replica->counts.configs_recovered++;
-    return true;
 }
 
-/* Call when no peer has a snapshot. Build the state from what is left. Any damage that this skips
- * is examined again once the configuration is known (damage_queue.c). */
-static void repair_forgo_snapshot(struct replica *replica)
+/* Call when no peer has a snapshot. */
+static void do_without_snapshot(struct replica *replica)
 {
-    const struct replica_repair *repair = replica->repair;
-
-    replica->forgoes_snapshot = true;
-    if (repair->view.segment) {
-        repair_leave_damage(replica, repair->offset);
+    if (replica->is_config_unknown) {
+        replica->forgoes_snapshot = true;
+        end_for_rebuild(replica);
     } else {
-        repair_release_buffers(replica);
-        damage_queue_postpone(replica);
+        repair_begin_scan(replica);
     }
-}
-
-uint32_t repair_responded_peers(const struct replica *replica, const struct replica_id *from)
-{
-    uint32_t peers = 0;
-
-    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
-        if (responds_for(from, consensus_peer(&replica->consensus, peer))) {
-            peers |= UINT32_C(1) << peer;
-        }
-    }
-    return peers;
 }
 
 static void note_lacking(struct replica_repair *repair, const struct replica_id *from)
@@ -224,35 +223,18 @@ static void note_lacking(struct replica_repair *repair, const struct replica_id 
 static void repair_on_missing(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_repair *repair = replica->repair;
-    bool wants_snapshot = repair->next == repair->place.after.offset;
-    int64_t end = msg->message.as.repair.boundary.offset;
 
-    if (repair->lacking == 0) {
-        repair->lacking_end = repair->place.after.offset;
-    }
-    if (end > repair->next) {
-        repair->lacking_end = MIN(end, repair->lacking_end);
-    }
     note_lacking(repair, &msg->envelope.from);
-    repair->may_return |= msg->message.as.repair.may_return;
-    if (wants_snapshot) {
+    if (wants_snapshot(repair)) {
         note_lacking(repair, &replica->options.self);
     }
 
-    bool has_more = repair->lacking_end < repair->place.after.offset;
-    bool is_deleted = repair->place.after.offset <= repair_needed_start(replica);
     if ((uint32_t)__builtin_popcount(repair->lacking) < repair->holder_count) {
         repair_request(replica);
-    } else if (wants_snapshot) {
-        repair_forgo_snapshot(replica);
-    } else if (is_deleted && !replica->is_config_unknown) {
-        repair_give_up(replica); /* A copy of the segments leaves the range out. */
-    } else if (has_more && repair_is_probe(repair)) {
-        /* No replica has this batch, but a peer may have a later part of the range. */
-        repair->place.before.offset = repair->lacking_end;
-        repair->requests = 0;
-        repair->refusals = 0;
-        repair_request_range(replica);
+    } else if (wants_snapshot(repair)) {
+        do_without_snapshot(replica);
+    } else if (repair->place.before.offset < repair_needed_start(replica)) {
+        repair_give_up(replica); /* A copy of the segments leaves out what is deleted. */
     } else {
         repair_pass_gap(replica);
     }
@@ -286,42 +268,46 @@ static void take_batches(struct replica *replica, const struct peer_msg *msg)
     }
 }
 
-/* Handle @msg, a response with a range or a snapshot. */
+/* Return whether @msg responds to the current request of the repair. */
+static bool is_awaited(const struct replica *replica, const struct peer_msg *msg)
+{
+    const struct replica_repair *repair = replica->repair;
+    const struct consensus_repair *response = &msg->message.as.repair;
+
+    return repair && repair->state == REPAIR_ASKING && response->offset == repair->next &&
+           wants_snapshot(repair) == (response->subject == REPAIR_SUBJECT_SNAPSHOT);
+}
+
+static void on_snapshot_response(struct replica *replica, const struct peer_msg *msg)
+{
+    if (!replica->is_config_unknown && !replica_state_is_blocked(replica)) {
+        repair_begin_scan(replica); /* The state was built meanwhile. */
+    } else if (is_snapshot_usable(replica, msg->batches)) {
+        accept_peer_snapshot(replica, msg->batches);
+    } else {
+        repair_on_missing(replica, msg);
+    }
+}
+
 static void on_range_response(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_repair *repair = replica->repair;
     const struct consensus_repair *response = &msg->message.as.repair;
 
-    if (!repair || repair->state != REPAIR_ASKING || response->offset != repair->next) {
-        return;
-    }
-    bool wants_batches = repair->next < repair->place.after.offset;
-    if (!wants_batches && !replica->is_config_unknown) {
-        /* The state was built meanwhile, so start over with the damaged batches. */
-        repair_release_buffers(replica);
-        replica->repair_ns = 0;
-        replica_schedule(replica);
-        return;
-    }
-    bool needs_copy = wants_batches && (repair_is_probe(repair) || response->is_compacted);
-    if (response->is_missing || (needs_copy && copy_conflict_is_excluded(replica, msg))) {
+    if (response->is_missing) {
         repair_on_missing(replica, msg);
-    } else if (wants_batches && repair_is_probe(repair)) {
-        repair_give_up(replica); /* The sender has the data, so copy whole segments. */
-    } else if (response->is_compacted) {
-        repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
-        repair->must_replace = true;
-        repair_request(replica);
-    } else if (repair_subject(response) == REPAIR_SUBJECT_RANGE) {
+        return;
+    }
+    if (!repair_lacks_hashes(repair) && !response->is_compacted) {
         take_batches(replica, msg);
-    } else if (!is_snapshot_usable(replica, msg->batches)) {
-        if (!wants_batches) {
-            repair_on_missing(replica, msg); /* The sender has none that is recent enough. */
-        }
-    } else if (accept_peer_snapshot(replica, msg->batches)) {
-        /* The snapshot lets the replica rebuild its state without the damaged batches. */
-        repair_release_buffers(replica);
-        damage_queue_postpone(replica);
+        return;
+    }
+    repair->supplier = consensus_find_member(&replica->consensus, &msg->envelope.from);
+    repair->must_replace = true;
+    if (repair_lacks_hashes(repair)) {
+        repair_give_up(replica);
+    } else {
+        repair_request(replica); /* Another peer may still have the original batches. */
     }
 }
 
@@ -329,8 +315,17 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 {
     switch (repair_subject(&msg->message.as.repair)) {
     case REPAIR_SUBJECT_RANGE:
+        if (is_awaited(replica, msg)) {
+            on_range_response(replica, msg);
+        }
+        break;
     case REPAIR_SUBJECT_SNAPSHOT:
-        on_range_response(replica, msg);
+        if (is_awaited(replica, msg)) {
+            on_snapshot_response(replica, msg);
+        }
+        break;
+    case REPAIR_SUBJECT_PRESENCE:
+        shrink_on_presence(replica, msg);
         break;
     case REPAIR_SUBJECT_COPY:
         install_on_batches(replica, msg);
@@ -342,7 +337,6 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
         log_hash_on_response(replica, msg);
         break;
     case REPAIR_SUBJECT_NOTICE:
-    case REPAIR_SUBJECT_REWRITE:
     case REPAIR_SUBJECT_INVALID:
         break;
     }

@@ -19,9 +19,9 @@ struct replica_repair {
     bool is_done;      /* The repair's current background job has finished. */
     bool is_rewound;   /* The scan for corruption starts before the offset that was reported. */
     bool must_replace; /* The damage cannot be repaired in place. */
-    /* Every replica lacks a batch between the same two index entries as the range. */
-    bool is_beside_gap;
-    bool may_return; /* A replica lacks a batch because of a gap that is not final. */
+    /* The replica's state is blocked, and a peer that has not answered may have a snapshot. A copy
+     * of compacted segments would lose the producers' state (CMP-4). */
+    bool awaits_snapshot;
     /* The segment's end offset if the repair checks all of it; otherwise 0. */
     int64_t check_end;
     int64_t gap_offset; /* The first damage in that segment which no replica can repair, or -1. */
@@ -38,8 +38,7 @@ struct replica_repair {
     struct replica_id holders[CONSENSUS_PEERS_MAX];
     uint32_t holder_count;
     uint32_t lacking;
-    int64_t lacking_end;    /* Lowest end offset of the corruption in `lacking` peers. */
-    int32_t compacted_peer; /* A peer that has compacted the corrupt range, or -1. */
+    int32_t supplier; /* A peer that has the corrupt range, but only for a copy, or -1. */
     uint32_t requests;
     uint32_t refusals; /* Responses that said that a batch of the corrupt range is missing. */
     uint64_t asked_ns;
@@ -47,17 +46,11 @@ struct replica_repair {
     struct pyr_error error;
 };
 
-/** Return whether the segment of @repair lacks the hashes that would verify a peer's batches. */
+/** Return whether the segment of @repair lacks the hashes that would verify a peer's batches. The
+ * repair then only asks whether a peer has the range. If one does, whole segments are copied. */
 static inline bool repair_lacks_hashes(const struct replica_repair *repair)
 {
     return repair->view.info.is_cleaned || segment_is_reconstructed(&repair->view.info);
-}
-
-/** Return whether @repair cannot verify its range, and therefore only asks whether any replica has
- * a part of it. If one does, whole segments are copied. */
-static inline bool repair_is_probe(const struct replica_repair *repair)
-{
-    return repair_lacks_hashes(repair) || repair->is_beside_gap;
 }
 
 /* -- repair.c -- */
@@ -68,25 +61,21 @@ void repair_start_job(struct replica_repair *repair, enum repair_state state);
 /** End the repair and free it, without deciding what is repaired next. */
 void repair_release_buffers(struct replica *replica);
 
+/** Begin to look for the damaged batches at replica->damage. */
+void repair_begin_scan(struct replica *replica);
+
 /** Stop trying to overwrite the corrupt batches with copies from peers. If that can never succeed,
  * try to replace whole segments instead. Failing that, schedule a retry and report the failure. */
 void repair_give_up(struct replica *replica);
-
-/** No replica can repair the corruption at @offset, so treat its records as lost (loss.c). */
-void repair_leave_damage(struct replica *replica, int64_t offset);
 
 /** Skip the current damaged range, which cannot be repaired: every replica lacks a batch of it. */
 void repair_pass_gap(struct replica *replica);
 
 /* -- repair_fetch.c -- */
 
-/** List the replicas to ask. If the membership configuration is unreadable, the consensus state
+/** List the replicas to ask. If the membership configuration is unknown, the consensus state
  * machine has only the initial members, so prefer those that the checkpoint stores (MBS-3). */
 void repair_list_holders(struct replica_repair *repair);
-
-/** Return how many requests a repair may send. If the configuration is unreadable, the known peers
- * may no longer be voters, so the presumed leader and options.other_node() are asked too. */
-uint32_t repair_requests_max(const struct replica *replica);
 
 /** Ask the next peer for good copies of the batches that are damaged in the local log. */
 void repair_request(struct replica *replica);
@@ -94,8 +83,8 @@ void repair_request(struct replica *replica);
 /** Request the damaged range from its beginning. */
 void repair_request_range(struct replica *replica);
 
-/** Ask for a snapshot, because the local one is corrupt or the damaged batches are unavailable. */
-void repair_request_snapshot(struct replica *replica, int64_t offset);
+/** Ask for a snapshot, because the state of @replica cannot be built. */
+void repair_request_snapshot(struct replica *replica);
 
 /* -- damage_report.c -- */
 

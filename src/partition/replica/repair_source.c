@@ -46,29 +46,6 @@ static void repair_respond(struct replica *replica,
     }
 }
 
-/* If the replica @to sent its repair @request because damage has made its membership configuration
- * unreadable, answer with a snapshot, which contains the configuration, and return true. */
-static bool send_snapshot_for_config(struct replica *replica,
-                                     const struct replica_id *to,
-                                     const struct consensus_message *request)
-{
-    bool is_asked = request->config_end == QUORUM_END_UNKNOWN && !is_copy(&request->as.repair) &&
-                    !replica_is_self(replica, to);
-    if (!is_asked || !replica_may_snapshot(replica) || MUTANT(unknown_config_waits_forever)) {
-        return false;
-    }
-    size_t count = 0;
-    uint8_t *data = replica_snapshot_encode(replica, true, &count);
-    if (data) {
-        struct consensus_message message = repair_response_to(replica, request);
-        message.as.repair.subject = REPAIR_SUBJECT_SNAPSHOT;
-        message.as.repair.offset_end = message.as.repair.offset;
-        replica_send_to(replica, to, &message, (struct bytes){data, count});
-        io_free(replica->partition->shard->io, data);
-    }
-    return true;
-}
-
 struct peer_read *repair_source_add(struct replica *replica,
                                     const struct replica_id *to,
                                     const struct consensus_message *message,
@@ -117,28 +94,51 @@ static bool has_other_batch(const struct replica *replica, const struct consensu
         return false;
     }
     if (!epoch_is_valid(wanted->boundary.epoch)) {
-        /* Without its configuration, the requester may not know that the batch is committed. */
-        return request->config_end != QUORUM_END_UNKNOWN;
+        return is_copy(wanted); /* The requester of a range verifies it by its hashes. */
     }
     return epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
 }
 
-/* Respond to @request that this replica has none of the requested data before @end. */
-static void send_missing_before(struct replica *replica,
-                                const struct peer_msg *request,
-                                struct digest_entry end)
+/* Respond to @request that this replica lacks the requested data. */
+static void send_missing(struct replica *replica, const struct peer_msg *request)
 {
     struct consensus_message response = repair_response_to(replica, &request->message);
 
     response.as.repair.is_missing = true;
-    response.as.repair.boundary.offset = end.offset;
-    response.as.repair.boundary.internal_count = end.internal_count;
-    replica_send_to(replica, &request->envelope.from, &response, (struct bytes){0});
+    response.as.repair.boundary.offset = INT64_MAX;
+    repair_respond(replica, &request->envelope.from, &response, (struct bytes){0});
 }
 
-static void send_missing(struct replica *replica, const struct peer_msg *request)
+/* Return whether the log lacks the first batch that @request asks for. */
+static bool lacks_batch(const struct replica *replica, const struct peer_msg *request)
 {
-    send_missing_before(replica, request, (struct digest_entry){.offset = INT64_MAX});
+    return request->message.as.repair.offset >= replica->partition->offset_end ||
+           has_other_batch(replica, &request->message);
+}
+
+/* Handle @request, which is for a snapshot. Stay silent if there may soon be one. */
+static void serve_snapshot(struct replica *replica, const struct peer_msg *request)
+{
+    bool is_committed = request->message.as.repair.offset < replica->partition->offset_committed;
+    /* A requester without its configuration does not vote, so it could wait in vain for a commit. */
+    bool may_commit =
+        request->message.config_end != QUORUM_END_UNKNOWN && !lacks_batch(replica, request);
+
+    if (MUTANT(unknown_config_waits_forever)) {
+        return;
+    }
+    if (is_committed && replica_may_snapshot(replica)) {
+        const struct consensus_message response = repair_response_to(replica, &request->message);
+        struct bytes_mut snapshot = {0};
+        snapshot.data = replica_snapshot_encode(replica, true, &snapshot.count);
+        if (snapshot.data) {
+            repair_respond(replica, &request->envelope.from, &response,
+                           (struct bytes){snapshot.data, snapshot.count});
+            io_free(replica->partition->shard->io, snapshot.data);
+        }
+    } else if (!replica->build && (!replica_may_snapshot(replica) || !may_commit)) {
+        send_missing(replica, request);
+    }
 }
 
 /* Respond to @request, which is for a range, with a batch that is not known to be committed. The
@@ -159,7 +159,16 @@ static void send_uncommitted(struct replica *replica, const struct peer_msg *req
     replica_send_to(replica, &request->envelope.from, &response, batches);
 }
 
-/* Handle @msg, which asks for a range, a copy or a snapshot. */
+/* Return whether a copy for a peer, which @wanted continues, would later meet a known gap. */
+static bool is_copy_futile(const struct replica *replica, const struct consensus_repair *wanted)
+{
+    int64_t gap_offset = replica_damage(replica).gap_offset;
+
+    return is_copy(wanted) && !replica_is_only_copy(replica) && gap_offset >= wanted->offset &&
+           gap_offset < wanted->offset_end;
+}
+
+/* Handle @msg, which asks for a range or a copy. */
 static void serve_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
@@ -167,37 +176,14 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     struct partition *partition = replica->partition;
     ASSERT(wanted->offset >= 0);
 
-    bool wants_snapshot = repair_subject(wanted) == REPAIR_SUBJECT_SNAPSHOT;
-    bool is_gone = wanted->offset < replica->consensus.log_start.end ||
-                   wanted->offset < segment_log_cleaned_end(partition->segments);
-    bool offers_snapshot =
-        is_gone || (wants_snapshot && wanted->offset < partition->offset_committed);
-    bool has_sent = offers_snapshot && send_snapshot_for_config(replica, from, &msg->message);
-    /* A snapshot that ends before the requester's damage is of no use to it (BLD-1). */
-    if (has_sent && wanted->offset_end <= partition->offset_committed) {
-        return;
-    }
-    /* A requester that cannot build its state does not know where the log starts now. Without an
-     * answer, it would wait for a deleted batch forever. A build may still yield a snapshot. */
-    const struct digest_entry first =
-        segment_log_boundary(partition->segments, partition->offset_start);
-    bool may_skip = is_copy(wanted) || wanted->offset_end <= first.offset ||
-                    msg->message.config_end == QUORUM_END_UNKNOWN;
-    if (may_skip && wanted->offset < first.offset && !wants_snapshot && !replica->build) {
-        send_missing_before(replica, msg, first);
-        return;
-    }
-    bool lacks_batch =
-        wanted->offset >= partition->offset_end || has_other_batch(replica, &msg->message);
-    if (lacks_batch || (wants_snapshot && !replica->build)) {
+    bool is_deleted =
+        wanted->offset < segment_log_boundary(partition->segments, partition->offset_start).offset;
+    if (is_deleted || lacks_batch(replica, msg) || is_copy_futile(replica, wanted)) {
         send_missing(replica, msg);
         return;
     }
-    /* A requester that lacks its configuration does not vote, so this replica may be unable to
-     * commit anything until it has responded. */
-    bool is_urgent = msg->message.config_end == QUORUM_END_UNKNOWN &&
-                     repair_subject(wanted) == REPAIR_SUBJECT_RANGE;
-    if (is_urgent && wanted->offset >= partition->offset_committed) {
+    /* The requester's damage may be what keeps this replica from learning of the commit. */
+    if (!is_copy(wanted) && wanted->offset >= partition->offset_committed) {
         send_uncommitted(replica, msg);
         return;
     }
@@ -215,8 +201,6 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     read->message.as.repair.cleaned_to = marks.cleaned_to;
     read->message.as.repair.purged_to = marks.purged_to;
     read->message.as.repair.marker_span = marks.marker_span;
-    read->message.as.repair.rewrite_id =
-        replica->consensus.self.boot_id + segment_log_rewrite_id(partition->segments);
     start_or_delay_read(replica, read);
 }
 
@@ -255,6 +239,13 @@ static void serve_hash(struct replica *replica, const struct peer_msg *msg)
     }
 }
 
+static void send_presence(struct replica *replica, const struct peer_msg *request)
+{
+    const struct consensus_message response = repair_response_to(replica, &request->message);
+
+    repair_respond(replica, &request->envelope.from, &response, (struct bytes){0});
+}
+
 static void note_peer_is_damaged(struct replica *replica, const struct replica_id *from)
 {
     int32_t peer = consensus_find_member(&replica->consensus, from);
@@ -272,8 +263,10 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     switch (repair_subject(&msg->message.as.repair)) {
     case REPAIR_SUBJECT_RANGE:
     case REPAIR_SUBJECT_COPY:
-    case REPAIR_SUBJECT_SNAPSHOT:
         serve_request(replica, msg);
+        break;
+    case REPAIR_SUBJECT_SNAPSHOT:
+        serve_snapshot(replica, msg);
         break;
     case REPAIR_SUBJECT_HASH:
         serve_hash(replica, msg);
@@ -284,23 +277,11 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     case REPAIR_SUBJECT_NOTICE:
         note_peer_is_damaged(replica, &msg->envelope.from);
         break;
-    case REPAIR_SUBJECT_REWRITE:
-        repair_on_peer_rewrite(replica);
+    case REPAIR_SUBJECT_PRESENCE:
+        send_presence(replica, msg);
         break;
     case REPAIR_SUBJECT_INVALID:
         break;
-    }
-}
-
-/* The leader waits for the gap at @offset to become final. It may be newer than the last count of
- * this replica's lost records. */
-static void note_returnable_gap(struct replica *replica, int64_t offset)
-{
-    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
-
-    if (marks && marks->has_gaps) {
-        marks->loss.may_return = true;
-        damage_queue_make_gaps_final(replica);
     }
 }
 
@@ -312,19 +293,9 @@ static void repair_send_response(struct replica *replica, const struct peer_read
                            .batches = run->data};
     struct consensus_repair *response = &msg.message.as.repair;
 
-    bool is_damaged = read->log.err == PYR_ERR_CORRUPT && !segment_view_is_stale(&read->log.view);
-    if (is_damaged) {
-        /* The requested batches are corrupt here too, so send a snapshot if the requester can use
-         * one. This replica may have built its state before the corruption occurred. Its snapshot
-         * would then include the effects of the corrupt batches, which the requester cannot
-         * rebuild. */
-        (void)send_snapshot_for_config(replica, &read->to, &read->message);
+    bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
+    if (is_damaged && !segment_view_is_stale(&read->log.view)) {
         response->is_missing = true;
-        response->may_return = !run->is_gap_final;
-        response->is_given_up = read->log.view.has_gaps && loss_offered_end(replica) > 0;
-        if (response->may_return && response->wants_final_gaps) {
-            note_returnable_gap(replica, response->offset);
-        }
         response->boundary = (struct consensus_boundary){.offset = run->gap_end,
                                                          .internal_count = run->internal_count};
         repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
@@ -380,16 +351,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         }
         return read->is_done;
     }
-    if (is_damaged && read->log.want.bytes_max > 1) {
-        /* The read hit corrupt data. Retry with only the first batch, which may be intact. The
-         * requester may be unable to get that batch elsewhere, because the other replicas may be
-         * damaged near this offset too. */
+    if (is_damaged && read->log.want.bytes_max > 1 && replica_is_self(replica, &read->to)) {
+        /* A sole replica that copies itself keeps each intact batch (LOS-6). */
         read->log.want.bytes_max = 1;
-        /* Batches next to damage cannot be verified against the segment's running hash, so allow
-         * reading them only as a last resort. */
-        if (replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info)) {
-            pass_damage(&read->log.view);
-        }
         read->is_done = false;
         peer_read_start(read);
         return false;

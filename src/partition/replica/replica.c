@@ -252,6 +252,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     replica->timer =
         (struct io_timer){.fire = timer_fire, .ctx = replica, .deadline_ns = IO_TIME_NEVER};
     replica->start_retry_ns = UINT64_MAX;
+    replica->state_damage = -1;
     damage_queue_init(replica);
     core_init(replica, rows);
     config_history_init(&replica->membership, io);
@@ -630,8 +631,8 @@ static void process_events(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Do the periodic work of a replica whose log is too damaged to read the voter configuration from
- * it. Continue repairing the log, and read the configuration once the repair is done. */
+/* Do the periodic work of a replica that has lost its snapshot, and with it the configuration. Go on
+ * asking the peers for theirs, and read the configuration once that has ended. */
 static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;
@@ -654,6 +655,19 @@ static void step_without_config(struct replica *replica)
     timer_set(replica);
 }
 
+static void note_peer_count(struct replica *replica)
+{
+    bool is_only_copy =
+        replica->consensus.peer_count == 1 && replica->consensus.peer != QUORUM_NO_MEMBER;
+
+    if (is_only_copy && !replica_is_only_copy(replica)) {
+        /* It need no longer wait for its peers, neither for its state nor for a repair. */
+        replica->state_retry_ns = 0;
+        replica->repair_ns = 0;
+    }
+    segment_log_set_only_copy(replica->partition->segments, is_only_copy);
+}
+
 void replica_step(struct replica *replica)
 {
     replica->counts.steps++;
@@ -674,9 +688,7 @@ void replica_step(struct replica *replica)
         process_events(replica);
     }
     if (replica->failure.code == PYR_OK && !replica->is_stopping) {
-        segment_log_set_only_copy(replica->partition->segments,
-                                  replica->consensus.peer_count == 1 &&
-                                      replica->consensus.peer != QUORUM_NO_MEMBER);
+        note_peer_count(replica);
         replica_state_step(replica);
         replica_start_step(replica);
         mirror_step(replica);

@@ -136,10 +136,6 @@ struct replica_counts {
     uint64_t resets;   /* Resets of this log from a leader's snapshot. */
     uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
-    /* Times that a repair has given up the batches of a peer (copy_conflict.h), and the last
-     * one. */
-    uint64_t exclusions;
-    struct node_id last_excluded;
     uint64_t gap_closures; /* Times that a segment has ceased to have gaps, for whatever reason. */
     uint64_t appends;      /* Replication messages from a leader whose batches were appended. */
     uint64_t epoch_starts;
@@ -162,7 +158,7 @@ struct replica_counts {
     uint64_t states_lost;
     struct segment_loss last_loss;
     struct segment_lost_txns last_txns; /* Those that `last_loss` has touched. */
-    /* Times that an unreadable membership configuration was recovered from a peer's snapshot. */
+    /* Times that a peer's snapshot has replaced a state that could not be built. */
     uint64_t configs_recovered;
     uint64_t repairs_failed; /* Repair attempts that failed. */
     /* Times that the state derived from the log (such as producer state) was built, including when
@@ -707,13 +703,16 @@ void replica_check_log(struct replica *replica);
 /** Return a summary of the known, unrepaired damage in all segments of @replica. */
 struct segment_damage_summary replica_damage(const struct replica *replica);
 
+/** Return whether @replica knows of damage, or is still looking for it, or still lacks its state. */
+bool replica_has_damage(const struct replica *replica);
+
 /** Describe the records of one damaged segment that no replica can repair. An operator can give
  * them up (replica_accept_loss()) or restore them from a backup (replica_fill_loss()). Returns NULL
  * if there are no such records, or if they have not been counted yet. */
 const struct segment_loss *replica_loss(const struct replica *replica);
 
-/** Return whether @replica may rewrite a segment to drop or restore lost records. Only the leader
- * may, or a replica that has no peers. */
+/** Return whether @replica decides about lost records: it leads, or has no peers. Only a sole
+ * replica can then drop or restore them (shrink.h). */
 bool replica_may_drop_loss(const struct replica *replica);
 
 /** Check that @replica has lost records that an operator can give up now. Errors: PYR_ERR_NOT_FOUND
@@ -724,7 +723,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
 
 /** Give up the lost records that replica_loss() describes, and start to rewrite their segment
  * without them. Does nothing if that has already begun. Errors are those of
- * replica_check_loss(), and PYR_ERR_BUSY if the replicas must first make their gaps final. */
+ * replica_check_loss(), and PYR_ERR_BUSY if the gaps must first become final. @replica must have no peers. */
 enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether the transactions of @replica cannot end until its lost records are repaired or

@@ -350,6 +350,8 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
     TRY(segment_log_view(partition->segments, offset, &build->view, nullptr));
+    /* A replica with peers waits for a repair, or for a snapshot of theirs. */
+    build->view.passes_gaps = replica_is_only_copy(replica);
     /* Only an open replica rebuilds its indexes, so the only copy must open with a bad one. */
     build->view.has_gaps = build->view.passes_gaps;
     build->want = (struct segment_read){.offset = offset,
@@ -388,7 +390,7 @@ static void check_gap_is_measured(struct replica *replica, const struct segment_
     }
 }
 
-/* Continue to rebuild the state after @gap, a range of damaged batches that no replica can repair.
+/* Continue to rebuild the state after @gap, a range of damaged batches of a sole replica.
  * Otherwise producers would have to wait until an operator gives those batches up with `topic
  * accept-loss` (loss.c). */
 static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
@@ -431,8 +433,8 @@ static enum pyr_err build_continue(struct replica *replica)
     if (err == PYR_ERR_NOT_FOUND) {
         segment_recreate_request(replica->partition->segments);
     }
-    bool has_peers = replica->config.rules.voter_count > 1;
-    if (segment_error_is_damage(err) || (err == PYR_ERR_IO && has_peers)) {
+    if (segment_error_is_damage(err) || (err == PYR_ERR_IO && !replica_is_only_copy(replica))) {
+        replica->state_damage = build->want.offset;
         damage_queue_add(replica, build->want.offset);
         return snapshot_await(replica, snapshot);
     }
@@ -480,6 +482,7 @@ static enum pyr_err build_start(struct replica *replica)
         replica_state_cancel_build(replica);
     }
     replica->snapshot_awaited = (struct quorum_position){0};
+    replica->state_damage = -1;
     replica->counts.state_builds++;
     replica->has_closed_gap = false;
     replica->has_skipped_damage = false;
@@ -603,16 +606,21 @@ static bool awaits_repair(const struct replica *replica)
     if (replica->state.producers.gap_end == 0) {
         return false;
     }
-    /* A peer, the last block in memory or the WAL may still have some of the skipped batches. */
-    bool may_shrink = replica->damage_queue.gaps != GAPS_CONFIRMED ||
-                      segment_recreate_is_due(replica->partition->segments) ||
+    /* The last block in memory or the WAL may still have some of the skipped batches. */
+    bool may_shrink = segment_recreate_is_due(replica->partition->segments) ||
                       replica_damage(replica).unmeasured_offset >= 0;
-    return (may_shrink && !MUTANT(unconfirmed_gap_is_trusted)) || has_outlived_gap(replica);
+    return may_shrink || has_outlived_gap(replica);
 }
 
 bool replica_state_is_provisional(const struct replica *replica)
 {
     return awaits_repair(replica) || loss_may_return(replica);
+}
+
+bool replica_state_is_blocked(const struct replica *replica)
+{
+    return !replica->state.is_known && replica->state_failure == PYR_ERR_CORRUPT &&
+           !replica_is_only_copy(replica);
 }
 
 bool replica_may_snapshot(const struct replica *replica)
@@ -623,19 +631,11 @@ bool replica_may_snapshot(const struct replica *replica)
     return !replica_loss_holds_transactions(replica);
 }
 
-bool replica_may_offer_snapshot(const struct replica *replica)
-{
-    if (loss_offered_end(replica) > 0 && replica->partition->shard->allows_new_formats) {
-        return replica->state.is_known && !awaits_repair(replica) && !loss_may_return(replica);
-    }
-    return replica_may_snapshot(replica);
-}
-
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
 {
     const struct snapshot_options options = {.is_for_peer = is_for_peer};
     ASSERT(replica->state.is_known);
-    ASSERT(is_for_peer || !producers_may_lack_markers(&replica->state.producers)); /* LOS-3 */
+    ASSERT(!producers_may_lack_markers(&replica->state.producers)); /* LOS-3 */
 
     return partition_state_encode(&replica->state, &replica->partition->id,
                                   &replica->consensus.epochs, options, ret_count);
@@ -644,7 +644,7 @@ uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer
 static void on_snapshot_written(struct io_task *task)
 {
     struct replica *replica = task->job.ctx;
-    if (replica->is_config_unknown) { /* Build the state from the new snapshot. */
+    if (!replica->state.is_known) { /* Build the state from the new snapshot. */
         replica->state_retry_ns = replica->write->retry_ns;
     }
     replica_schedule(replica);

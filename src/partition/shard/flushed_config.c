@@ -85,6 +85,13 @@ struct bytes flushed_config_synced(const struct partition *partition)
     return config ? (struct bytes){config->batch, config->count} : (struct bytes){0};
 }
 
+struct bytes flushed_config_newest(const struct partition *partition)
+{
+    const struct flushed_config *config = partition->flushed_configs;
+
+    return config ? (struct bytes){config->batch, config->count} : (struct bytes){0};
+}
+
 void flushed_config_clear(struct partition *partition)
 {
     free_configs(partition->shard->io, &partition->flushed_configs);

@@ -257,7 +257,6 @@ struct shard {
     /* This shard's share of the free space outside the reserve, or 0 if that is unknown. */
     uint64_t disk_spare_bytes;
     bool is_space_low;
-    bool allows_new_formats;  /* See shard_allow_new_formats(). */
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
 
     /* Owner: shard/flush.c. Only that file assigns the next fields, which track writes to segments

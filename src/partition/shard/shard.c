@@ -187,7 +187,6 @@ uint64_t shard_written_bytes(const struct shard *shard)
 
 void shard_allow_new_formats(struct shard *shard)
 {
-    shard->allows_new_formats = true;
     wal_allow_compression(shard->wal);
 }
 

@@ -15,8 +15,6 @@ static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 
 enum {
     SNAPSHOT_VERSION = 3,
-    SNAPSHOT_VERSION_WITH_GAP = 4,
-    GAP_BYTES = 8,
     HEAD_BYTES = 80,
     CRC_BYTES = 4,
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
@@ -49,15 +47,13 @@ static uint8_t *encode_state(const struct partition_state *state,
     size_t members_bytes = members_put(state->membership, conditions->offset_end, members);
     size_t bytes = plan->bytes;
     bool is_tiered = state->tier.committed.phase > 0;
-    bool has_gap = producers_may_lack_markers(&state->producers);
-    size_t gap_at = HEAD_BYTES + bytes + (is_tiered ? CONTROL_TIER_BYTES : 0);
-    size_t members_at = gap_at + (has_gap ? GAP_BYTES : 0);
+    size_t members_at = HEAD_BYTES + bytes + (is_tiered ? CONTROL_TIER_BYTES : 0);
     uint8_t *data = io_alloc(state->io, members_at + members_bytes + CRC_BYTES, 1);
     if (!data) {
         return nullptr;
     }
     memcpy(data, magic, sizeof magic);
-    put_le16(data + 4, has_gap ? SNAPSHOT_VERSION_WITH_GAP : SNAPSHOT_VERSION);
+    put_le16(data + 4, SNAPSHOT_VERSION);
     put_le16(data + 6, (uint16_t)members_bytes);
     put_le64(data + 24, (uint64_t)conditions->offset_end);
     put_le32(data + 36, (uint32_t)bytes);
@@ -69,9 +65,6 @@ static uint8_t *encode_state(const struct partition_state *state,
     producers_encode(&state->producers, plan, data + HEAD_BYTES);
     if (is_tiered) {
         control_put_tier(data + HEAD_BYTES + bytes, &state->tier.committed);
-    }
-    if (has_gap) {
-        put_le64(data + gap_at, (uint64_t)MIN(state->producers.gap_end, conditions->offset_end));
     }
     if (members_bytes > 0) {
         memcpy(data + members_at, members, members_bytes);
@@ -120,16 +113,10 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     return data;
 }
 
-static size_t gap_bytes(struct bytes data)
-{
-    return get_le16(data.data + 4) == SNAPSHOT_VERSION_WITH_GAP ? GAP_BYTES : 0;
-}
-
 /* Return the size of all sections of the snapshot @data but the tier mark. */
 static size_t bytes_without_tier(struct bytes data)
 {
-    return (size_t)HEAD_BYTES + get_le32(data.data + 36) + gap_bytes(data) +
-           get_le16(data.data + 6) + CRC_BYTES;
+    return (size_t)HEAD_BYTES + get_le32(data.data + 36) + get_le16(data.data + 6) + CRC_BYTES;
 }
 
 /* Return the size of the optional section of the snapshot @data that records uploads to the object
@@ -148,7 +135,7 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
         return PYR_ERR_CORRUPT;
     }
     uint16_t version = get_le16(data.data + 4);
-    if (version != SNAPSHOT_VERSION && version != SNAPSHOT_VERSION_WITH_GAP) {
+    if (version != SNAPSHOT_VERSION) {
         return version > SNAPSHOT_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     size_t checked = data.count - CRC_BYTES;
@@ -193,18 +180,6 @@ static enum pyr_err load_producers(struct partition_state *state, struct bytes d
     TRY(producers_decode(&state->producers, data));
     return state->producers.header.offset_end <= state->conditions.offset_end ? PYR_OK
                                                                               : PYR_ERR_CORRUPT;
-}
-
-/* Load the optional section @data, which has the end of the gap that the state was built around. */
-static enum pyr_err load_gap(struct partition_state *state, struct bytes data)
-{
-    uint64_t gap_end = data.count > 0 ? get_le64(data.data) : 0;
-
-    if (gap_end > (uint64_t)state->conditions.offset_end) {
-        return PYR_ERR_CORRUPT;
-    }
-    state->producers.gap_end = (int64_t)gap_end;
-    return PYR_OK;
 }
 
 /* Load the snapshot's membership configuration if @state tracks membership and does not know it
@@ -270,12 +245,8 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     if (tier_bytes(data) > 0 && !control_get_tier(tier, &state->tier.committed)) {
         err = PYR_ERR_CORRUPT;
     }
-    const struct bytes gap = {tier + tier_bytes(data), gap_bytes(data)};
     if (err == PYR_OK) {
-        err = load_gap(state, gap);
-    }
-    if (err == PYR_OK) {
-        struct bytes members = {gap.data + gap.count, get_le16(data.data + 6)};
+        struct bytes members = {tier + tier_bytes(data), get_le16(data.data + 6)};
         err = load_config(state, members, offset, committed);
     }
     if (err != PYR_OK) {

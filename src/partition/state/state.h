@@ -16,7 +16,7 @@
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
- *   4         2      version: 3, or 4 if it has the end of a gap
+ *   4         2      version: 3
  *   6         2      size of the membership configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied
@@ -29,7 +29,6 @@
  *   72        8      number of entries hidden from consumers below the snapshot's offset
  *   80        ...    producer state (partition/state/producers.h)
  *   .         48     the tier mark, if there is one, encoded as in its control batch
- *   .         8      in version 4: `gap_end` of the producer state
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
  *   .         4      CRC32C of all the above

@@ -38,9 +38,8 @@ struct segment_repair {
 
 /* What may happen to the end of a segment while it is repaired. */
 enum segment_repair_end {
-    SEGMENT_REPAIR_END_GROWS,  /* Batches may be appended. */
-    SEGMENT_REPAIR_END_PAUSED, /* Batches may be appended later. */
-    SEGMENT_REPAIR_END_FINAL,  /* The segment is closed. */
+    SEGMENT_REPAIR_END_GROWS, /* Batches may be appended. */
+    SEGMENT_REPAIR_END_FINAL, /* The segment is closed. */
 };
 
 /** Find the range to repair around @offset. Returns

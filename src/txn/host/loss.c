@@ -34,7 +34,8 @@ bool txn_loss_is_pending(const struct hosted_partition *hosted, const struct txn
     }
     /* A state that was built around the gap does not know the transactions that began in it. */
     const struct open_transactions open = replica_open_transactions(replica);
-    bool has_unknown = replica_partition_state(replica)->producers.gap_end > 0;
+    const struct partition_state *state = replica_partition_state(replica);
+    bool has_unknown = !state->is_known || state->producers.gap_end > 0;
     return has_unknown || (open.count > 0 && open.first.record.value < loss->end.value);
 }
 

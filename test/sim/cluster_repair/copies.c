@@ -3,6 +3,9 @@
  * Decides which records may be lost, from the bytes on the disks and from the damage that was done.
  * It asks the nodes nothing.
  *
+ * A single node keeps each record of which it has an intact copy. A cluster keeps all records while
+ * one replica is whole, and otherwise those whose damaged copies can be repaired by their hashes.
+ *
  * A damaged copy counts as gone until the episode ends, even if it is repaired. So does an intact
  * copy that docs/reference/recovery.md gives up along with damaged ones. Each such rule is marked
  * "The page".
@@ -229,10 +232,23 @@ static void forgo_wal_copy(const struct run *run, const struct wound *wound, str
 static void wound_segment(struct run *run, struct wound *wound)
 {
     wound->log = copies_log_of(wound->path);
-    wound->raw = INT64_MAX;
+    wound->raw = wound->near_raw = INT64_MAX;
     widen_wound(run, wound);
+
+    struct wound index = *wound;
+    replace_suffix(index.path, ".digest");
+    /* After a loss, the peers may retire before the leader has seen this wound. */
+    wound->keeps_hashes = wound->position_end < INT32_MAX && !is_rewritten(run, &index) &&
+                          !run->logs[wound->log].has_loss;
+
+    const struct wound near = {.position = wound->position - RUN_INTERVAL_BYTES,
+                               .position_end = wound->position_end + RUN_INTERVAL_BYTES};
     for (struct file_scan scan = scan_begin(run, wound->node, wound->path);
          scan_next(run, &scan);) {
+        if (is_touched(&scan, &near)) {
+            wound->near_raw = MIN(wound->near_raw, scan.header.base_offset);
+            wound->near_raw_end = batch_offset_end(&scan.header);
+        }
         if (!is_touched(&scan, wound)) {
             continue;
         }
@@ -289,18 +305,6 @@ void copies_note_wound(struct run *run, struct wound wound)
             add_wound(run, wound);
         }
     }
-}
-
-static int32_t count_damaged_nodes(const struct run *run, enum sim_txn_log log)
-{
-    uint32_t nodes = 0;
-
-    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
-        if (is_user_segment(wound->path) && wound->log == log) {
-            nodes |= NODE_BIT(wound->node);
-        }
-    }
-    return __builtin_popcount(nodes);
 }
 
 /* Return the newest record of the file, or @newest if the file has no newer one. */
@@ -376,12 +380,70 @@ static uint32_t wounded_nodes(const struct run *run, enum sim_txn_log log, int64
     return nodes;
 }
 
-static bool has_copy(const struct run *run, enum sim_txn_log log, const struct copies *copies)
+/* Return the nodes whose files have all of @log that any node has. */
+static uint32_t current_nodes(const struct run *run, enum sim_txn_log log)
+{
+    int64_t end = 0;
+    uint32_t nodes = 0;
+
+    for (int32_t number = 0; number < run->nodes; number++) {
+        end = MAX(end, run->states[number].raw_end[log]);
+    }
+    for (int32_t number = 0; number < run->nodes; number++) {
+        nodes |= run->states[number].raw_end[log] == end ? NODE_BIT(number) : 0;
+    }
+    return nodes;
+}
+
+/* Return whether a replica of @log is whole: it is current, and no wound can have touched it. */
+static bool has_whole_replica(const struct run *run, enum sim_txn_log log)
+{
+    uint32_t nodes = current_nodes(run, log);
+
+    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
+        if (is_wal(wound->path) || copies_log_of(wound->path) == log) {
+            nodes &= ~NODE_BIT(wound->node);
+        }
+    }
+    return nodes != 0;
+}
+
+/* Return whether a peer has the intervals of @wound, and the wounded node can prove that copy. */
+static bool is_provable(const struct run *run,
+                        const struct wound *wound,
+                        const struct copies *copies)
+{
+    uint32_t nodes = current_nodes(run, wound->log) & copies->as_written;
+
+    for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
+        bool is_near = other->log == wound->log && other->raw < wound->near_raw_end &&
+                       wound->near_raw < other->raw_end;
+        if (is_near || is_wal(other->path)) {
+            nodes &= ~NODE_BIT(other->node);
+        }
+    }
+    /* A peer may delete or compact the range before it is asked. */
+    bool is_stable = wound->log < SIM_TXN_COMPACTED && run->logs[wound->log].start == 0;
+    return wound->keeps_hashes && is_stable && nodes != 0;
+}
+
+/* Return whether the record or marker with @copies must survive, whichever replica leads. */
+static bool is_promised(const struct run *run, enum sim_txn_log log, const struct copies *copies)
 {
     uint32_t wounded = wounded_nodes(run, log, copies->raw);
-    uint32_t nodes = (copies->in_segment & ~wounded) | (copies->in_wal & ~copies->wal_damaged);
+    uint32_t intact = (copies->in_segment & ~wounded) | (copies->in_wal & ~copies->wal_damaged);
 
-    return nodes != 0;
+    if (intact == 0 || run->nodes == 1 || has_whole_replica(run, log)) {
+        return intact != 0;
+    }
+    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
+        bool is_hit =
+            wound->log == log && wound->raw <= copies->raw && copies->raw < wound->raw_end;
+        if (is_hit && !is_provable(run, wound, copies)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static int64_t pass_unbroken_batches(struct run *run, int32_t number, const char *path, int64_t end)
@@ -422,18 +484,22 @@ static int64_t find_unbroken_end(struct run *run, int32_t number, enum sim_txn_l
     return end;
 }
 
+/* Note that node @number has the current batch of @scan in its WAL, or else in a segment, which
+ * may be as it was first written. */
 static void audit_batch(struct run *run,
                         int32_t number,
-                        const char *path,
-                        const struct file_scan *scan)
+                        const struct file_scan *scan,
+                        bool is_in_wal,
+                        bool is_as_written)
 {
     for (uint32_t index = 0; index < scan->found_count; index++) {
         struct copies *copies = scan->found[index];
         if (copies->raw == 0) { /* Later, the offset may be damaged: no CRC covers it. */
             copies->raw = scan->header.base_offset;
         }
-        if (!is_wal(path)) {
+        if (!is_in_wal) {
             copies->in_segment |= NODE_BIT(number);
+            copies->as_written |= is_as_written ? NODE_BIT(number) : 0;
         } else if (!run->states[number].is_wal_broken) {
             copies->in_wal |= NODE_BIT(number);
         }
@@ -450,8 +516,23 @@ static void audit_node(struct run *run, int32_t number)
         if (!is_wal(path) && !is_user_segment(path)) {
             continue;
         }
+        struct wound index_file = {.node = number};
+        memcpy(index_file.path, path, sizeof path);
+        replace_suffix(index_file.path, ".digest");
+        bool is_as_written = !is_wal(path) && !is_rewritten(run, &index_file);
         for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-            audit_batch(run, number, path, &scan);
+            audit_batch(run, number, &scan, is_wal(path), is_as_written);
+        }
+    }
+}
+
+/* Raise the end of @log on each node that has @copies. */
+static void note_end(struct run *run, enum sim_txn_log log, const struct copies *copies)
+{
+    for (int32_t number = 0; number < run->nodes; number++) {
+        int64_t *end = &run->states[number].raw_end[log];
+        if (((copies->in_segment | copies->in_wal) & NODE_BIT(number)) != 0) {
+            *end = MAX(*end, copies->raw + 1);
         }
     }
 }
@@ -475,46 +556,31 @@ static void forgo_torn_copies(struct run *run, int32_t number)
     }
 }
 
-/* The page: if a compacted replica and another one each lack a part, neither can use the other. */
-static void forgo_conflicting_copies(struct run *run)
-{
-    for (struct run_record *record = run->records; record < run->records + run->record_count;
-         record++) {
-        struct copies *marker = &record->txn->marker;
-        if (run->logs[record->log].has_conflict) {
-            record->copies.may_be_lost |= wounded_nodes(run, record->log, record->copies.raw) != 0;
-            marker->may_be_lost |= wounded_nodes(run, record->log, marker->raw) != 0;
-        }
-    }
-}
-
-void copies_note_conflict(struct run *run, enum sim_txn_log log)
-{
-    /* Otherwise two replicas are intact, and one of them has every committed batch. */
-    if (count_damaged_nodes(run, log) >= run->nodes - 1) {
-        run->logs[log].has_conflict = true;
-        forgo_conflicting_copies(run);
-    }
-}
-
 void copies_audit(struct run *run)
 {
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
-        record->copies.in_segment = record->copies.in_wal = 0;
-        record->txn->marker.in_segment = record->txn->marker.in_wal = 0;
+        record->copies.in_segment = record->copies.as_written = record->copies.in_wal = 0;
+        record->txn->marker.in_segment = record->txn->marker.as_written =
+            record->txn->marker.in_wal = 0;
     }
     for (int32_t number = 0; number < run->nodes; number++) {
         audit_node(run, number);
         forgo_torn_copies(run, number);
+        memset(run->states[number].raw_end, 0, sizeof run->states[number].raw_end);
+    }
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        note_end(run, record->log, &record->copies);
+        note_end(run, record->log, &record->txn->marker);
     }
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
         struct run_txn *txn = record->txn;
-        record->copies.may_be_lost |= !has_copy(run, record->log, &record->copies);
-        txn->marker.may_be_lost |= txn->producer >= 0 && !has_copy(run, record->log, &txn->marker);
+        record->copies.may_be_lost |= !is_promised(run, record->log, &record->copies);
+        txn->marker.may_be_lost |=
+            txn->producer >= 0 && !is_promised(run, record->log, &txn->marker);
     }
-    forgo_conflicting_copies(run);
 }
 
 static void trace_file(struct run *run, int32_t number, const char *path)
@@ -569,7 +635,7 @@ void copies_forget_damage(struct run *run)
     }
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
         run->logs[log].may_abort = false;
-        run->logs[log].has_conflict = false;
+        run->logs[log].has_loss = false;
     }
     run->wound_count = 0;
 }

@@ -27,9 +27,10 @@ enum {
 struct copies {
     int64_t raw;         /* The raw offset of its batch; 0 until it has been seen on a disk. */
     uint32_t in_segment; /* The nodes that had it in a segment at the last audit. */
+    uint32_t as_written; /* Those among them whose segment was never rewritten. */
     uint32_t in_wal;
     uint32_t wal_damaged; /* The nodes whose WAL may no longer supply it. */
-    bool may_be_lost;     /* At some time in this episode, no intact copy existed. */
+    bool may_be_lost;     /* At some time in this episode, no promise has covered it. */
 };
 
 enum outcome { OUTCOME_OPEN, OUTCOME_UNKNOWN, OUTCOME_COMMITTED };
@@ -56,10 +57,10 @@ struct run_record {
 };
 
 struct run_log {
-    int64_t start;     /* The highest offset that a trim has asked for. */
-    int64_t end;       /* Every offset below this is known to be in use. */
-    bool may_abort;    /* A node has said, in this episode, that transactions may be lost. */
-    bool has_conflict; /* A node has said, in this episode, that two replicas cannot be combined. */
+    int64_t start;  /* The highest offset that a trim has asked for. */
+    int64_t end;    /* Every offset below this is known to be in use. */
+    bool may_abort; /* A node has said, in this episode, that transactions may be lost. */
+    bool has_loss;  /* A leader has reported, in this episode, that no replica can repair it. */
 };
 
 struct run_writer {
@@ -77,6 +78,10 @@ struct wound {
     enum sim_txn_log log;
     int64_t raw;
     int64_t raw_end;
+    /* The same, widened to the intervals of the index. A repair by hashes needs all of those. */
+    int64_t near_raw;
+    int64_t near_raw_end;
+    bool keeps_hashes;      /* The node's index can still prove a copy of them. */
     bool undoes_compaction; /* A single node may have got back a .log from before a compaction. */
 };
 
@@ -85,8 +90,10 @@ struct run_node {
     bool is_wal_broken; /* Recovery may use nothing of its WAL. */
     /* After a crash, the raw offset from which each log is replayed; otherwise INT64_MAX. */
     int64_t replay_start[SIM_TXN_LOGS];
-    struct sim_disk *earlier; /* Its disk earlier in the episode, for stale files. */
-    struct pyr_error refusal; /* Why its last start has failed. */
+    int64_t
+        raw_end[SIM_TXN_LOGS]; /* The end of each log's records and markers at the last audit. */
+    struct sim_disk *earlier;  /* Its disk earlier in the episode, for stale files. */
+    struct pyr_error refusal;  /* Why its last start has failed. */
 };
 
 struct run {
@@ -213,9 +220,6 @@ void copies_audit(struct run *run);
 
 /** Return the position in the WAL file @path up to which its newest flush proves it durable. */
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path);
-
-/** Note that a node cannot combine its replica of @log with another one. */
-void copies_note_conflict(struct run *run, enum sim_txn_log log);
 
 /** Get the WAL file of node @number that has the newest record. Returns false if none has any. */
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX]);

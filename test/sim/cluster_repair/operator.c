@@ -73,6 +73,10 @@ static bool check_node(struct run *run, int32_t number, struct pyr_error *reterr
         if (replica->is_config_unknown) {
             return complain(reterr, "%s lacks its configuration on node %d", log->name, number + 1);
         }
+        const struct hosted_partition *hosted = hosted_find(broker, &log->id);
+        if (hosted && hosted->salvage.target && replica->damage < 0) {
+            return complain(reterr, "%s is still being salvaged on node %d", log->name, number + 1);
+        }
         if (replica->damage >= 0) {
             struct pyr_error obstacle = {.message = "the loss is not dropped"};
             IGNORE_ERROR(replica_check_loss(replica, &obstacle), "only its message is needed");

@@ -88,7 +88,8 @@ static void check_loss(struct run *run, struct run_record *record)
     } else if (!record->is_accepted && !run->accepts_losses) {
         reject(run, record, "a record is dropped although nobody has accepted that");
     } else if (!record->copies.may_be_lost) {
-        reject(run, record, "a record is lost although an intact copy existed");
+        reject(run, record,
+               "a record is lost although a replica was whole, or hashes proved a copy");
     }
 }
 
@@ -207,9 +208,7 @@ void oracle_on_log(struct run *run, const char *event, const char *text)
         if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
             note_report(run, log, text);
         }
-        if (strstr(text, "cannot be combined")) {
-            copies_note_conflict(run, log);
-        }
+        run->logs[log].has_loss |= strcmp(event, "log_damaged") == 0 && strstr(text, "cannot read");
         if (strcmp(event, "transactions_lost") == 0 || strstr(text, "aborts any transaction")) {
             run->logs[log].may_abort = true;
         }

@@ -23,36 +23,10 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_GET_LOG_END_RESPONSE] =
         {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}, {58, true}}},
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37, 38}},
-    [CONSENSUS_REPAIR] = {.as.repair = {REPAIR_SUBJECT_RANGE,
-                                        43,
-                                        44,
-                                        true,
-                                        true,
-                                        false,
-                                        false,
-                                        false,
-                                        0,
-                                        0,
-                                        0,
-                                        0,
-                                        0,
-                                        0,
-                                        {0}}},
-    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {REPAIR_SUBJECT_COPY,
-                                                 45,
-                                                 46,
-                                                 false,
-                                                 false,
-                                                 true,
-                                                 true,
-                                                 true,
-                                                 54,
-                                                 55,
-                                                 56,
-                                                 1,
-                                                 65,
-                                                 57,
-                                                 {59, 60, 61, 62, 64}}},
+    [CONSENSUS_REPAIR] = {.as.repair = {REPAIR_SUBJECT_RANGE, 43, .offset_end = 44}},
+    [CONSENSUS_REPAIR_RESPONSE] =
+        {.as.repair =
+             {REPAIR_SUBJECT_COPY, 45, 46, true, true, 54, 55, 56, 1, 57, {59, 60, 61, 62, 64}}},
 };
 
 static const struct consensus_envelope envelope = {.log = {{1, 2}},
@@ -143,7 +117,6 @@ static bool is_same(const struct consensus_message *left, const struct consensus
                left->as.repair.checksum == right->as.repair.checksum &&
                left->as.repair.cleaned_to == right->as.repair.cleaned_to &&
                left->as.repair.marker_span == right->as.repair.marker_span &&
-               left->as.repair.rewrite_id == right->as.repair.rewrite_id &&
                left->as.repair.purged_to == right->as.repair.purged_to;
     case CONSENSUS_TIMEOUT_NOW:
     case CONSENSUS_MESSAGE_NONE:
@@ -198,7 +171,6 @@ TEST(msg, tells_an_old_peer_the_subject_by_the_range)
         {{.subject = REPAIR_SUBJECT_PROGRESS}, -1},
         {{.subject = REPAIR_SUBJECT_NOTICE}, -2},
         {{.subject = REPAIR_SUBJECT_HASH, .offset_end = 9}, -3},
-        {{.subject = REPAIR_SUBJECT_REWRITE}, -4},
     };
 
     for (size_t row = 0; row < COUNT_OF(rows); row++) {

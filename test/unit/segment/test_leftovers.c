@@ -538,10 +538,9 @@ TEST(segment_gap, is_not_found_in_the_removed_offsets_after_a_lost_batch)
     view.info.is_cleaned = true;
     view.info.end.offset = 2;
 
-    for (int64_t offset = 0; offset < 2; offset++) {
-        CHECK_INT(segment_gap_find_next(&view, offset, &gap, nullptr), PYR_OK);
-        CHECK(gap.offset == 2 * offset && gap.offset_end == offset + 1);
-    }
+    CHECK_INT(segment_gap_find(&view, 0, &gap, nullptr), PYR_OK);
+    CHECK(gap.offset == 0 && gap.offset_end == 1);
+    CHECK_INT(segment_gap_find(&view, 1, &gap, nullptr), PYR_ERR_BUSY);
 
     segment_log_view_release(subject->log, &view);
     gap_case_deinit(&fixture);

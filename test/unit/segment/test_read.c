@@ -389,7 +389,7 @@ static void expect_repair_range(struct fixture *fixture, int64_t offset)
     struct segment_repair repair;
 
     CHECK_INT(segment_log_view(fixture->log.log, offset, &view, nullptr), PYR_OK);
-    CHECK_INT(segment_repair_find(&view, offset, SEGMENT_REPAIR_END_PAUSED, &repair, nullptr),
+    CHECK_INT(segment_repair_find(&view, offset, SEGMENT_REPAIR_END_FINAL, &repair, nullptr),
               PYR_OK);
     CHECK(repair.before.offset <= offset && offset < repair.after.offset);
     segment_log_view_release(fixture->log.log, &view);
@@ -780,7 +780,7 @@ TEST(segment_repair, finds_no_range_at_the_end_of_a_large_index)
     setup_filled(&fixture, 100, 1500);
     CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
 
-    CHECK_INT(segment_repair_find(&view, 300, SEGMENT_REPAIR_END_PAUSED, &repair, nullptr),
+    CHECK_INT(segment_repair_find(&view, 300, SEGMENT_REPAIR_END_FINAL, &repair, nullptr),
               PYR_ERR_UNSUPPORTED);
 
     segment_log_view_release(fixture.log.log, &view);

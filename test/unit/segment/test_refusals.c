@@ -506,12 +506,14 @@ TEST(segment_gap, is_found_next_to_a_bad_sector_or_reports_a_shortage)
     struct segment_view view = view_at(0);
 
     fail_next(SIM_OPEN, nullptr, EINVAL); /* The file system has no direct I/O. */
-    CHECK_INT(segment_gap_find_next(&view, 0, &gap, nullptr), PYR_OK);
-    const int64_t offset = gap.offset;
-    CHECK(offset > 0 && offset < gap.offset_end);
+    int64_t offset = 0;
+    while (segment_gap_find(&view, offset, &gap, nullptr) == PYR_ERR_BUSY) {
+        offset++;
+    }
+    CHECK(offset > 0 && gap.offset == offset && offset < gap.offset_end);
     for (struct sim_sweep sweep = {0}; sim_sweep_next(&sweep);) {
         sim_sweep_arm(&sweep, fixture.sim);
-        enum pyr_err err = segment_gap_find_next(&view, 0, &gap, nullptr);
+        enum pyr_err err = segment_gap_find(&view, offset, &gap, nullptr);
         sim_sweep_disarm(&sweep, fixture.sim);
         CHECK(err == PYR_OK ? gap.offset == offset : err_is_shortage(err));
     }

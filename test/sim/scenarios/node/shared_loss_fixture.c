@@ -132,7 +132,7 @@ struct bytes_mut batch_for(int64_t offset)
     return builder_seal(&builder, &BATCH_IDENTITY_NONE);
 }
 
-void append_record(struct scene *scene)
+enum pyr_err try_append(struct scene *scene)
 {
     const struct bytes_mut batch = batch_for(scene->end);
     const struct wire_message request = {.kind = WIRE_PRODUCE,
@@ -141,9 +141,16 @@ void append_record(struct scene *scene)
                                                         .acks = 2,
                                                         .timeout_ms = 5000,
                                                         .token = -1,
-                                                        .expected_end = scene->end++}};
+                                                        .expected_end = scene->end}};
 
-    CHECK_INT(ask_leader(scene, request).as.produce_response.error, PYR_OK);
+    enum pyr_err err = (enum pyr_err)ask_leader(scene, request).as.produce_response.error;
+    scene->end += err == PYR_OK;
+    return err;
+}
+
+void append_record(struct scene *scene)
+{
+    CHECK_INT(try_append(scene), PYR_OK);
 }
 
 struct wire_message fetch_record(struct scene *scene, int64_t offset)
@@ -152,6 +159,18 @@ struct wire_message fetch_record(struct scene *scene, int64_t offset)
         scene,
         (struct wire_message){.kind = WIRE_FETCH,
                               .as.fetch = {.log = scene->log, .offset = offset, .bytes_max = 1}});
+}
+
+uint64_t failing_records(struct scene *scene)
+{
+    uint64_t failed = 0;
+
+    for (int64_t offset = 0; offset < scene->end; offset++) {
+        if (fetch_record(scene, offset).as.fetch_response.error != PYR_OK) {
+            failed |= RECORD(offset);
+        }
+    }
+    return failed;
 }
 
 void expect_records(struct scene *scene, uint64_t failing, uint64_t dropped)
@@ -292,19 +311,57 @@ void flip_batch(struct scene *scene, uint32_t nodes, int64_t offset)
     }
 }
 
+/* Send @request to the leader, and wait a moment. Return false if there was no leader, as happens
+ * while the partition shrinks. */
+static bool try_leader(struct scene *scene,
+                       struct wire_message request,
+                       struct wire_message *ret_response)
+{
+    cluster_sim_run(scene->cluster, 200 * NS_PER_MS);
+    int32_t leader = find_leader(scene);
+
+    return leader >= 0 &&
+           cluster_sim_request(scene->cluster, leader, &request, NS_PER_S, ret_response) &&
+           ret_response->as.outcome.error != PYR_ERR_NOT_LEADER;
+}
+
+bool is_in_salvage(struct scene *scene)
+{
+    for (int32_t number = 0; number < scene->nodes; number++) {
+        const struct hosted_partition *hosted =
+            cluster_sim_is_up(scene->cluster, number)
+                ? hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log)
+                : nullptr;
+        if (hosted && hosted->salvage.target) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void await_salvage_end(struct scene *scene)
+{
+    for (int turn = 0; is_in_salvage(scene); turn++) {
+        CHECK(turn < 120);
+        wait_s(scene, 1);
+    }
+}
+
 void accept_losses(struct scene *scene)
 {
     const struct wire_message request = {.kind = WIRE_ACCEPT_LOSS,
                                          .as.accept_loss.log = scene->log};
 
-    for (int turn = 0; turn < 100; turn++) {
-        const struct wire_accept_loss_response loss =
-            ask_leader(scene, request).as.accept_loss_response;
-        CHECK_INT(loss.error, PYR_OK);
-        if (!loss.is_damaged) {
+    for (int turn = 0; turn < 300; turn++) {
+        struct wire_message response;
+        if (!try_leader(scene, request, &response)) {
+            continue;
+        }
+        CHECK_INT(response.as.accept_loss_response.error, PYR_OK);
+        if (!response.as.accept_loss_response.is_damaged) {
+            await_salvage_end(scene);
             return;
         }
-        cluster_sim_run(scene->cluster, 200 * NS_PER_MS);
     }
     fail_msg("the damage remains: %s", scene->message);
 }
@@ -314,11 +371,15 @@ void fill_losses(struct scene *scene)
     struct wire_message request = {.kind = WIRE_FILL_LOSS,
                                    .as.fill_loss = {.log = scene->log, .checks_log = true}};
 
-    for (int turn = 0; turn < 200; turn++) {
-        const struct wire_fill_loss_response loss =
-            ask_leader(scene, request).as.fill_loss_response;
+    for (int turn = 0; turn < 300; turn++) {
+        struct wire_message response;
+        if (!try_leader(scene, request, &response)) {
+            continue;
+        }
+        const struct wire_fill_loss_response loss = response.as.fill_loss_response;
         CHECK_INT(loss.error, PYR_OK);
         if (!loss.is_damaged) {
+            await_salvage_end(scene);
             return;
         }
         request.as.fill_loss = (struct wire_fill_loss){.log = scene->log};
@@ -327,7 +388,6 @@ void fill_losses(struct scene *scene)
             batch_set_offset_and_epoch(copy, loss.ranges[0].first, 0);
             request.as.fill_loss.batches = (struct bytes){copy.data, copy.count};
         }
-        cluster_sim_run(scene->cluster, 200 * NS_PER_MS);
     }
     fail_msg("the damage remains: %s", scene->message);
 }

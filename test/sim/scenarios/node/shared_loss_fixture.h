@@ -54,11 +54,17 @@ void restart_without_snapshots(struct scene *scene);
 /** Return the batch for the record at @offset. The last initial one spans several blocks. */
 struct bytes_mut batch_for(int64_t offset);
 
+/** Try to append the next record, with a condition that needs the leader's state. */
+enum pyr_err try_append(struct scene *scene);
+
 /** Append the next record. */
 void append_record(struct scene *scene);
 
 /** Fetch the record at @offset from the leader. */
 struct wire_message fetch_record(struct scene *scene, int64_t offset);
+
+/** Return a bit mask of the records whose fetch fails. */
+uint64_t failing_records(struct scene *scene);
 
 /** Check that the leader serves all records, except for those in the two bit masks. */
 void expect_records(struct scene *scene, uint64_t failing, uint64_t dropped);
@@ -83,6 +89,12 @@ void flip_batch(struct scene *scene, uint32_t nodes, int64_t offset);
 
 /** Flip a bit in the batch with the raw @offset, in the segments and the WAL of node @number. */
 void flip_batch_and_wal(struct scene *scene, int32_t number, int64_t offset);
+
+/** Return whether any running node knows of a salvage of the log that has not ended. */
+bool is_in_salvage(struct scene *scene);
+
+/** Wait until the partition has all of its replicas again. */
+void await_salvage_end(struct scene *scene);
 
 /** Do what `pyralog topic accept-loss` does. */
 void accept_losses(struct scene *scene);

@@ -165,24 +165,9 @@ TEST(shared_loss, a_lost_disk_does_not_block_replicas_without_snapshots)
         delete_files(&scene, number, ASK_TOPIC "-0/" SNAPSHOT_FILE_NAME);
     }
     start_all(&scene);
+    wait_s(&scene, 30);
 
-    expect_gap(&scene);
-    accept_losses(&scene);
-    expect_healed(&scene, RECORD(DAMAGED));
-    cluster_sim_destroy(scene.cluster);
-}
-
-/* Other damage in the same interval of the index makes each replica copy whole segments. */
-TEST(shared_loss, a_lost_disk_does_not_block_a_copy_of_segments)
-{
-    struct scene scene;
-    lose_disk_and_record(&scene, false);
-
-    flip_record(&scene, 0, DAMAGED - 1);
-    flip_record(&scene, 1, DAMAGED + 1);
-    start_all(&scene);
-
-    expect_gap(&scene);
+    expect_records(&scene, RECORD(DAMAGED), 0);
     accept_losses(&scene);
     expect_healed(&scene, RECORD(DAMAGED));
     cluster_sim_destroy(scene.cluster);
@@ -243,38 +228,5 @@ TEST(shared_loss, a_node_that_is_being_removed_supplies_the_record_if_its_old_di
 
     expect_healed(&scene, 0);
     sim_disk_destroy(old_disk);
-    cluster_sim_destroy(scene.cluster);
-}
-
-/* LOS-6 */
-TEST(shared_loss, is_accepted_only_when_the_gap_is_final_on_every_replica)
-{
-    static const char path[] = "/data/" ASK_TOPIC "-0/00000000000000000000.log";
-
-    enum { ON_SECOND_BLOCK = 6 };
-    struct scene scene;
-    scene_start(&scene, NODES);
-    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.log = scene.log};
-    flip_record(&scene, 0, ON_SECOND_BLOCK);
-    flip_record(&scene, 1, ON_SECOND_BLOCK);
-    flip_in_files(&scene, REPLACED, ON_SECOND_BLOCK, ".wal");
-    CHECK(sim_disk_break_sector(cluster_sim_disk(scene.cluster, REPLACED), path, BLOCK_BYTES));
-    restart_without_snapshots(&scene);
-    wait_s(&scene, 30);
-    make_leader(&scene, 0);
-    replica_on(&scene, 0)->partition->had_transactions = true;
-    wait_s(&scene, 30);
-
-    for (int turn = 0; ask_leader(&scene, accept).as.accept_loss_response.record_count == 0;
-         turn++) {
-        CHECK(turn < 50);
-        cluster_sim_run(scene.cluster, 200 * NS_PER_MS);
-    }
-
-    for (int32_t number = 0; number < NODES; number++) {
-        CHECK(replica_counts(replica_on(&scene, number))->installs > 0);
-    }
-    accept_losses(&scene);
-    expect_healed(&scene, RECORD(ON_SECOND_BLOCK));
     cluster_sim_destroy(scene.cluster);
 }

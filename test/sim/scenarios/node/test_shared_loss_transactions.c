@@ -2,7 +2,7 @@
 /*
  * Tests that damage on several replicas never changes the outcome of a transaction unnoticed.
  *
- * Covers partition/replica/copy_conflict.c and partition/replica/loss.c.
+ * Covers partition/replica/loss.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -68,26 +68,6 @@ static void expect_no_transaction(struct txn_client *client, int64_t offset)
     }
 }
 
-/* LOS-5: run for 3 s, and check that no state yields a last stable offset while a peer may still
- * have the batches that it has skipped. That time is too short for a client to meet it. */
-static void expect_provisional_states(struct scene *scene)
-{
-    uint32_t provisional_count = 0;
-
-    for (int32_t turn = 0; turn < 3000 * NODES; turn++) {
-        const struct hosted_partition *hosted =
-            hosted_find(cluster_sim_broker(scene->cluster, turn % NODES, 0), &scene->log);
-        const struct replica *replica = hosted ? hosted->replica : nullptr;
-        if (replica && replica->state.is_known && replica->state.producers.gap_end > 0 &&
-            replica->damage_queue.gaps != GAPS_CONFIRMED) {
-            provisional_count++;
-            CHECK(!replica_stable_offset(replica, &(struct offset_pair){0}));
-        }
-        cluster_sim_run(scene->cluster, NS_PER_MS / NODES);
-    }
-    CHECK(provisional_count > 0);
-}
-
 /* Every replica lacks its snapshot, the first record, and the only batch of one of two open
  * transactions. Those are aborted @delay_s after the nodes have started. */
 static void check_abort_after_rebuild(uint64_t delay_s)
@@ -128,9 +108,6 @@ static void check_abort_after_rebuild(uint64_t delay_s)
     }
 
     cluster_sim_start_nodes(scene.cluster, NODES);
-    if (delay_s > 0) {
-        expect_provisional_states(&scene);
-    }
     wait_s(&scene, delay_s);
     call_kafka(&client, &aborts[0]);
     call_kafka(&client, &aborts[1]);
@@ -194,27 +171,16 @@ static void damage_only_marker(struct scene *scene, struct txn_client *client)
 }
 
 /* LOS-3 */
-TEST(shared_loss, a_follower_that_copies_a_gap_doubts_the_same_transactions_as_its_leader)
+TEST(shared_loss, a_transaction_whose_only_marker_is_lost_is_aborted_on_every_replica)
 {
     struct scene scene;
     scene_start(&scene, NODES);
     struct txn_client client = {.cluster = scene.cluster, .nodes = NODES, .prng = prng_of(1, 0)};
     create_txn_topics(&scene);
     damage_only_marker(&scene, &client);
-    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.log = scene.log};
-    const struct replica *follower = replica_on(&scene, 1);
 
-    for (int turn = 0; follower->counts.installs == 0 || !follower->state.is_known; turn++) {
-        CHECK(turn < 30000);
-        if (turn % 200 == 0 && !loss_is_accepted(replica_on(&scene, 0))) {
-            (void)ask_leader(&scene, accept);
-        }
-        cluster_sim_run(scene.cluster, NS_PER_MS);
-    }
-
-    CHECK(producers_may_lack_markers(&follower->state.producers));
     accept_losses(&scene);
-    wait_s(&scene, 40);
+
     for (int32_t number = 0; number < NODES; number++) {
         make_leader(&scene, number);
         expect_no_transaction(&client, 0);
@@ -286,7 +252,7 @@ static void damage_compacted_replicas(struct scene *scene, struct txn_client *cl
     (void)fetch_record(scene, 0);
 }
 
-/* The lagging node has the damaged record. It fits the compacted log unless that has @purges. */
+/* The lagging node has the damaged record, but not all of the segment that would be copied. */
 static void check_lagging_copy(bool purges)
 {
     const struct sim_settings settings = {.segment_bytes = SEGMENT_BYTES,
@@ -306,29 +272,23 @@ static void check_lagging_copy(bool purges)
 
     cluster_sim_start(scene.cluster, LAGGING_NODE);
     wait_s(&scene, 60);
-    CHECK_INT(replica_on(&scene, await_leader(&scene))->damage >= 0, purges);
+    CHECK(replica_on(&scene, await_leader(&scene))->damage >= 0);
     accept_losses(&scene);
     wait_s(&scene, 40);
 
-    uint64_t numbers = RECORD(KEY_FILLER + 2) | (purges ? 0 : RECORD(KEY_DAMAGED + 2));
     for (int32_t number = 0; number < NODES; number++) {
         CHECK_INT(replica_on(&scene, number)->damage, -1);
         make_leader(&scene, number);
-        CHECK_INT(fetch_numbers(&client), numbers);
+        CHECK_INT(fetch_numbers(&client), RECORD(KEY_FILLER + 2));
     }
     txn_client_deinit(&client);
     cluster_sim_destroy(scene.cluster);
 }
 
-/* LOS-2 */
-TEST(shared_loss, a_lagging_replica_supplies_only_what_the_compacted_ones_lack)
+/* LOS-2, CMP-1 */
+TEST(shared_loss, a_lagging_replica_brings_back_no_aborted_record_and_no_deleted_key)
 {
     check_lagging_copy(false);
-}
-
-/* CMP-1 */
-TEST(shared_loss, records_that_cannot_be_combined_with_a_purged_range_can_be_given_up)
-{
     check_lagging_copy(true);
 }
 
