@@ -50,9 +50,6 @@ static void summarize_gaps(struct segment_damage_summary *sum, const struct segm
     if (!damage->is_measured && sum->unmeasured_offset < 0) {
         sum->unmeasured_offset = damage->gap_offset;
     }
-    if (damage->loss.may_return) {
-        sum->returnable_offset = damage->gap_offset;
-    }
     if (damage->loss.record_count == 0) {
         return;
     }
@@ -70,8 +67,7 @@ struct segment_damage_summary segment_damage_summarize(const struct segment_log 
 {
     struct segment_damage_summary sum = {.check_offset = -1,
                                          .gap_offset = -1,
-                                         .unmeasured_offset = -1,
-                                         .returnable_offset = -1};
+                                         .unmeasured_offset = -1};
 
     for (size_t index = 0; index < log->count; index++) {
         const struct segment *segment = log->rows[index];

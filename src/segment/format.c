@@ -12,9 +12,10 @@
 #include "io/mirror.h"
 #include "segment/segment_limits.h"
 
-#define DIGEST_MAGIC        "PYRDIGST"
-#define DIGEST_VERSION      2
-#define DIGEST_FLAG_CLEANED 1
+#define DIGEST_MAGIC         "PYRDIGST"
+#define DIGEST_VERSION       2
+#define DIGEST_FLAG_CLEANED  1
+#define DIGEST_FLAG_SALVAGED 2
 
 enum {
     MAGIC_BYTES = 8,
@@ -202,7 +203,8 @@ void segment_digest_header_put(uint8_t *data, const struct segment_digest_header
     memset(data, 0, SEGMENT_DIGEST_HEADER_BYTES);
     memcpy(data, DIGEST_MAGIC, MAGIC_BYTES);
     put_le16(data + 8, DIGEST_VERSION);
-    put_le16(data + 10, header->is_cleaned ? DIGEST_FLAG_CLEANED : 0);
+    put_le16(data + 10, (header->is_cleaned ? DIGEST_FLAG_CLEANED : 0) |
+                            (header->is_salvaged ? DIGEST_FLAG_SALVAGED : 0));
     put_le32(data + 12, DIGEST_ENTRY_BYTES);
     memcpy(data + 16, header->identity.log.value, LOG_ID_BYTES);
     put_le64(data + 32, (uint64_t)header->identity.offset_base);
@@ -232,6 +234,7 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
     *ret_header = (struct segment_digest_header){
         .identity = *identity,
         .is_cleaned = (get_le16(data + 10) & DIGEST_FLAG_CLEANED) != 0,
+        .is_salvaged = (get_le16(data + 10) & DIGEST_FLAG_SALVAGED) != 0,
         .history_count = get_le32(data + 40),
         .generation = get_le32(data + 44),
     };

@@ -163,6 +163,7 @@ struct segment_identity {
 struct segment_digest_header {
     struct segment_identity identity;
     bool is_cleaned;
+    bool is_salvaged;
     /* Compacted segments only: how many entries at the start of the segment's sparse index (the
      * .digest file) were kept from before compaction. */
     uint32_t history_count;

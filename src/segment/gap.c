@@ -377,11 +377,6 @@ static struct segment_gap interval_gap(const struct interval *interval)
     return gap;
 }
 
-static bool gap_may_return(const struct segment_gap *gap)
-{
-    return !gap->is_final && gap->record_end.value > gap->record_offset.value;
-}
-
 /* -- Reading -- */
 
 struct gap_reader {
@@ -425,11 +420,7 @@ static enum pyr_err meet_gap(struct gap_reader *reader, struct pyr_error *reterr
         reader->is_done = reader->is_past_limit = true;
         return PYR_OK;
     }
-    const struct segment_gap gap = interval_gap(interval);
-    reader->run.offset_next = gap.offset;
-    reader->run.gap_end = gap.offset_end;
-    reader->run.is_gap_final = !gap_may_return(&gap);
-    reader->run.internal_count = interval->gap_end.internal_count;
+    reader->run.offset_next = interval->gap_start.offset;
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the records from offset %" PRId64 " are damaged in '%s/%020" PRId64
                    ".log', and there is no other copy; run 'pyralog why'",
@@ -517,10 +508,7 @@ enum pyr_err segment_gap_read(struct segment_view *view,
     io_free(view->io, reader.interval.data.data);
     if (err != PYR_OK) {
         *ret_run = (struct segment_run){.offset_next = run->offset_next,
-                                        .internal_count = run->internal_count,
-                                        .bytes_needed = run->bytes_needed,
-                                        .gap_end = run->gap_end,
-                                        .is_gap_final = run->is_gap_final};
+                                        .bytes_needed = run->bytes_needed};
         return err;
     }
     if (run->batches == 0) {
@@ -583,7 +571,6 @@ void segment_loss_add(struct segment_loss *loss,
 {
     const struct record_offset first = record_offset_max(gap->record_offset, start);
 
-    loss->may_return |= gap_may_return(gap);
     if (first.value >= gap->record_end.value) {
         return; /* Markers take record offsets too. */
     }

@@ -32,7 +32,7 @@ struct segment_gap {
     uint32_t abort_count; /* Lost markers of aborted transactions. This may be too high. */
     int64_t margin_count; /* See struct segment_loss. */
     /* Its batches cannot come back from this disk. Lost batches stand for them, because they were
-     * in a hole of the WAL, or because the segment was copied without them (install.h). */
+     * in a hole of the WAL, or because the segment was salvaged. */
     bool is_final;
 };
 

@@ -221,7 +221,6 @@ bool segment_install_init(struct segment_install *install,
         .generation = ++log->versions.generation,
         .encoded = io_alloc(log->io, manifest->data.count + TRAILER_BYTES, 1),
         .manifest = *manifest,
-        .gap_offset = -1,
         .segments = io_alloc(log->io, manifest->segment_count * sizeof(struct segment *),
                              alignof(struct segment *))};
     if (!install->encoded || !install->segments) {
@@ -365,14 +364,14 @@ static enum pyr_err batch_write(struct segment_install *install,
     struct batch_header header;
     const char *why = segment_batch_peek(batches->data, (int64_t)batches->count, &batch);
     if (why || batch_read_verified(*batches, &header, nullptr) != PYR_OK ||
-        batch.offset_end > manifest->end.offset) {
+        batch_is_lost(&header) || batch.offset_end > manifest->end.offset) {
         return PYR_ERR_CORRUPT;
     }
     const struct bytes data = {batches->data, header.bytes};
     *batches = bytes_after(*batches, header.bytes);
     int64_t internal_before = *internal_count;
     *internal_count += batch_internal_count(data.data);
-    if (*internal_count > internal_before && !batch_is_lost(&header)) {
+    if (*internal_count > internal_before) {
         return PYR_OK;
     }
     TRY(seal_below(install, batch.offset_base));
@@ -389,74 +388,10 @@ static enum pyr_err batch_write(struct segment_install *install,
     if (!has_right_epoch || !fits) {
         /* The empty batch for a gap can span two local segments, and its source had to guess its
          * epoch and the order of the gap's internal entries. Readers do not need it. */
-        return header.record_count == 0 && !batch_is_lost(&header) ? PYR_OK : PYR_ERR_CORRUPT;
+        return header.record_count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
     }
     TRY(segment_writer_pad(&install->writer, batch.offset_base, internal_before, nullptr));
     return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, nullptr);
-}
-
-/* Write a lost batch from @offset to @offset_end, unless that range is empty. */
-static enum pyr_err lost_batch_write(struct segment_install *install,
-                                     int64_t offset,
-                                     int64_t offset_end,
-                                     bool is_internal)
-{
-    ASSERT(offset <= offset_end && offset_end - offset <= INT32_MAX);
-
-    const struct segment_manifest *manifest = &install->manifest;
-    const struct digest_entry limit = boundary_get(manifest, install->sealed_count + 1);
-    uint8_t data[BATCH_HEADER_BYTES];
-    if (offset == offset_end) {
-        return PYR_OK;
-    }
-    int32_t epoch = segment_manifest_epochs(manifest, offset).min;
-    const struct batch_lost lost = {.offset = offset,
-                                    .offset_count = (int32_t)(offset_end - offset),
-                                    .epoch = MAX(MAX(epoch, install->writer.info->end.epoch), 0),
-                                    .timestamp_max = is_internal ? -1 : limit.clock_ms,
-                                    .is_internal = is_internal,
-                                    .has_no_abort = !install->gap_may_have_abort};
-    batch_build_lost(&lost, data);
-
-    int64_t internal_count = install->gap_end.internal_count - batch_internal_count(data);
-    TRY(batch_write(install, &(struct bytes){data, sizeof data}, &internal_count));
-    return segment_writer_flush(&install->writer, nullptr); /* The writer may point into `data`. */
-}
-
-/* Write the gap that @install has collected, if there is one.
- *
- * The order within a gap is unknown, and so is the number of its internal entries. It therefore
- * gets as many record offsets as it can have, at its end. The other offsets become a lost batch
- * too: a placeholder would tell other replicas that no record was there (SEG-24). */
-static enum pyr_err gap_write(struct segment_install *install)
-{
-    struct digest_entry *end = &install->gap_end;
-    int64_t offset = install->gap_offset;
-    if (offset < 0) {
-        return PYR_OK;
-    }
-    install->gap_offset = -1;
-
-    /* The rest of the segment must have space for its remaining internal entries. The count before
-     * a placeholder is too low for that if the placeholder stands for entries in the gap. */
-    const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
-    ASSERT(offset < end->offset && end->offset <= limit.offset);
-    end->internal_count =
-        MAX(end->internal_count, limit.internal_count - (limit.offset - end->offset));
-
-    int64_t record_count =
-        digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
-    if (record_count <= 0) {
-        return PYR_OK; /* The gap has only internal entries, for which a placeholder is exact. */
-    }
-    if (end->offset - offset > INT32_MAX) {
-        return PYR_ERR_CORRUPT;
-    }
-    int64_t first_record = MAX(offset, end->offset - record_count);
-    if (!MUTANT(install_passes_guess_as_intact)) {
-        TRY(lost_batch_write(install, offset, first_record, true));
-    }
-    return lost_batch_write(install, first_record, end->offset, false);
 }
 
 enum pyr_err segment_install_write(struct segment_install *install,
@@ -464,12 +399,6 @@ enum pyr_err segment_install_write(struct segment_install *install,
                                    int64_t internal_count,
                                    int64_t offset_next)
 {
-    if (install->gap_offset >= 0 && batches.count > 0) {
-        /* SEG-24: the peer that reported the gap may have guessed too many internal entries. */
-        int64_t count_max = MAX(internal_count, install->writer.info->end.internal_count);
-        install->gap_end.internal_count = MIN(install->gap_end.internal_count, count_max);
-    }
-    TRY(gap_write(install));
     while (batches.count > 0) {
         TRY(batch_write(install, &batches, &internal_count));
     }
@@ -477,38 +406,7 @@ enum pyr_err segment_install_write(struct segment_install *install,
     if (install->writer.info) {
         TRY(segment_writer_flush(&install->writer, nullptr));
     }
-    ASSERT(install->gap_offset < 0); /* SEG-24: no segment is sealed without its gap. */
     return seal_below(install, offset_next);
-}
-
-enum pyr_err segment_install_write_gap(struct segment_install *install,
-                                       int64_t offset,
-                                       const struct digest_entry *end,
-                                       bool may_have_abort)
-{
-    ASSERT(offset < end->offset && end->offset <= install->manifest.end.offset);
-
-    /* Adjacent gaps are written as one, because the internal count between them may be a guess. */
-    bool is_adjacent = install->gap_offset >= 0 && install->gap_end.offset == offset;
-    if (!is_adjacent) {
-        TRY(segment_install_write(install, (struct bytes){0}, 0, offset));
-        TRY(segment_begin(install));
-        install->gap_offset = offset;
-        install->gap_may_have_abort = false;
-    }
-    install->gap_may_have_abort |= may_have_abort;
-    install->gap_end = *end;
-
-    const struct digest_entry segment_end =
-        boundary_get(&install->manifest, install->sealed_count + 1);
-    if (end->offset > segment_end.offset) {
-        return PYR_ERR_CORRUPT;
-    }
-    if (end->offset == segment_end.offset) {
-        install->gap_end = segment_end; /* SEG-24: unlike that of @end, its count is no guess. */
-        return segment_install_write(install, (struct bytes){0}, 0, segment_end.offset);
-    }
-    return PYR_OK;
 }
 
 /* Make @boundary the start of a new segment with @index. Returns false if out of memory. */

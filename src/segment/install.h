@@ -20,7 +20,6 @@
  * Invariants:
  *   SEG-17  After a crash during an install, a log has either all of its old segments or all of the
  *           new ones.
- *   SEG-24  Lost batches cover every offset of a copied gap that may have had a record.
  */
 #pragma once
 
@@ -77,9 +76,6 @@ struct segment_install {
     struct segment **segments;
     uint32_t sealed_count; /* Segments that are completely staged. */
     struct segment_writer writer;
-    int64_t gap_offset; /* The start of a gap that is not written yet, or -1. */
-    struct digest_entry gap_end;
-    bool gap_may_have_abort;
 };
 
 /** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
@@ -99,15 +95,6 @@ enum pyr_err segment_install_write(struct segment_install *install,
                                    struct bytes batches,
                                    int64_t internal_count,
                                    int64_t offset_next);
-
-/** Like segment_install_write(), for the batches from @offset to @end, which no replica has. Lost
- * batches take their place. Only the offset and the internal count of @end are used. That count may
- * be a peer's guess, so the next batch or the end of the segment corrects it. @may_have_abort says
- * that an abort marker may be among those batches. */
-enum pyr_err segment_install_write_gap(struct segment_install *install,
-                                       int64_t offset,
-                                       const struct digest_entry *end,
-                                       bool may_have_abort);
 
 /** Split the new segment that contains the untrusted @boundary, unless it is already being written.
  * Returns false if out of memory, or if @boundary does not fit its neighbors. */

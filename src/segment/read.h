@@ -63,9 +63,6 @@ struct segment_run {
     uint32_t records;      /* Record count, according to the batch headers. */
     bool has_transactions; /* Some batch may be transactional, or a marker. */
     size_t bytes_needed;   /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */
-    /* The end of the gap at which the read has failed, or 0. `internal_count` then refers to it. */
-    int64_t gap_end;
-    bool is_gap_final; /* No record in that gap can become readable again (gap.h). */
     /* If `data` points into a memory-mapped segment file, a reference to that file, which the
      * caller must release. Otherwise NULL. */
     struct segment_handle *handle;

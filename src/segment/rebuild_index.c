@@ -748,6 +748,7 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
         return SEGMENT_STATUS_BAD;
     }
     info->is_cleaned = header.is_cleaned;
+    info->is_salvaged = header.is_salvaged;
     info->history_count = header.history_count;
     info->generation = header.generation;
     info->end = info->start;

@@ -43,6 +43,9 @@ enum segment_state {
 struct segment_info {
     struct segment_identity identity;
     bool is_cleaned;
+    /* With `is_cleaned`: lost batches have replaced the segment's gaps, but it has all of its other
+     * batches, including the internal ones. */
+    bool is_salvaged;
     uint32_t generation; /* Which rewrite of the log has produced this segment (versions.h). */
     /* The log's offset, epoch and running hash just before the segment's first batch. */
     struct digest_entry start;
@@ -126,9 +129,9 @@ static inline bool segment_is_reconstructed(const struct segment_info *info)
     return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
 }
 
-/** Return whether compaction may have removed records from the segment @info. A reconstructed
- * segment can have the same format only because its running hash has changed. */
+/** Return whether compaction may have removed records from the segment @info. A reconstructed or
+ * salvaged segment can have the same format only because its running hash has changed. */
 static inline bool segment_is_compacted(const struct segment_info *info)
 {
-    return info->is_cleaned && !(info->start.kind & DIGEST_ENTRY_LOST);
+    return info->is_cleaned && !info->is_salvaged && !segment_is_reconstructed(info);
 }

@@ -105,7 +105,7 @@ void segment_versions_note(struct segment_log *log, const struct segment_info *i
         return;
     }
     segment_versions_forget(log, info->start.offset, info->end.offset);
-    if (segment_is_compacted(info)) {
+    if (info->is_cleaned) {
         ASSERT(versions->count < versions->capacity);
         version_put(&versions->rows[versions->count++], version_of(info));
     }
@@ -233,8 +233,9 @@ enum pyr_err segment_versions_check(const struct segment_log *log,
     }
 
     /* The index may be from a rewrite that came after the checkpoint. */
-    bool has_index = segment_is_compacted(&seen) && (seen.end.kind & DIGEST_ENTRY_END) &&
-                     seen.generation >= listed.generation;
+    bool is_rewritten = seen.is_cleaned && !segment_is_reconstructed(&seen);
+    bool has_index =
+        is_rewritten && (seen.end.kind & DIGEST_ENTRY_END) && seen.generation >= listed.generation;
     if (!has_index && !is_listed) {
         return PYR_OK;
     }

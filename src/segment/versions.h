@@ -2,7 +2,7 @@
 /*
  * Lists the current version of each rewritten segment, so that recovery can reject older files.
  *
- * Compaction, an accepted loss and a copy from other replicas all rewrite segments. The previous
+ * Compaction, a salvage and a copy from other replicas all rewrite segments. The previous
  * files are still valid in themselves, and an operator may put them back from a copy of the disk.
  * Their records would then return without the tombstones and markers that applied to them.
  *

@@ -327,6 +327,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
     struct segment_digest_header header = {
         .identity = info->identity,
         .is_cleaned = info->is_cleaned,
+        .is_salvaged = info->is_salvaged,
         .history_count = info->history_count,
         .generation = info->generation,
     };

@@ -336,8 +336,9 @@ class DiskErrors(unittest.TestCase):
                 path.write_bytes(path.read_bytes().replace(b"y" * 4096, bytes(4096), 1))
         cluster.start()
 
-        self.assertEqual(cluster.type("produce", "orders", lines="new\n").stderr, "")
-        self.assertEqual(cluster.type("consume", "--from=3", "orders").stdout, lines[2] + "new\n")
+        # No snapshot covers the damage.
+        self.assertIn("run 'pyralog why'", cluster.type("produce", "orders", lines="refused\n").stderr)
+        self.assertEqual(cluster.type("consume", "--from=3", "orders").stdout, lines[2])
         self.assertIn("saved: filled in 1 record", cluster.type("backup", "fill", backup).stdout)
         harness.wait_for("health", lambda: cluster.type("why", "saved").returncode == 0)
         for node in cluster.nodes.values():
@@ -346,6 +347,7 @@ class DiskErrors(unittest.TestCase):
         (problem,) = harness.wait_for("a finding", cluster.health.problems)
         self.assertRegex(problem["what"], "orders-0 is damaged: .* the record at offset 2,")
         cluster.health.follow_advice()
+        self.assertEqual(cluster.type("produce", "orders", lines="new\n").stderr, "")
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + lines[0] + lines[2] + "new\n")
 
     def test_lost_files_of_sole_replica(self):

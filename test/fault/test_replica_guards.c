@@ -101,7 +101,7 @@ static enum pyr_err append_marker(struct marker marker)
     return replica_append_marker(leader, &marker, 0, &(struct replica_response){0}, nullptr);
 }
 
-/* LOS-3. LOS-5 does not apply, because the lost records are no longer known. */
+/* LOS-3 */
 TEST(replica_guards, refuse_a_producer_whose_marker_may_be_lost)
 {
     struct offset_pair stable;
@@ -585,7 +585,7 @@ TEST(replica_guards, build_no_state_from_a_placeholder_for_earlier_offsets)
     trio_deinit();
 }
 
-TEST(replica_guards, skip_a_gap_whose_segment_has_been_deleted_since_the_read)
+TEST(replica_guards, end_a_build_at_a_gap_whose_segment_has_been_deleted_since_the_read)
 {
     begin_without_state(1);
     const struct test_replica *host = follower->options.ctx;
@@ -597,7 +597,7 @@ TEST(replica_guards, skip_a_gap_whose_segment_has_been_deleted_since_the_read)
 
     CHECK_WITH(segments->count, 0, build_in_background());
 
-    CHECK(follower->has_skipped_damage && !segment_damage_has_gaps(segments, 0));
+    CHECK(replica_state_is_blocked(follower) && !segment_damage_has_gaps(segments, 0));
     trio_deinit();
 }
 

@@ -688,36 +688,6 @@ TEST(replica_log_start, recovers_config_despite_a_lack_of_descriptors)
     trio_deinit();
 }
 
-/* The error is neither a shortage, which passes, nor damage, which a peer can repair. */
-TEST(replica_log_start, fails_if_it_cannot_read_the_repaired_config)
-{
-    const struct sim_fault fault = {.kind = SIM_READ, .name = ".log", .error = EINVAL};
-    int one = damage_config();
-    for (int number = 0; number < REPLICAS; number++) {
-        trio_start(number);
-    }
-    struct test_replica *node = node_of(one);
-    const struct replica *replica = node->replica;
-    /* A shortage delays the first attempt, so that the repair does not get the error. */
-    sim_fault_add(node->fixture.sim, &(struct sim_fault){.kind = SIM_OPEN,
-                                                         .name = "replica.state",
-                                                         .error = EMFILE,
-                                                         .times = UINT64_MAX});
-    while (replica->damage >= 0) {
-        trio_tick();
-    }
-    sim_faults_clear(node->fixture.sim);
-    sim_fault_add(node->fixture.sim, &fault);
-
-    for (int tick = 0; replica_health(replica, nullptr) == PYR_OK; tick++) {
-        CHECK(tick < GROUP_TICKS_MAX);
-        trio_tick();
-    }
-
-    CHECK(strstr(replica->failure.message, "cannot read its replica configuration"));
-    trio_deinit();
-}
-
 SLOW_TEST(replica_log_start, recovers_config_whichever_allocation_fails)
 {
     CHECK_INT(sweep_catch_up(damage_config(), nullptr).stop_count, 0);

@@ -518,7 +518,6 @@ TEST(shortage, while_a_segment_is_scanned_is_no_loss)
             CHECK_INT(loss_scan_run(&scan, MIB, nullptr), PYR_OK);
         }
         CHECK_INT(scan.found.record_count, 0);
-        CHECK(scan.has_restored);
         loss_scan_end(life.logs[0], &scan);
         life_crash();
         sim_disk_destroy(disk);

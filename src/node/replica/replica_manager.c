@@ -107,8 +107,8 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
 }
 
 /* Remove the deleted replica of the log in @msg, if its assignment epoch is at most @epoch_max. A
- * replica from before the partition was recreated or salvaged may have the only copy of some records, and goes
- * to quarantine instead. */
+ * replica from before the partition was recreated or salvaged may have the only copy of some
+ * records, and goes to quarantine instead. */
 static void discard_old_replica(struct broker_shard *broker,
                                 const struct shard_msg *msg,
                                 uint32_t epoch_max)

@@ -7,6 +7,7 @@
 #include "node/service/leader_call.h"
 #include "node/shard/feature_level.h"
 #include "partition/replica/shrink.h"
+#include "partition/replica/status.h"
 #include "quorum/epoch.h"
 
 /* How long to wait for the controller or for the peers, before they are asked again. */
@@ -147,7 +148,7 @@ bool salvage_step(struct hosted_partition *hosted)
 
     if (!is_keeper(hosted) || !have_voters_retired(hosted)) {
         /* The replicas that have elected a later leader do not retire for the earlier one. */
-        if (hosted->partition->epoch > salvage_epoch) {
+        if (replica_status(hosted->replica).epoch_durable > salvage_epoch) {
             request_shrink(hosted);
         }
     } else if (!replica_is_sole(hosted->replica)) {

@@ -39,7 +39,6 @@ enum {
      * dropped. */
     ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 24,
     EXTENSION_HEADER_BYTES = 16,
-    EXTENSION_FLAG_TRANSACTIONS = 1,
 };
 
 /* Flags that say which optional fields a checkpoint entry has. They are stored in the top bits of
@@ -87,7 +86,7 @@ static size_t tier_mark_bytes(const struct log_state *state)
 
 static bool has_extension(const struct log_state *state)
 {
-    return state->versions.count > 0 || state->had_transactions;
+    return state->versions.count > 0;
 }
 
 /* Return the size of the configuration batch and of the extension that follows it. */
@@ -203,10 +202,7 @@ static void config_field_put(uint8_t *cursor, const struct log_state *state)
     }
     if (has_extension(state)) {
         memcpy(cursor, extension_mark, sizeof extension_mark);
-        put_le32(cursor + sizeof extension_mark,
-                 state->had_transactions ? EXTENSION_FLAG_TRANSACTIONS : 0);
-    }
-    if (state->versions.count > 0) {
+        put_le32(cursor + sizeof extension_mark, 0); /* Flags, which only version 0.5.0 used. */
         memcpy(cursor + EXTENSION_HEADER_BYTES, state->versions.data, state->versions.count);
     }
 }
@@ -355,9 +351,7 @@ static void config_field_get(struct bytes field, struct log_state *state)
                        memcmp(iter.rest.data, extension_mark, sizeof extension_mark) == 0;
     state->config_batch = field;
     if (is_extended) {
-        uint32_t flags = get_le32(iter.rest.data + sizeof extension_mark);
         state->config_batch.count -= iter.rest.count;
-        state->had_transactions = (flags & EXTENSION_FLAG_TRANSACTIONS) != 0;
         state->versions = bytes_after(iter.rest, EXTENSION_HEADER_BYTES);
     }
 }

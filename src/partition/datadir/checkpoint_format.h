@@ -144,7 +144,6 @@ struct log_state {
      * partition/shard/flushed_config.h. Borrowed. */
     struct bytes config_batch;
     struct bytes versions; /* From segment_log_versions(). Borrowed. */
-    bool had_transactions;
     /* Where the log ended before it lost its last batches; see partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,

@@ -58,8 +58,6 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
         }
         if (err == PYR_OK) {
             err = pass_batches(job, reterr);
-            /* After a shortage, the next call finds the batches intact and sees no gap. */
-            scan->has_restored |= err == PYR_OK || err_is_shortage(err);
         }
         if (err == PYR_OK || err_is_shortage(err)) {
             return err;

@@ -33,8 +33,7 @@ struct loss_scan {
     struct segment_loss found;
     struct segment_loss_ranges ranges;
     bool is_damaged; /* The scan has found corrupt batches, whether or not it could restore them. */
-    bool has_restored; /* The WAL had all batches of a gap. */
-    bool has_gaps;     /* A gap remains, even if it holds no records. */
+    bool has_gaps;   /* A gap remains, even if it holds no records. */
 };
 
 /* A request to rewrite a corrupt segment without its unrecoverable records. Compaction carries it

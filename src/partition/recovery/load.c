@@ -652,7 +652,6 @@ static enum pyr_err load_partition(struct log_load *load)
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->damage_offset = known_damage(partition, load);
     partition->loss_ms = state->loss_ms;
-    partition->had_transactions = state->had_transactions;
     if (load->found.has_reassembled) {
         partition->has_restored_file = true;
     }

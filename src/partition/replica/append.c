@@ -36,6 +36,13 @@ enum pyr_err replica_check_serving(const struct replica *replica, struct pyr_err
                        "log '%s': the new leader has not committed its first batch yet; retry",
                        replica->partition->name);
     }
+    if (replica_state_is_blocked(replica)) {
+        bool awaits_operator = replica_loss_ranges(replica) != nullptr;
+        return err_set(reterr, awaits_operator ? PYR_ERR_CORRUPT : PYR_ERR_BUSY,
+                       "log '%s' cannot load its producer state until its damaged records are "
+                       "repaired or given up; run 'pyralog why'",
+                       replica->partition->name);
+    }
     if (!replica->state.is_known) {
         enum pyr_err failure = replica->state_failure;
         return err_set(reterr, failure == PYR_OK ? PYR_ERR_BUSY : failure,
@@ -280,17 +287,6 @@ static enum pyr_err append_marker(struct replica *replica,
     struct replica_proposal proposal;
 
     TRY(replica_check_serving(replica, reterr));
-    if (loss_may_return(replica)) { /* LOS-5 */
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s' cannot end a transaction until its damaged records are repaired "
-                       "or given up; run 'pyralog why'",
-                       partition->name);
-    }
-    if (replica_state_is_provisional(replica)) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s' cannot end a transaction until its damage is examined; retry",
-                       partition->name);
-    }
     bool is_own_abort = marker.number == 0 && !marker.is_commit;
     if (!is_own_abort || !loss_is_accepted(replica)) {
         TRY(loss_check_producer(replica, marker.producer_id, reterr));

@@ -90,11 +90,12 @@ void repair_record_failure(struct replica *replica)
     }
 }
 
-/* Resume what the damage has blocked, because a segment has changed. */
-static void resume_after_repair(struct replica *replica)
+void repair_record_success(struct replica *replica)
 {
     struct partition *partition = replica->partition;
 
+    replica->counts.repairs++;
+    partition->shard->repairs++;
     replica->repair_ns = 0; /* Clear the retry delay, which applies only after a failed repair. */
     /* Retry loading the producer state, which the damage may have blocked. */
     replica->state_retry_ns = 0;
@@ -107,13 +108,6 @@ static void resume_after_repair(struct replica *replica)
     }
 }
 
-void repair_record_success(struct replica *replica)
-{
-    replica->counts.repairs++;
-    replica->partition->shard->repairs++;
-    resume_after_repair(replica);
-}
-
 void repair_on_install(struct replica *replica, int64_t offset_end)
 {
     ASSERT(!replica->repair);
@@ -121,13 +115,7 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
     if (replica->damage < 0 || replica->damage >= offset_end) {
         return;
     }
-    bool is_repaired = !replica->damage_queue.wants_final_gaps;
-    damage_queue_next(replica);
-    if (is_repaired) {
-        repair_record_success(replica);
-    } else {
-        resume_after_repair(replica);
-    }
+    repair_on_rewrite(replica);
 }
 
 void repair_on_rewrite(struct replica *replica)
@@ -147,13 +135,12 @@ void repair_on_intact_segment(struct replica *replica,
         segment_damage_at(partition->segments, info->identity.offset_base);
     ASSERT(!replica->repair);
 
-    if (marks) {
-        *marks = (struct segment_damage){0};
-    }
-    if (replica->damage >= info->identity.offset_base && replica->damage < info->end.offset) {
+    /* Intact files may still hold lost batches, so only a scan can end the damage. */
+    if (marks && marks->has_gaps && was_repaired) {
+        marks->needs_check = true;
         damage_queue_next(replica);
     }
-    if (partition->damage_segment == info->identity.offset_base || replica->damage < 0) {
+    if (replica->damage < 0) {
         partition_clear_scrub_damage(partition);
     }
     if (was_repaired) {

@@ -22,9 +22,6 @@
  * A placeholder for lost segment files (segment/repair/reconstruct.h) may stand for many segments,
  * so its replacement is split where the source's segments end.
  *
- * A sole replica copies itself when its gaps must become final (LOS-6). It puts a lost batch in the
- * place of each gap, and keeps the damaged bytes in quarantine/.
- *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
  *
@@ -36,9 +33,7 @@
 #include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "segment/gap.h"
 #include "segment/install.h"
-#include "segment/repair/gap_repair.h"
 #include "segment/state_file.h"
 
 enum { INSTALL_POLLS_PER_TIMEOUT = 8 };
@@ -86,12 +81,6 @@ struct replica_install {
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id source;
-    /* If the source is this replica and lacks the next batches, the background job writes a
-     * placeholder for them instead of `input`. This is its first offset, or -1, and its end. */
-    int64_t gap_offset;
-    struct digest_entry gap_end;
-    struct segment_view damaged; /* While that job runs: the local segment with those batches. */
-    bool has_gaps;
     uint32_t failures; /* Requests in a row that brought no batches. */
     uint64_t due_ns;   /* When to stop waiting for a response, or to poll again. */
     /* The earliest time of the next request, if a partition reassignment has limited the copy
@@ -116,34 +105,10 @@ static enum pyr_err remove_table_snapshot(const struct replica_install *install)
     return err_check_errno(nullptr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path);
 }
 
-static enum pyr_err write_gap(struct replica_install *install)
-{
-    struct segment_gap_file saved = {0};
-    struct segment_gap gap;
-
-    install->damaged.has_gaps = true; /* Its index may be unreadable too. */
-    enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, nullptr);
-    if (err == PYR_OK) {
-        err = segment_gap_save(&install->damaged, &gap, &saved, nullptr);
-    }
-    if (err == PYR_OK) {
-        err = segment_gap_sync(&install->damaged, &saved, nullptr);
-    }
-    io_close(install->io, saved.file);
-    TRY(err);
-
-    bool may_have_abort = gap.abort_count > 0 || gap.offset_end < install->gap_end.offset;
-    return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end,
-                                     may_have_abort);
-}
-
 static enum pyr_err run_state(struct replica_install *install)
 {
     const struct bytes input = {install->input.data, install->input.count};
 
-    if (install->state == INSTALL_WRITING && install->gap_offset >= 0) {
-        return write_gap(install);
-    }
     if (install->state == INSTALL_WRITING) {
         return segment_install_write(&install->files, input, install->internal_count,
                                      install->offset);
@@ -185,10 +150,6 @@ static void install_job_done(struct io_job *job)
 
     install->is_running = false;
     install->replica->reads--;
-    if (install->damaged.segment) {
-        segment_log_view_release(install->replica->partition->segments, &install->damaged);
-        install->damaged = (struct segment_view){0};
-    }
     /* Delay any retry of a failed job by one election timeout. */
     install->due_ns = replica_now_ns(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
@@ -313,8 +274,7 @@ static int32_t find_peer_with(const struct replica *replica, enum copy_result re
 
 bool install_is_refused(const struct replica *replica)
 {
-    return !replica_is_only_copy(replica) &&
-           find_peer_with(replica, COPY_UNTRIED) == QUORUM_NO_MEMBER &&
+    return find_peer_with(replica, COPY_UNTRIED) == QUORUM_NO_MEMBER &&
            find_peer_with(replica, COPY_FAILED) == QUORUM_NO_MEMBER;
 }
 
@@ -331,7 +291,7 @@ bool install_start_repair(struct replica *replica, int32_t preferred)
         preferred != QUORUM_NO_MEMBER && has_result(replica, preferred, COPY_UNTRIED);
     int32_t peer = is_preferred ? preferred : find_peer_with(replica, COPY_UNTRIED);
 
-    if (peer == QUORUM_NO_MEMBER && !replica_is_only_copy(replica)) {
+    if (peer == QUORUM_NO_MEMBER) {
         install_end_round(replica); /* A change of members has removed the last one to try. */
         return false;
     }
@@ -340,8 +300,7 @@ bool install_start_repair(struct replica *replica, int32_t preferred)
         may_start ? install_create(replica, INSTALL_STARTING) : nullptr;
     if (install) {
         install->is_repair = true;
-        install->source = peer == QUORUM_NO_MEMBER ? replica->options.self
-                                                   : *consensus_peer(&replica->consensus, peer);
+        install->source = *consensus_peer(&replica->consensus, peer);
     }
     return install != nullptr;
 }
@@ -506,40 +465,6 @@ static struct digest_entry boundary_of(const struct consensus_repair *response)
                                  .epoch = response->boundary.epoch};
 }
 
-/* Start the job that writes the copy up to @offset_end, where the next request begins. */
-static void write_up_to(struct replica_install *install, int64_t offset_end)
-{
-    install->failures = 0;
-    install->offset = offset_end;
-    job_start(install, INSTALL_WRITING);
-}
-
-static bool view_damaged_segment(struct replica_install *install)
-{
-    return segment_log_view_retained(install->replica->partition->segments, install->offset,
-                                     &install->damaged, nullptr) == PYR_OK;
-}
-
-/* Handle the response @msg, whose sender lacks the next batch. */
-static void install_on_missing(struct replica_install *install, const struct peer_msg *msg)
-{
-    const struct digest_entry end = boundary_of(&msg->message.as.repair);
-
-    if (!replica_is_self(install->replica, &install->source)) {
-        leave_source(install, COPY_REFUSED);
-        return;
-    }
-    if (end.offset <= install->offset || !view_damaged_segment(install)) {
-        leave_source(install, COPY_FAILED);
-        return;
-    }
-    install->has_gaps = true;
-    install->gap_offset = install->offset;
-    install->gap_end =
-        end.offset < install->files.manifest.end.offset ? end : install->files.manifest.end;
-    write_up_to(install, install->gap_end.offset);
-}
-
 /* Return whether the response @msg is intact, and stays within a copy that ends at @offset_end. */
 static bool is_response_valid(const struct peer_msg *msg, int64_t offset_end)
 {
@@ -572,7 +497,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     if (response->is_missing) {
-        install_on_missing(install, msg);
+        leave_source(install, COPY_REFUSED);
         return;
     }
     struct segment_manifest *manifest = &install->files.manifest;
@@ -607,13 +532,14 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         }
     }
     manifest->cleaned_to = cleaned_to;
-    install->gap_offset = -1;
     install->internal_count = response->internal_count;
     if (replica->consensus.number == QUORUM_NO_MEMBER) {
         install->request_ns =
             replicator_next_copy_ns(replica, replica->consensus.self.from.node, msg->batches.count);
     }
-    write_up_to(install, response->offset_end);
+    install->failures = 0;
+    install->offset = response->offset_end;
+    job_start(install, INSTALL_WRITING);
 }
 
 /* -- Catching up -- */
@@ -756,12 +682,8 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     replica->catch_up_turn = 0;
     if (install->is_repair && replica->snapshot_offset < manifest->end.offset) {
         replica->forgoes_snapshot = true;
-        replica->has_closed_gap = true;
     }
     repair_on_install(replica, manifest->end.offset);
-    if (install->has_gaps) {
-        replica_check_log(replica);
-    }
     checkpoint_await(install);
     return PYR_OK;
 }
@@ -777,7 +699,7 @@ static bool repair_may_commit(struct replica_install *install)
     if (!checkpoint_poll(install)) {
         return false;
     }
-    /* The damage can keep the state from being built or saved (LOS-3, LOS-5). Waiting for a
+    /* The damage can keep the state from being built or saved (LOS-3). Waiting for a
      * snapshot would then never end, so the state is built from the copy instead. */
     if (!replica->state.is_known) {
         return replica->snapshot_offset >= end || replica->state_failure == PYR_ERR_CORRUPT;

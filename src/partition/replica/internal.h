@@ -136,7 +136,6 @@ struct damage_queue {
     bool has_marks;
     enum log_check check;
     uint32_t gap_segment_count;
-    bool wants_final_gaps; /* An operator is giving up records that may still return (LOS-6). */
 };
 
 struct replica {
@@ -248,11 +247,6 @@ struct replica {
     /* The last attempt to repair the corruption at offset `damage` was inconclusive: it neither
      * succeeded nor showed that no replica has the data. */
     bool has_repair_failed;
-    /* A range of unreadable batches has been repaired or removed since the last rebuild of `state`
-     * began. If that rebuild skipped the range, it must be repeated. */
-    bool has_closed_gap;
-    /* That rebuild has skipped a gap that is not final (segment/gap.h). */
-    bool has_skipped_damage;
     struct cache_cursor hash_cursor; /* Where log_hash.c last read the write cache. */
     struct hash_search hash_search;
     struct damage_queue damage_queue;
@@ -416,8 +410,9 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Start using the configuration that was read from the log at startup. Set is_config_unknown instead if the snapshot is lost and a peer could supply one. Errors are those of replica_open(), and
- * leave the configuration unknown. */
+/** Start using the configuration that was read from the log at startup. Set is_config_unknown
+ * instead if the snapshot is lost and a peer could supply one. Errors are those of replica_open(),
+ * and leave the configuration unknown. */
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether @replica is the only member of its log. */
@@ -774,13 +769,9 @@ void damage_queue_init(struct replica *replica);
  * offset. */
 void damage_queue_step(struct replica *replica);
 
-/** Start to make the gaps of @replica, a sole one, final, by replacing their segments with copies.
- * That is finished when replica_damage() has no `returnable_offset`. */
-void damage_queue_make_gaps_final(struct replica *replica);
-
 /* -- damage_report.c -- */
 
-/** Forget any damage that was reported in the segment @info, which a check has found intact.
+/** Handle the segment @info, whose files a check has found intact.
  * @was_repaired says that the check has restored one of its files. */
 void repair_on_intact_segment(struct replica *replica,
                               const struct segment_info *info,
@@ -879,10 +870,6 @@ void loss_step(struct replica *replica);
  * their segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
 
-/** Return whether the state of @replica was built around lost records that nobody has given up, so
- * that they may become readable again (LOS-5). */
-bool loss_may_return(const struct replica *replica);
-
 /** Fail with PYR_ERR_CORRUPT if the outcome of the last transaction of @producer_id is unknown,
  * because its marker may be among corrupt batches that could not be read. */
 enum pyr_err loss_check_producer(const struct replica *replica,
@@ -923,13 +910,11 @@ uint64_t replica_build_due_ns(const struct replica *replica);
 /** Cancel a replica_state_build() that is in progress, if any. Waits for its current disk read. */
 void replica_state_cancel_build(struct replica *replica);
 
-/** Return whether the state of @replica was built around batches that may yet be repaired, so that
- * it may lack a whole transaction (LOS-5). */
-bool replica_state_is_provisional(const struct replica *replica);
-
-/** Return whether @replica has peers, and cannot build its state without a repair or a snapshot of
- * theirs. */
+/** Return whether damage keeps @replica from building its state. */
 bool replica_state_is_blocked(const struct replica *replica);
+
+/** Start the build of the state over now, because the damage that has blocked it is gone. */
+void replica_state_rebuild(struct replica *replica);
 
 /** Return whether the state of @replica is certain enough to be saved or sent to a peer (LOS-3). */
 bool replica_may_snapshot(const struct replica *replica);

@@ -10,6 +10,8 @@
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
  *   EVICTING   the local log is trimmed past the damaged records that the object store has
  *   FOUND      the node reports the loss, until it is accepted or restored from a backup
+ *   FINALIZING the gaps block the state of a sole replica, so compaction puts lost batches in their
+ *              place. The state is then built around those, and the handling starts over.
  *   STORING    a job adds a part of a large restore to a file; the state is then FOUND again
  *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
@@ -19,6 +21,9 @@
  * are damaged, or if the WAL, the object store or the page cache had a copy. A segment that the WAL
  * has repaired completely is not rewritten. These states do not survive a restart: the damage is
  * then found again, unless the new segment is already in place.
+ *
+ * A sole replica finalizes without being asked, so that one bad sector is no outage. But if files
+ * are missing it waits for the operator, who may still put them back.
  *
  * Every replica counts its own lost records, but only a sole replica goes on from FOUND. A cluster
  * first shrinks the partition to its leader (node/replica/salvage.h).
@@ -38,14 +43,8 @@
  *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
- *   LOS-5  a state that was built around batches that may still come back can lack a whole
- *          transaction. It yields no marker and no last stable offset, and no snapshot unless one
- *          is required and the log never had transactions. A sector can become readable at any
- *          time, so this lasts until the batches are repaired, given up or deleted.
- *   LOS-6  in a log with transactions, such batches are given up only when their gap is final. If
- *          they came back before the replica has dropped them, the markers that were written
- *          meanwhile would not cover them. A replica makes its gaps final by copying its segments,
- *          which puts lost batches in their place (install_segments.c).
+ *   LOS-7  a state is built only around final gaps. If other batches became readable again, the
+ *          markers that were written meanwhile would not cover them.
  */
 #include <inttypes.h>
 
@@ -68,6 +67,7 @@ enum loss_state {
     LOSS_MEASURING,
     LOSS_EVICTING,
     LOSS_FOUND,
+    LOSS_FINALIZING,
     LOSS_STORING,
     LOSS_ACCEPTED,
     LOSS_DROPPING
@@ -204,10 +204,6 @@ static void accept_records(struct replica_loss *loss, int64_t record_count)
                                           .copies = {loss->copies.data, loss->copies.count}}};
     loss->drop.permission.accepted.record_count = record_count;
     loss->state = LOSS_ACCEPTED;
-    /* LOS-5: the rewrite keeps the batches that have become readable since the state was built. */
-    if (loss->scan.found.record_count > 0) {
-        loss->replica->has_closed_gap = true;
-    }
     replica_schedule(loss->replica);
 }
 
@@ -250,15 +246,31 @@ static void finish_restore(struct replica *replica, struct segment_damage *marks
     repair_on_rewrite(replica);
 }
 
+/* Return whether the segment of replica->loss keeps the sole @replica from building its state. */
+static bool blocks_state(const struct replica *replica)
+{
+    const struct segment_log *segments = replica->partition->segments;
+
+    return replica_is_only_copy(replica) && replica_state_is_blocked(replica) &&
+           replica->state_damage >= 0 &&
+           segment_log_segment_of(segments, replica->state_damage) ==
+               segment_log_segment_of(segments, replica->loss->offset);
+}
+
+static void begin_finalizing(struct replica_loss *loss)
+{
+    loss->drop = (struct loss_drop){.permission = {.offset = loss->offset,
+                                                   .start = loss->scan.start,
+                                                   .accepted = loss->scan.found,
+                                                   .keeps_gaps = true}};
+    loss->state = LOSS_FINALIZING;
+    replica_schedule(loss->replica);
+}
+
 static void measure_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
 
-    if (loss->scan.has_restored) {
-        /* A state that was built around the gap lacks any transaction that began there. */
-        loss->scan.has_restored = false;
-        replica->has_closed_gap = true;
-    }
     if (loss->error.code == PYR_OK && !loss_scan_is_done(&loss->scan)) {
         loss_start_job(loss, measure_run);
         return;
@@ -266,11 +278,19 @@ static void measure_step(struct replica *replica)
     loss_scan_end(replica->partition, &loss->scan);
     struct segment_damage *marks = segment_damage_at(replica->partition->segments, loss->offset);
     bool is_restored = loss->scan.is_damaged && !loss->scan.has_gaps;
+    bool may_be_put_back =
+        segment_is_reconstructed(&loss->scan.view.info) && loss->scan.found.record_count > 0;
     marks->is_measured = true;
     if (loss->error.code != PYR_OK) {
         announce_loss(replica);
     } else if (is_restored && !marks->was_restored) {
         finish_restore(replica, marks);
+    } else if (loss->scan.is_damaged && blocks_state(replica) && !may_be_put_back) {
+        begin_finalizing(loss);
+        marks->loss = loss->scan.found;
+        if (marks->loss.record_count > 0) {
+            repair_record_failure(replica); /* The coordinators must hear of it at once (TXC-5). */
+        }
     } else if (loss->scan.found.record_count == 0 && replica_is_only_copy(replica)) {
         marks->loss = loss->scan.found; /* An earlier count may have been higher. */
         accept_records(loss, 0);
@@ -349,25 +369,6 @@ struct record_offset replica_loss_compacted_end(const struct replica *replica)
     return loss_compacted_end(replica->partition, replica->loss->offset);
 }
 
-/* Return whether the log may have transactions, even if its state was built without them. */
-static bool may_hide_transactions(const struct replica *replica)
-{
-    return replica->partition->had_transactions || replica_may_have_transactions(replica);
-}
-
-/* Return PYR_ERR_BUSY until no gap can bring back a transaction that the state lacks (LOS-6). */
-static enum pyr_err await_final_gaps(struct replica *replica, struct pyr_error *reterr)
-{
-    bool may_lack_transaction = may_hide_transactions(replica) && loss_may_return(replica);
-    if (!may_lack_transaction || replica_damage(replica).returnable_offset < 0 ||
-        MUTANT(returnable_gap_is_given_up)) {
-        return PYR_OK;
-    }
-    damage_queue_make_gaps_final(replica);
-    return err_set(reterr, PYR_ERR_BUSY, "the damaged segments of log '%s' are being replaced",
-                   replica->partition->name);
-}
-
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
 {
     const struct replica_loss *loss = replica->loss;
@@ -383,8 +384,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
                        "in a minute",
                        name);
     }
-    bool is_building = !replica->state.is_known && replica_is_only_copy(replica);
-    if (!loss || loss->state < LOSS_FOUND || is_building) {
+    if (!loss || loss->state < LOSS_FOUND) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined", name);
     }
     if (loss->error.code != PYR_OK) {
@@ -402,13 +402,27 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     return PYR_OK;
 }
 
+/* Return PYR_ERR_BUSY until @replica has its state. Finalize the gaps that block it. */
+static enum pyr_err await_state(struct replica *replica, struct pyr_error *reterr)
+{
+    bool is_finalizing = loss_is_busy(replica) && replica->loss->drop.permission.keeps_gaps;
+
+    if (replica->state.is_known && !is_finalizing) {
+        return PYR_OK;
+    }
+    if (replica->loss->state == LOSS_FOUND && blocks_state(replica)) {
+        begin_finalizing(replica->loss);
+    }
+    return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being salvaged", replica->partition->name);
+}
+
 enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr)
 {
     TRY(replica_check_loss(replica, reterr));
+    TRY(await_state(replica, reterr));
     if (replica->loss->state != LOSS_FOUND) {
         return PYR_OK;
     }
-    TRY(await_final_gaps(replica, reterr));
     accept_records(replica->loss, replica->loss->scan.found.record_count);
     return PYR_OK;
 }
@@ -478,13 +492,6 @@ static enum pyr_err check_fill_part(const struct replica *replica,
                        "backup cannot bring back; accept the loss, which aborts that transaction",
                        partition->name);
     }
-    /* LOS-5: a fill saves a snapshot, after which no state would know of the other gaps. */
-    if (replica_damage(replica).gap_segment_count > 1 && replica_loss_holds_transactions(replica)) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s' has several damaged segments that may hold open transactions, so "
-                       "they cannot be filled one by one; run 'pyralog topic accept-loss'",
-                       partition->name);
-    }
     bool is_outdated = part->compacted_end.value != compacted_end.value &&
                        !MUTANT(fill_ignores_compaction); /* LOS-4 */
     if (is_outdated || part->position < 0 || part->position > loss->stored_bytes) {
@@ -506,12 +513,12 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     struct io *io = partition->shard->io;
 
     TRY(replica_check_loss(replica, reterr));
+    TRY(await_state(replica, reterr));
     if (loss->state != LOSS_FOUND) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
                        partition->name);
     }
     TRY(check_fill_part(replica, part, reterr));
-    TRY(await_final_gaps(replica, reterr));
     ASSERT(part->compacted_end.value == replica_loss_compacted_end(replica).value); /* LOS-4 */
     if (batches.count > 0) {
         uint8_t *data = io_alloc_raw(io, batches.count, 1);
@@ -543,27 +550,9 @@ bool loss_is_accepted(const struct replica *replica)
 
 /* -- Transactions -- */
 
-bool loss_may_return(const struct replica *replica)
-{
-    const struct partition_state *state = &replica->state;
-    const struct replica_loss *loss = replica->loss;
-
-    if (state->producers.gap_end == 0 || MUTANT(reported_gap_is_trusted)) {
-        return false;
-    }
-    /* Only a peer can supply the batches of a final gap. */
-    if (!replica->has_skipped_damage && replica_is_only_copy(replica)) {
-        return false;
-    }
-    bool is_deleted = state->producers.gap_end <= conditions_start(&state->conditions);
-    bool is_given_up = loss && loss->state >= LOSS_ACCEPTED && loss->scan.found.record_count > 0;
-    return !is_deleted && !is_given_up && replica_damage(replica).loss.record_count > 0;
-}
-
 bool replica_loss_holds_transactions(const struct replica *replica)
 {
-    return producers_may_lack_markers(&replica->state.producers) || /* LOS-3 */
-           (may_hide_transactions(replica) && loss_may_return(replica));
+    return producers_may_lack_markers(&replica->state.producers); /* LOS-3 */
 }
 
 bool replica_loss_may_abort(const struct replica *replica)
@@ -642,26 +631,6 @@ static void turn_to_damage(struct replica *replica, int64_t offset)
     replica_schedule(replica);
 }
 
-/* Call when the segment of replica->loss has lost no records, but its rewrite is blocked by corrupt
- * batches at @offset that may hold a transaction marker. The rewrite needs a snapshot, and none can
- * be saved while a transaction's outcome is unknown (LOS-3). So repair or drop the corruption at
- * @offset first. */
-static void turn_to_gap(struct replica *replica, int64_t offset)
-{
-    const struct segment_log *segments = replica->partition->segments;
-
-    if (segment_log_segment_of(segments, offset) !=
-        segment_log_segment_of(segments, replica->loss->offset)) {
-        turn_to_damage(replica, offset);
-        return;
-    }
-    /* @offset is in the segment of replica->loss, whose records have all turned out to be readable.
-     * Rebuild the producer state, so that it includes the batches that were skipped. */
-    loss_free(replica);
-    partition_state_clear(&replica->state);
-    replica->state_retry_ns = 0;
-}
-
 /* If the damaged segment, which ends at @end, is the last one, append a control batch so that the
  * log rolls to a new segment. The batch also records the loss in the log. */
 static void append_gap_record(struct replica *replica, int64_t end)
@@ -679,18 +648,30 @@ static void append_gap_record(struct replica *replica, int64_t end)
     }
 }
 
-/* Return whether compaction may rewrite the corrupt segment now. The rewrite needs a newer segment
- * to exist, a checkpoint, a snapshot, and the segment's transactions to have ended. Start whichever
- * of these is missing. */
-static bool prepare_drop(struct replica *replica)
+/* Return whether a newer segment follows the corrupt one, and a checkpoint describes that. Start
+ * whichever is missing. */
+static bool prepare_rewrite(struct replica *replica)
 {
     int64_t end = replica->loss->scan.offset_end;
 
-    if (!replica->state.is_known || end > replica->state.conditions.committed) {
+    if (end > replica->partition->offset_committed) {
         return false;
     }
     if (!loss_prepare_drop(replica->partition, end)) {
         append_gap_record(replica, end);
+        return false;
+    }
+    return true;
+}
+
+/* Return whether compaction may drop the gaps now. That also needs a snapshot, and the segment's
+ * transactions to have ended. Start whichever is missing. */
+static bool prepare_drop(struct replica *replica)
+{
+    int64_t end = replica->loss->scan.offset_end;
+
+    if (!replica->state.is_known || end > replica->state.conditions.committed ||
+        !prepare_rewrite(replica)) {
         return false;
     }
     if (loss_is_accepted(replica) && replica_may_have_transactions(replica)) { /* LOS-2 */
@@ -700,6 +681,21 @@ static bool prepare_drop(struct replica *replica)
         }
     }
     return replica->state.is_known && replica_snapshot_covers(replica, end); /* CMP-4 */
+}
+
+/* Build the state again, and count the lost records of the new segment. */
+static void finish_finalizing(struct replica *replica)
+{
+    const struct replica_loss *loss = replica->loss;
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, loss->offset);
+
+    if (marks) {
+        *marks = (struct segment_damage){.has_gaps = true,
+                                         .gap_offset = loss->offset,
+                                         .loss = loss->scan.found};
+    }
+    replica_state_rebuild(replica);
+    turn_to_damage(replica, loss->offset);
 }
 
 static void finish_drop(struct replica *replica)
@@ -727,6 +723,10 @@ static void finish_drop(struct replica *replica)
         return;
     }
     ASSERT(report->lost.record_count <= loss->drop.permission.accepted.record_count); /* LOS-1 */
+    if (loss->drop.permission.keeps_gaps) {
+        finish_finalizing(replica);
+        return;
+    }
     if (report->lost.record_count > 0) {
         replica->counts.losses++;
         replica->counts.last_loss = report->lost;
@@ -757,7 +757,7 @@ bool replica_may_drop_loss(const struct replica *replica)
     return replica->consensus.role == CONSENSUS_LEADER || replica_is_only_copy(replica);
 }
 
-/* Return whether @replica can stop tracking its unrepairable records. It can if their segment was deleted or repaired. */
+/* Return whether @replica can forget its loss, because that segment was deleted or repaired. */
 static bool is_loss_obsolete(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
@@ -770,23 +770,25 @@ static bool is_loss_obsolete(const struct replica *replica)
     return !segment_damage_has_gaps(segments, loss->offset);
 }
 
+static void start_rewrite(struct replica *replica)
+{
+    replica->loss->state = LOSS_DROPPING;
+    loss_request_drop(replica->partition, &replica->loss->drop);
+}
+
 /* Start to drop the accepted loss, or turn to other damage that prevents a snapshot. */
 static void accepted_step(struct replica *replica)
 {
-    struct replica_loss *loss = replica->loss;
-    const struct producers *producers = &replica->state.producers;
-    const struct segment_damage_summary other = replica_damage(replica);
+    const struct replica_loss *loss = replica->loss;
 
-    if (replica->state_failure == PYR_ERR_CORRUPT && other.check_offset >= 0) {
-        turn_to_damage(replica, other.check_offset); /* No build gets past it. */
-    } else if (producers->gap_end > 0 && other.unmeasured_offset >= 0) { /* LOS-5 */
-        turn_to_damage(replica, other.unmeasured_offset);
+    if (replica_state_is_blocked(replica) && replica->state_damage >= 0) {
+        turn_to_damage(replica, replica->state_damage);
     } else if (!loss_is_accepted(replica) && replica_loss_holds_transactions(replica)) {
-        turn_to_gap(replica, producers->gap_end - 1);
+        /* This segment loses no records, but those of another one must be given up first. */
+        turn_to_damage(replica, replica->state.producers.gap_end - 1);
     } else if (prepare_drop(replica)) {
         ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */
-        loss->state = LOSS_DROPPING;
-        loss_request_drop(replica->partition, &loss->drop);
+        start_rewrite(replica);
     }
 }
 
@@ -828,6 +830,8 @@ void loss_step(struct replica *replica)
     loss->due_ns = replica_now_ns(replica) + LOSS_POLL_NS;
     if (loss->state == LOSS_ACCEPTED) {
         accepted_step(replica);
+    } else if (loss->state == LOSS_FINALIZING && prepare_rewrite(replica)) {
+        start_rewrite(replica);
     }
 }
 
@@ -835,7 +839,7 @@ uint64_t loss_due_ns(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
     bool is_polling = loss && (loss->state == LOSS_CLOSING || loss->state == LOSS_EVICTING ||
-                               loss->state == LOSS_ACCEPTED);
+                               loss->state == LOSS_FINALIZING || loss->state == LOSS_ACCEPTED);
 
     return is_polling ? loss->due_ns : UINT64_MAX;
 }

@@ -27,8 +27,8 @@
  *
  * A peer that lacks a batch says so. The range is then put together from all replicas, including
  * this one. If they all lack the same batch, or if every peer refuses the copy, the repair goes
- * through the whole segment to repair what the digests can prove. It leaves the rest to loss.c. From
- * then on it only retries the first gap. A replica that is silent may have the batch, so it
+ * through the whole segment to repair what the digests can prove. It leaves the rest to loss.c.
+ * From then on it only retries the first gap. A replica that is silent may have the batch, so it
  * prevents that conclusion, unless its replacement on the same node responds.
  *
  * A replica whose state the damage blocks first asks for a peer's snapshot.
@@ -179,7 +179,7 @@ void repair_give_up(struct replica *replica)
     } else {
         replica->has_repair_failed = repair->state != REPAIR_FINDING;
     }
-    if (!is_replaced || replica_is_only_copy(replica)) {
+    if (!is_replaced) {
         loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
     }
     repair_release_buffers(replica);
@@ -389,11 +389,6 @@ void repair_begin_scan(struct replica *replica)
     repair_forget_responses(repair);
     if (marks && marks->needs_check) {
         repair_check_segment(replica);
-    } else if (marks && marks->loss.may_return && replica->damage_queue.wants_final_gaps &&
-               !replica->install) {
-        repair->offset = replica->damage; /* LOS-6: a copy of the segment makes its gaps final. */
-        repair->must_replace = true;
-        repair_give_up(replica);
     } else {
         request_index_check(segments, replica->damage);
         repair_seek(replica, replica->damage);
@@ -422,7 +417,7 @@ static void repair_start(struct replica *replica)
     repair->supplier = QUORUM_NO_MEMBER;
     replica->repair = repair;
     repair_list_holders(repair);
-    if (replica->is_config_unknown || replica_state_is_blocked(replica)) {
+    if (repair_needs_snapshot(replica)) {
         repair_request_snapshot(replica);
     } else {
         repair_begin_scan(replica);

@@ -5,9 +5,9 @@
  * A replica whose state cannot be built asks for a snapshot that ends past the damage. Committed
  * state is the same everywhere, so one response suffices.
  *
- * If the replica has lost its own snapshot, it may have lost its newest configuration too, and stays
- * out of elections and replication. If it fell back to an older configuration, voters that have
- * since been removed could elect it. It asks the members that it knows, any peer that sends it
+ * If the replica has lost its own snapshot, it may have lost its newest configuration too, and
+ * stays out of elections and replication. If it fell back to an older configuration, voters that
+ * have since been removed could elect it. It asks the members that it knows, any peer that sends it
  * batches, and the nodes that the cluster metadata lists, which may be unable to elect a leader
  * without this replica.
  *
@@ -49,8 +49,8 @@ void repair_list_holders(struct replica_repair *repair)
     }
 }
 
-/* Return how many requests a repair may send. If the configuration is unknown, the known peers may no
- * longer be voters, so the presumed leader and options.other_node() are asked too. */
+/* Return how many requests a repair may send. If the configuration is unknown, the known peers may
+ * no longer be voters, so the presumed leader and options.other_node() are asked too. */
 static uint32_t repair_requests_max(const struct replica *replica)
 {
     uint32_t others = replica->options.other_node ? 2 : 1;
@@ -280,7 +280,7 @@ static bool is_awaited(const struct replica *replica, const struct peer_msg *msg
 
 static void on_snapshot_response(struct replica *replica, const struct peer_msg *msg)
 {
-    if (!replica->is_config_unknown && !replica_state_is_blocked(replica)) {
+    if (!repair_needs_snapshot(replica)) {
         repair_begin_scan(replica); /* The state was built meanwhile. */
     } else if (is_snapshot_usable(replica, msg->batches)) {
         accept_peer_snapshot(replica, msg->batches);

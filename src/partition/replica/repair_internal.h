@@ -53,6 +53,13 @@ static inline bool repair_lacks_hashes(const struct replica_repair *repair)
     return repair->view.info.is_cleaned || segment_is_reconstructed(&repair->view.info);
 }
 
+/** Return whether @replica cannot build its state, and has peers that may have a snapshot. */
+static inline bool repair_needs_snapshot(const struct replica *replica)
+{
+    return replica->is_config_unknown ||
+           (replica_state_is_blocked(replica) && !replica_is_only_copy(replica));
+}
+
 /* -- repair.c -- */
 
 /** Enter @state, and start its background job. */

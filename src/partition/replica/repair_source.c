@@ -105,7 +105,7 @@ static void send_missing(struct replica *replica, const struct peer_msg *request
     struct consensus_message response = repair_response_to(replica, &request->message);
 
     response.as.repair.is_missing = true;
-    response.as.repair.boundary.offset = INT64_MAX;
+    response.as.repair.boundary.offset = INT64_MAX; /* To version 0.5.0, the gap's end. */
     repair_respond(replica, &request->envelope.from, &response, (struct bytes){0});
 }
 
@@ -164,8 +164,7 @@ static bool is_copy_futile(const struct replica *replica, const struct consensus
 {
     int64_t gap_offset = replica_damage(replica).gap_offset;
 
-    return is_copy(wanted) && !replica_is_only_copy(replica) && gap_offset >= wanted->offset &&
-           gap_offset < wanted->offset_end;
+    return is_copy(wanted) && gap_offset >= wanted->offset && gap_offset < wanted->offset_end;
 }
 
 /* Handle @msg, which asks for a range or a copy. */
@@ -295,10 +294,8 @@ static void repair_send_response(struct replica *replica, const struct peer_read
 
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
     if (is_damaged && !segment_view_is_stale(&read->log.view)) {
-        response->is_missing = true;
-        response->boundary = (struct consensus_boundary){.offset = run->gap_end,
-                                                         .internal_count = run->internal_count};
-        repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
+        send_missing(replica,
+                     &(struct peer_msg){.envelope.from = read->to, .message = read->message});
         return;
     }
     response->is_compacted = read->log.view.info.is_cleaned;
@@ -325,39 +322,22 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     repair_respond(replica, &read->to, &msg.message, msg.batches);
 }
 
-/* Let reads of @view return the intact batches, even if parts of the index are unreadable too. */
-static void pass_damage(struct segment_view *view)
+/* If @read is for a range and has met damage, start it again, and return true. The first batches
+ * may be intact. A read that passes damage cannot verify the segment's running hash, but the
+ * requester verifies the batches against its own index. */
+static bool reread_around_damage(struct peer_read *read)
 {
-    view->passes_gaps = true;
-    view->has_gaps = true;
-}
-
-/* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
-static bool source_is_ready(struct replica *replica, struct peer_read *read)
-{
-    if (read->message.kind != CONSENSUS_REPAIR ||
-        repair_is_about(&read->message, REPAIR_SUBJECT_HASH)) {
-        return true;
-    }
+    struct segment_view *view = &read->log.view;
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
-    if (!is_copy(&read->message.as.repair)) {
-        if (is_damaged && !read->log.view.passes_gaps) {
-            /* Read again, skipping the damage, because the first batches may be intact. Such a read
-             * cannot verify the segment's running hash, but the requester verifies the batches
-             * against its own index. */
-            pass_damage(&read->log.view);
-            read->is_done = false;
-            peer_read_start(read);
-        }
-        return read->is_done;
-    }
-    if (is_damaged && read->log.want.bytes_max > 1 && replica_is_self(replica, &read->to)) {
-        /* A sole replica that copies itself keeps each intact batch (LOS-6). */
-        read->log.want.bytes_max = 1;
-        read->is_done = false;
-        peer_read_start(read);
+
+    if (!repair_is_about(&read->message, REPAIR_SUBJECT_RANGE) || !is_damaged ||
+        view->passes_gaps) {
         return false;
     }
+    view->passes_gaps = true;
+    view->has_gaps = true; /* Parts of the index may be unreadable too. */
+    read->is_done = false;
+    peer_read_start(read);
     return true;
 }
 
@@ -369,7 +349,7 @@ void repair_source_step(struct replica *replica)
             read->start_ns = 0;
             peer_read_start(read);
         }
-        if (!read->is_done || !source_is_ready(replica, read)) {
+        if (!read->is_done || reread_around_damage(read)) {
             link = &read->next;
             continue;
         }

@@ -631,8 +631,8 @@ static void process_events(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Do the periodic work of a replica that has lost its snapshot, and with it the configuration. Go on
- * asking the peers for theirs, and read the configuration once that has ended. */
+/* Do the periodic work of a replica that has lost its snapshot, and with it the configuration. Go
+ * on asking the peers for theirs, and read the configuration once that has ended. */
 static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;

@@ -703,7 +703,7 @@ void replica_check_log(struct replica *replica);
 /** Return a summary of the known, unrepaired damage in all segments of @replica. */
 struct segment_damage_summary replica_damage(const struct replica *replica);
 
-/** Return whether @replica knows of damage, or is still looking for it, or still lacks its state. */
+/** Return whether @replica knows of damage, is still looking for it, or lacks its state. */
 bool replica_has_damage(const struct replica *replica);
 
 /** Describe the records of one damaged segment that no replica can repair. An operator can give
@@ -723,7 +723,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
 
 /** Give up the lost records that replica_loss() describes, and start to rewrite their segment
  * without them. Does nothing if that has already begun. Errors are those of
- * replica_check_loss(), and PYR_ERR_BUSY if the gaps must first become final. @replica must have no peers. */
+ * replica_check_loss(), and PYR_ERR_BUSY while it lacks its state. It must have no peers. */
 enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether the transactions of @replica cannot end until its lost records are repaired or

@@ -8,6 +8,9 @@
  * so appends and truncations may continue. A failed build is retried with backoff; meanwhile
  * idempotent and conditional appends fail, but the log keeps working.
  *
+ * Damage blocks a build. A replica with peers then waits for a repair, or for a snapshot of theirs.
+ * A sole replica makes the gap final (loss.c), and skips only such gaps (LOS-7).
+ *
  * After every 16 MiB of batches, a job saves a snapshot as of the commit offset. A crash can leave
  * the log ending before the snapshot's offset. This is rare, because a snapshot is saved only when
  * the committed data is locally durable. If the log still has every batch from offset 0, the
@@ -64,9 +67,7 @@ struct state_build {
     struct segment_read want;
     /* The range of unreadable batches that the last read ran into, or all zeros. */
     struct segment_gap gap;
-    /* What the build has skipped in the segment of its latest gap, and that segment's base. */
-    struct segment_loss skipped;
-    int64_t skipped_base;
+    int64_t damage; /* The offset at which damage has ended the build, or -1. */
 };
 
 /* -- The snapshot -- */
@@ -350,7 +351,6 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
     TRY(segment_log_view(partition->segments, offset, &build->view, nullptr));
-    /* A replica with peers waits for a repair, or for a snapshot of theirs. */
     build->view.passes_gaps = replica_is_only_copy(replica);
     /* Only an open replica rebuilds its indexes, so the only copy must open with a bad one. */
     build->view.has_gaps = build->view.passes_gaps;
@@ -369,42 +369,31 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     return PYR_OK;
 }
 
-/* Have the segment of @gap measured again if the build skips more of it than is known to be lost.
- * Nobody has searched the WAL for the additional batches, or given them up (LOS-5). */
-static void check_gap_is_measured(struct replica *replica, const struct segment_gap *gap)
+/* End the build, because the log is damaged at @offset. */
+static enum pyr_err block_build(struct replica *replica, int64_t offset)
 {
     struct state_build *build = replica->build;
-    const struct partition *partition = replica->partition;
-    struct segment_damage *marks = segment_damage_at(partition->segments, gap->offset);
-    if (!marks) {
-        return;
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
+
+    build->damage = offset;
+    damage_queue_add(replica, offset);
+    if (!replica_is_only_copy(replica)) {
+        return snapshot_await(replica, (struct bytes){build->snapshot.data, build->snapshot.count});
     }
-    int64_t base = segment_log_segment_of(partition->segments, gap->offset);
-    if (base != build->skipped_base) {
-        build->skipped = (struct segment_loss){0};
-        build->skipped_base = base;
+    if (marks && marks->is_measured && offset != replica->state_damage) {
+        marks->is_measured = false; /* Only now is it known that the gaps must become final. */
+        replica->repair_ns = 0;
     }
-    segment_loss_add(&build->skipped, gap, partition->record_start);
-    if (!segment_loss_covers(&marks->loss, &build->skipped)) {
-        marks->is_measured = false;
-    }
+    return PYR_ERR_CORRUPT;
 }
 
-/* Continue to rebuild the state after @gap, a range of damaged batches of a sole replica.
- * Otherwise producers would have to wait until an operator gives those batches up with `topic
- * accept-loss` (loss.c). */
+/* Continue to rebuild the state after @gap, which is final. */
 static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
 {
     if (!segment_damage_has_gaps(replica->partition->segments, gap->offset)) {
         damage_queue_add(replica, gap->offset);
         damage_queue_add_gap(replica, gap->offset);
     }
-    check_gap_is_measured(replica, gap);
-    if (!gap->is_final) {
-        replica->has_skipped_damage = true;
-    }
-    /* If a file is truncated, its last block can still come back from memory. */
-    segment_recreate_request(replica->partition->segments);
 
     /* Consumers get the batches that the write cache still has, so the state must have them too. */
     struct offset_pair end = {gap->offset_end, gap->record_end};
@@ -434,15 +423,17 @@ static enum pyr_err build_continue(struct replica *replica)
         segment_recreate_request(replica->partition->segments);
     }
     if (segment_error_is_damage(err) || (err == PYR_ERR_IO && !replica_is_only_copy(replica))) {
-        replica->state_damage = build->want.offset;
-        damage_queue_add(replica, build->want.offset);
-        return snapshot_await(replica, snapshot);
+        return block_build(replica, build->want.offset);
+    }
+    bool has_gap = build->gap.offset_end > 0;
+    if (has_gap && !build->gap.is_final && !MUTANT(state_skips_damage)) { /* LOS-7 */
+        return block_build(replica, build->gap.offset);
     }
     replica->state = build->state;
     build->state = (struct partition_state){0};
     partition_state_commit(&replica->state, replica->partition->offset_committed);
     TRY(err);
-    if (build->gap.offset_end > 0) {
+    if (has_gap) {
         return skip_gap(replica, &build->gap);
     }
     TRY(apply_batches(&replica->state, run->data, run->internal_count));
@@ -482,10 +473,7 @@ static enum pyr_err build_start(struct replica *replica)
         replica_state_cancel_build(replica);
     }
     replica->snapshot_awaited = (struct quorum_position){0};
-    replica->state_damage = -1;
     replica->counts.state_builds++;
-    replica->has_closed_gap = false;
-    replica->has_skipped_damage = false;
     replica->partition->has_recreated_files = false;
     file_write_free(&replica->write);
     build = io_alloc(replica->state.io, sizeof *build, alignof(struct state_build));
@@ -493,6 +481,7 @@ static enum pyr_err build_start(struct replica *replica)
         return PYR_ERR_NO_MEMORY;
     }
     build->replica = replica;
+    build->damage = -1;
     build->log_bytes = segment_log_bytes(replica->partition->segments);
     build->replay_start = replica_replay_start(replica);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
@@ -537,6 +526,7 @@ bool replica_state_build(struct replica *replica)
         }
         err = build_continue(replica);
     }
+    replica->state_damage = replica->build ? replica->build->damage : -1;
     replica_state_cancel_build(replica);
     replica->state_failure = err;
     if (replica->snapshot_awaited.end > 0) {
@@ -556,6 +546,15 @@ bool replica_state_build(struct replica *replica)
     int64_t stamp_ms = replica->state.producers.header.clock.stamp_ms;
     clock_rewind(partition, MAX(stamp_ms, 0));
     return true;
+}
+
+void replica_state_rebuild(struct replica *replica)
+{
+    replica->state_damage = -1;
+    replica->state_retry_ns = 0;
+    if (replica->build) {
+        replica->build->is_stale = true;
+    }
 }
 
 void replica_snapshot_await(struct replica *replica, struct quorum_position position)
@@ -592,43 +591,14 @@ static void forgo_missed_snapshot(struct replica *replica)
 
 /* -- Saving -- */
 
-/* Return whether the replica's state is out of date because its rebuild skipped corrupt batches,
- * and those have since been repaired or removed. */
-static bool has_outlived_gap(const struct replica *replica)
-{
-    return replica->state.producers.gap_end > 0 &&
-           (replica->has_closed_gap || replica->partition->has_recreated_files);
-}
-
-/* Return whether the state was built around batches that repair still seeks, or has found. */
-static bool awaits_repair(const struct replica *replica)
-{
-    if (replica->state.producers.gap_end == 0) {
-        return false;
-    }
-    /* The last block in memory or the WAL may still have some of the skipped batches. */
-    bool may_shrink = segment_recreate_is_due(replica->partition->segments) ||
-                      replica_damage(replica).unmeasured_offset >= 0;
-    return may_shrink || has_outlived_gap(replica);
-}
-
-bool replica_state_is_provisional(const struct replica *replica)
-{
-    return awaits_repair(replica) || loss_may_return(replica);
-}
-
 bool replica_state_is_blocked(const struct replica *replica)
 {
-    return !replica->state.is_known && replica->state_failure == PYR_ERR_CORRUPT &&
-           !replica_is_only_copy(replica);
+    return !replica->state.is_known && replica->state_failure == PYR_ERR_CORRUPT;
 }
 
 bool replica_may_snapshot(const struct replica *replica)
 {
-    if (!replica->state.is_known || awaits_repair(replica)) { /* LOS-5 */
-        return false;
-    }
-    return !replica_loss_holds_transactions(replica);
+    return replica->state.is_known && !replica_loss_holds_transactions(replica);
 }
 
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
@@ -768,9 +738,8 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
                       replica->failure.code == PYR_OK && !partition->is_deleting;
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
-    /* Even a log that seems to have no transactions may have its first one in a gap (LOS-5). */
-    bool is_certain = replica_may_snapshot(replica) && !loss_may_return(replica);
-    return is_healthy && is_durable && is_certain && !replica->saving && !partition->is_inline;
+    return is_healthy && is_durable && replica_may_snapshot(replica) && !replica->saving &&
+           !partition->is_inline;
 }
 
 static uint64_t save_bytes(const struct replica *replica)
@@ -788,8 +757,7 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     if (!replica->state.is_known) {
         return awaits_snapshot(replica) ? UINT64_MAX : replica_build_due_ns(replica);
     }
-    bool is_due = save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica);
-    return is_due ? 0 : UINT64_MAX;
+    return save_is_due(replica, save_bytes(replica)) ? 0 : UINT64_MAX;
 }
 
 /* Take the result of a snapshot write that has finished, if there is one. */
@@ -819,18 +787,11 @@ void replica_state_step(struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
 
     save_collect(replica);
-    if (has_outlived_gap(replica)) {
-        partition_state_clear(&replica->state);
-        replica->state_retry_ns = 0;
-    }
     bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
                   !awaits_snapshot(replica) && io_now_mono_ns(io) >= replica_build_due_ns(replica);
     if (is_due) {
         forgo_missed_snapshot(replica);
         (void)replica_state_build(replica);
-    }
-    if (replica->state.is_known && replica->state.producers.header.txns.is_used) {
-        replica->partition->had_transactions = true;
     }
     if (save_is_due(replica, save_bytes(replica))) {
         save_start(replica);
@@ -871,13 +832,11 @@ void replica_state_save(struct replica *replica)
     bool has_new_transactions =
         MIN(state->transactional_end, state->conditions.committed) > replica->snapshot_offset;
     uint64_t bytes = MAX(save_bytes(replica) / STATE_SAVE_CHECKPOINT_SHARE, 1);
-    /* Save a snapshot after each segment roll. Otherwise, if every replica lost a different closed
-     * segment, none of them could rebuild its producer state from its log. Compacted logs need not
-     * do this, because compaction saves snapshots anyway (CMP-4). */
+    /* Save a snapshot after each segment roll, so that the loss of a closed segment never blocks
+     * the state. A compacted log need not, because compaction saves snapshots anyway (CMP-4). */
     const struct segment_log *segments = replica->partition->segments;
-    bool saves_each_segment = !segment_log_is_only_copy(segments) &&
-                              !replica->partition->options.is_compacted &&
-                              replica->options.snapshot_interval_bytes == 0;
+    bool saves_each_segment =
+        !replica->partition->options.is_compacted && replica->options.snapshot_interval_bytes == 0;
     bool has_new_segment =
         saves_each_segment && segment_log_end(segments).segment > replica->snapshot_offset;
     if (has_new_transactions || has_new_segment) {

@@ -9,7 +9,7 @@ bool replica_stable_offset(const struct replica *replica, struct offset_pair *re
     const struct partition *partition = replica->partition;
     const struct producer_txns *txns =
         replica->state.is_known ? producers_committed_txns(&replica->state.producers) : nullptr;
-    if (!txns || replica_state_is_provisional(replica)) { /* LOS-5 */
+    if (!txns) {
         return false;
     }
     if (txns->open_count > 0 && txns->oldest.raw < partition->offset_committed) {

@@ -485,7 +485,6 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
      * would ever clear it. */
     state->damage_offset = partition->is_replicated ? partition->damage_offset : -1;
     state->loss_ms = partition->loss_ms;
-    state->had_transactions = partition->had_transactions;
 }
 
 /* Encode the entries of all logs. The caller must free ret_body->data with io_free(). */

@@ -489,9 +489,6 @@ struct partition {
      * a time of io/expiry_clock.h; 0 if never. For an internal topic, recovery also sets it if the
      * WAL may have lost records. */
     int64_t loss_ms;
-    /* Owner: replica/snapshot.c. The log has had transactions, even if its replica's state has lost
-     * all knowledge of them. */
-    bool had_transactions;
 
     /* Owner: replica/snapshot.c. Signal: deleted or truncated files of this log were created again
      * since the replica began to build its state. That may have brought back batches. */

@@ -4,7 +4,8 @@
  *
  * A gap has raw offsets of two kinds: records and internal entries. Their numbers are known, but
  * not their order, so the records are written first. Each becomes a copy from a backup if there is
- * one, and otherwise a part of an empty batch. The next write pads the internal entries.
+ * one, and otherwise a part of an empty batch, or of a lost one if the loss is not accepted yet.
+ * The next write pads the internal entries.
  *
  * The functions work through a gap from its start, and shorten it as they go.
  */
@@ -122,7 +123,39 @@ static bool is_loss_accepted(const struct segment_compact *compact)
     return segment_loss_covers(&compact->drop.accepted, &compact->report.lost);
 }
 
-/* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
+/* Write a lost batch for @count offsets of @gap, from the raw @offset on. */
+static enum pyr_err write_lost_batch(struct segment_compact *compact,
+                                     const struct segment_gap *gap,
+                                     int64_t offset,
+                                     int64_t count,
+                                     bool is_margin)
+{
+    const struct digest_entry *end = &compact->group.views[0].info.end;
+    struct segment_writer *writer = &compact->group.writer;
+    uint8_t data[BATCH_HEADER_BYTES];
+    struct segment_batch batch;
+    const char *why = nullptr;
+    if (count == 0) {
+        return PYR_OK;
+    }
+
+    const struct batch_lost lost = {.offset = offset,
+                                    .offset_count = (int32_t)count,
+                                    .epoch = original_epoch(compact, offset),
+                                    .timestamp_max = MAX(end->clock_ms, end->timestamp_max),
+                                    .is_margin = is_margin,
+                                    .has_no_abort = gap->abort_count == 0};
+    batch_build_lost(&lost, data);
+    enum pyr_err err = segment_writer_add(writer, (struct bytes){data, sizeof data}, end->clock_ms,
+                                          &batch, &why, &compact->error);
+    if (why) {
+        return err_set(&compact->error, err, "cannot salvage '%s': %s", compact->dir, why);
+    }
+    TRY(err);
+    return segment_writer_flush(writer, &compact->error); /* The writer may point into `data`. */
+}
+
+/* Replace the records of @gap before @end, and remove them from @gap. */
 static enum pyr_err drop_records(struct segment_compact *compact,
                                  struct segment_gap *gap,
                                  struct record_offset end)
@@ -137,8 +170,15 @@ static enum pyr_err drop_records(struct segment_compact *compact,
         return err_set(&compact->error, PYR_ERR_CORRUPT,
                        "more records of '%s' are damaged than were accepted", compact->dir);
     }
-    return segment_writer_add_empty(&compact->group.writer, part.offset, gap_record_count(&part),
-                                    original_epoch(compact, part.offset), &compact->error);
+    if (!compact->drop.keeps_gaps) {
+        return segment_writer_add_empty(&compact->group.writer, part.offset,
+                                        gap_record_count(&part),
+                                        original_epoch(compact, part.offset), &compact->error);
+    }
+    int64_t margin_count = MIN(part.margin_count, gap_record_count(&part));
+    int64_t record_count = gap_record_count(&part) - margin_count;
+    TRY(write_lost_batch(compact, &part, part.offset, record_count, false));
+    return write_lost_batch(compact, &part, part.offset + record_count, margin_count, true);
 }
 
 /* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. A

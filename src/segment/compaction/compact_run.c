@@ -218,6 +218,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
     const struct segment_info *first = &group->views[0].info;
     group->info = segment_info_after(&first->identity.log, &first->start, first->start.clock_ms);
     group->info.is_cleaned = true;
+    group->info.is_salvaged = compact->drop.keeps_gaps && !segment_is_compacted(first);
     group->info.history_digest = last->history_digest;
     group->info.history_count = compact->history_count;
     group->info.entry_count = compact->history_count + 1;
@@ -317,8 +318,9 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
         const char *why = nullptr;
         struct bytes one = next_batch(&run->data, &batch);
         group->offset = batch.offset_end;
-        if (batch_internal_count(one.data) > 0) {
-            run->internal_count += batch_internal_count(one.data);
+        int64_t internal_before = run->internal_count;
+        run->internal_count += batch_internal_count(one.data);
+        if (run->internal_count > internal_before && !compact->drop.keeps_gaps) {
             continue;
         }
         enum pyr_err err = filter_batch(compact, one, &kept);
@@ -326,12 +328,12 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
             return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
         }
         if (kept.count > 0) {
-            TRY(segment_writer_pad(&group->writer, batch.offset_base, run->internal_count,
+            TRY(segment_writer_pad(&group->writer, batch.offset_base, internal_before,
                                    &compact->error));
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
         } else if (compact->drops_gaps) {
-            err = compact_drop_unmarked_batch(compact, one, run->internal_count);
+            err = compact_drop_unmarked_batch(compact, one, internal_before);
         }
         if (why) { /* Batches that grew when they were recompressed can overflow the segment. */
             return err_set(&compact->error, PYR_ERR_TOO_LARGE, "cannot compact '%s': %s",

@@ -34,6 +34,9 @@ struct segment_drop {
     /* Also settle the transactions whose markers are in the gaps. lost_markers_init() says what the
      * caller must wait for. */
     bool settles_transactions;
+    /* Only make the gaps final: put lost batches in their place, which readers cannot pass either,
+     * and keep everything else. */
+    bool keeps_gaps;
 };
 
 /* Returns another copy of the batch that starts at the raw @offset, or no bytes. The batch stays

@@ -141,6 +141,7 @@ static int mirror_read_header(struct mirror_reader *reader, struct segment_info 
         return EBADMSG;
     }
     info->is_cleaned = header.is_cleaned;
+    info->is_salvaged = header.is_salvaged;
     info->history_count = header.history_count;
     info->generation = header.generation;
     return 0;

@@ -120,13 +120,12 @@ TEST(checkpoint_entry, hides_its_extension_behind_the_configuration)
         size_t position = checkpoint_header_bytes();
         put.config_batch = (struct bytes){batch, config_bytes};
         put.versions = bytes_of_text("the versions of two segments, forty-eight bytes.");
-        put.had_transactions = true;
         const struct bytes encoded = {body, body_build(body, &put)};
 
         CHECK_INT(checkpoint_entry_decode(encoded, &position, &got, nullptr), PYR_OK);
 
         CHECK(bytes_equal(got.config_batch, put.config_batch));
-        CHECK(bytes_equal(got.versions, put.versions) && got.had_transactions);
+        CHECK(bytes_equal(got.versions, put.versions));
         struct batch_iter old = {
             .rest = {got.config_batch.data, (size_t)(got.cached.data - got.config_batch.data)}};
         CHECK_INT(batch_iter_try_next(&old), config_bytes > 0);

@@ -293,10 +293,10 @@ static enum pyr_err drop_gaps(void)
                                                                        : fixture.log.error.code;
 }
 
-/* Stage a gap in place of the first segment, and the original batches of the second. */
+/* Stage an empty first segment, and the original batches of the second. */
 static enum pyr_err stage(struct segment_install *install)
 {
-    TRY(segment_install_write_gap(install, 0, &(struct digest_entry){.offset = SECOND}, true));
+    TRY(segment_install_write(install, (struct bytes){0}, 0, SECOND));
     TRY(segment_install_write(install, original, 0, THIRD));
     return segment_install_commit(install);
 }

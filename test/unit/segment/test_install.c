@@ -56,137 +56,6 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     gap_case_deinit(&fixture);
 }
 
-/* Start to copy the first segment, which is said to have 6 internal entries. Return its end. */
-static int64_t begin_copy(struct gap_case *fixture, struct segment_install *install)
-{
-    struct segment_manifest manifest;
-    gap_case_init(fixture);
-    struct segment_log *log = fixture->log.log;
-    struct digest_entry *end = &log->rows[0]->info.end;
-    end->internal_count = 6;
-    const struct bytes_mut data =
-        segment_manifest_encode(log, 0, (struct record_offset){0}, end->offset, (struct bytes){0});
-    end->internal_count = 0;
-    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
-    CHECK(segment_install_init(install, log, &manifest));
-    io_free(fixture->log.io, data.data);
-    return end->offset;
-}
-
-/* Check that the copy consists of the @expected batches, and end the case. */
-static void finish_copy(struct gap_case *fixture,
-                        struct segment_install *install,
-                        const char *expected)
-{
-    char path[PATH_BYTES_MAX];
-    char found[128];
-    struct strbuf text = strbuf_of(found, sizeof found);
-    size_t bytes = 0;
-    (void)snprintf(path, sizeof path, "%s.cleaned",
-                   log_case_path(&fixture->log, 0, SEGMENT_KIND_LOG));
-    uint8_t *file = log_case_load(fixture->log.io, path, &bytes);
-    for (struct batch_iter iter = {.rest = {file, bytes}}; batch_iter_try_next(&iter);) {
-        strbuf_format(&text, "[%s%s %" PRId64 "-%" PRId64 "]",
-                      batch_is_lost(&iter.header) ? "lost " : "",
-                      batch_is_control(&iter.header) ? "internal" : "records",
-                      iter.header.base_offset, batch_offset_end(&iter.header));
-    }
-    CHECK_TEXT(found, expected);
-    free(file);
-    segment_install_discard(install);
-    segment_install_deinit(install);
-    gap_case_deinit(fixture);
-}
-
-/* Copy the first segment from peers that have nothing before @offset and lack all from there on.
- * They report the @count gaps that have the @ends. */
-static void check_copied_gap(int64_t offset,
-                             const struct digest_entry *ends,
-                             size_t count,
-                             const char *expected)
-{
-    struct segment_install install;
-    struct gap_case fixture;
-    (void)begin_copy(&fixture, &install);
-
-    for (size_t index = 0; index < count; index++) {
-        CHECK_INT(segment_install_write_gap(&install, offset, &ends[index], true), PYR_OK);
-        offset = ends[index].offset;
-    }
-    CHECK_INT(segment_install_write(&install, (struct bytes){0}, 0, offset), PYR_OK);
-
-    finish_copy(&fixture, &install, expected);
-}
-
-/* SEG-24. A peer that is asked for offset 0 must not answer that it had no record. */
-TEST(segment_gap, a_copy_marks_guessed_internal_entries_as_lost)
-{
-    const struct digest_entry end = {.offset = 9, .internal_count = 6};
-
-    check_copied_gap(0, &end, 1, "[lost internal 0-6][lost records 6-9]");
-}
-
-/* The internal entries may all be in the hole before the gap. */
-TEST(segment_gap, a_copied_gap_has_as_many_records_as_it_can)
-{
-    const struct digest_entry end = {.offset = 20, .internal_count = 6};
-
-    check_copied_gap(2, &end, 1, "[internal 1-2][lost internal 2-6][lost records 6-20]");
-    check_copied_gap(10, &end, 1, "[internal 9-10][lost records 10-20]");
-}
-
-/* One replica has guessed that offsets 0 to 5 were internal entries. Another knows better. */
-TEST(segment_gap, a_copy_joins_adjacent_gaps)
-{
-    const struct digest_entry ends[] = {{.offset = 6, .internal_count = 6},
-                                        {.offset = 9, .internal_count = 1}};
-
-    check_copied_gap(0, ends, 2, "[lost internal 0-1][lost records 1-9]");
-}
-
-/* SEG-24. A peer's gap is longer than this segment, and it has guessed that all of the segment's
- * offsets were internal entries. */
-TEST(segment_gap, the_end_of_its_segment_corrects_a_guess)
-{
-    struct segment_install install;
-    struct gap_case fixture;
-    char expected[64];
-    int64_t end = begin_copy(&fixture, &install);
-    const struct digest_entry guess = {.offset = end, .internal_count = end};
-
-    CHECK_INT(segment_install_write_gap(&install, 0, &guess, true), PYR_OK);
-
-    (void)snprintf(expected, sizeof expected, "[lost internal 0-6][lost records 6-%" PRId64 "]",
-                   end);
-    finish_copy(&fixture, &install, expected);
-}
-
-/* SEG-24. One peer has guessed that the gap has no records, and another supplies the next batch. */
-TEST(segment_gap, the_next_batch_corrects_a_guess)
-{
-    const struct digest_entry guess = {.offset = BATCH_RECORDS, .internal_count = BATCH_RECORDS};
-    struct segment_install install;
-    struct gap_case fixture;
-    char expected[96];
-    size_t bytes = 0;
-    (void)begin_copy(&fixture, &install);
-    uint8_t *file =
-        log_case_load(fixture.log.io, log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG), &bytes);
-    struct batch_iter iter = {.rest = {file, bytes}};
-    CHECK(batch_iter_next(&iter));
-    CHECK(batch_iter_next(&iter));
-    int64_t end = batch_offset_end(&iter.header);
-
-    CHECK_INT(segment_install_write_gap(&install, 0, &guess, true), PYR_OK);
-    CHECK_INT(segment_install_write(&install, iter.data, 1, end), PYR_OK);
-
-    free(file);
-    (void)snprintf(expected, sizeof expected,
-                   "[lost internal 0-1][lost records 1-%d][records %d-%" PRId64 "]", BATCH_RECORDS,
-                   BATCH_RECORDS, end);
-    finish_copy(&fixture, &install, expected);
-}
-
 /* A manifest comes from a peer, which may have computed its checksum over nonsense. */
 TEST(segment_manifest, is_refused_unless_its_parts_agree)
 {
@@ -437,25 +306,6 @@ TEST(segment_install, refuses_a_batch_that_does_not_fit_the_manifest)
     gap_case_deinit(&fixture);
 }
 
-TEST(segment_install, keeps_gaps_apart_and_within_their_segment)
-{
-    struct segment_install install;
-    struct gap_case fixture;
-    gap_case_init(&fixture);
-    uint8_t *manifest = install_begin(&fixture, &install);
-
-    CHECK_INT(segment_install_write_gap(&install, 0, &(struct digest_entry){.offset = 3}, true),
-              PYR_OK);
-    CHECK_INT(
-        segment_install_write_gap(&install, 6, &(struct digest_entry){.offset = RECORDS}, true),
-        PYR_ERR_CORRUPT);
-
-    CHECK_INT(install.writer.info->end.offset, 3);
-    segment_install_deinit(&install);
-    io_free(fixture.log.io, manifest);
-    gap_case_deinit(&fixture);
-}
-
 /* Start a copy of a log that has forgotten its epochs. It is said to be one
  * segment of @offset_count offsets, with 5 internal entries. */
 static void begin_without_epochs(struct gap_case *fixture,
@@ -514,20 +364,6 @@ TEST(segment_install, splits_only_at_a_boundary_that_fits_its_segment)
     boundary.offset = 15;
     CHECK(segment_install_split(&install, boundary));
     CHECK_INT(install.manifest.segment_count, 2); /* A segment that was begun stays whole. */
-    segment_install_deinit(&install);
-    gap_case_deinit(&fixture);
-}
-
-TEST(segment_install, refuses_a_gap_with_more_offsets_than_a_batch_can_have)
-{
-    const struct digest_entry end = {.offset = 10 + (int64_t)UINT32_MAX, .internal_count = 6};
-    struct segment_install install;
-    struct gap_case fixture;
-    gap_case_init_empty(&fixture);
-    begin_without_epochs(&fixture, &install, UINT32_MAX);
-
-    CHECK_INT(segment_install_write_gap(&install, 10, &end, true), PYR_ERR_CORRUPT);
-
     segment_install_deinit(&install);
     gap_case_deinit(&fixture);
 }

@@ -294,7 +294,7 @@ TEST(segment_recover, refuses_a_swap_whose_output_has_no_offsets)
     const char *path = "/log/00000000000000000000.digest.cleaned";
     uint8_t data[DIGEST_ENTRY_BYTES];
     gap_case_init(&fixture);
-    const struct segment_digest_header header = {{subject->options.log, 0}, true, 1, 0};
+    const struct segment_digest_header header = {{subject->options.log, 0}, true, false, 1, 0};
     segment_digest_header_put(data, &header);
     log_case_poke(subject->io, path, 0, (struct bytes){data, SEGMENT_DIGEST_HEADER_BYTES});
     for (uint32_t slot = 0; slot < COUNT_OF(kinds); slot++) {

@@ -384,14 +384,6 @@ static bool may_exit(const struct cell *cell)
     return fixture.nodes == 1 && cell->damage == CLOSED_DIR_LOSS && cell->moment == RUNNING_BEFORE;
 }
 
-/* Return whether the only copy of a log starts without its snapshot and its segments. They may yet
- * be put back, so its transactions cannot end until the loss is accepted (LOS-5). */
-static bool holds_transactions(const struct cell *cell, bool may_lose)
-{
-    return may_lose && cell->damage == DIR_LOSS && cell->moment != RUNNING_BEFORE &&
-           cell->moment != RUNNING_AFTER;
-}
-
 /* Apply the damage, and return once the victim has had the time to find it. */
 static const char *strike(struct cell *cell, bool may_lose)
 {
@@ -411,7 +403,7 @@ static const char *strike(struct cell *cell, bool may_lose)
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
     int seconds = cell->moment == RUNNING_AFTER ? SCRUB_S : 1;
     TRY_TEXT(cell->moment == RUNNING_BEFORE ? nullptr : await_healing(cell, seconds, false));
-    TRY_TEXT(holds_transactions(cell, may_lose) ? nullptr : damage_fixture_write(&fixture));
+    TRY_TEXT(damage_fixture_write(&fixture));
     damage_fixture_checkpoint(&fixture);
     return await_healing(cell, SCRUB_S, !may_lose);
 }

@@ -175,6 +175,10 @@ TEST(loss, a_lookup_by_time_finds_the_last_records_after_their_repair)
     fixture_produce(&fixture, COUNT - 1);
     fixture.timestamp_ms = 2 * fixture.start_ms;
     fixture_produce(&fixture, 1);
+    const struct partition *log = fixture_partition(&fixture);
+    cluster_sim_wake(fixture.cluster, 0);
+    (void)replica_snapshot_covers(log->replica, log->offset_committed);
+    fixture_run_s(&fixture, 1);
     fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, POSITION);
     fixture_find_segment(&fixture, 0, path);
     fixture_inflict(&fixture, path, DAMAGE_BIT, POSITION);

@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -45,7 +46,7 @@ static void lose_snapshot(struct fixture *fixture, const char *path)
 static void damage_segment(struct workload *load, const char *path, bool has_snapshot)
 {
     damage_anywhere(load, path);
-    if (!has_snapshot) { /* LOS-6 */
+    if (!has_snapshot) { /* LOS-7 */
         (void)sim_damage_rescue(cluster_sim_disk(load->fixture.cluster, 0), path);
     }
 }
@@ -213,7 +214,7 @@ TEST(loss, an_open_transaction_that_has_lost_its_batch_cannot_be_committed)
     }
 }
 
-/* Flip a bit near the end of the newest WAL write of the stopped node. */
+/* Flip a bit in the first entry of the newest WAL write of the stopped node. */
 static void damage_last_wal_write(struct fixture *fixture)
 {
     struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
@@ -228,7 +229,8 @@ static void damage_last_wal_write(struct fixture *fixture)
             memcpy(newest, path, sizeof newest);
         }
     }
-    CHECK(sim_disk_flip(disk, newest, sim_damage_used_bytes(disk, newest) - 1, 3));
+    int64_t block = (sim_damage_used_bytes(disk, newest) - 1) / BLOCK_BYTES;
+    CHECK(sim_disk_flip(disk, newest, (block * BLOCK_BYTES) + 100, 3));
 }
 
 /* TXC-5 */
@@ -278,10 +280,7 @@ TEST(loss, the_report_names_a_committed_transaction_that_has_lost_its_batch)
     cluster_sim_destroy(load.fixture.cluster);
 }
 
-/* What happens between the report of a gap and the moment at which it is readable again. */
-enum interlude { INTERLUDE_NONE, INTERLUDE_RESTART, INTERLUDE_OTHER_GAP, INTERLUDE_COUNT };
-
-static void check_returning_batch(enum interlude interlude, bool is_first_transaction)
+static void check_returning_batch(bool has_index, bool is_first_transaction)
 {
     static struct workload load;
     struct fixture *fixture = &load.fixture;
@@ -298,38 +297,40 @@ static void check_returning_batch(enum interlude interlude, bool is_first_transa
     fixture_produce(fixture, 3 * BLOCK_RECORDS);
     fixture_stop(fixture);
     lose_snapshot(fixture, path);
+    char index_path[PATH_BYTES_MAX];
+    (void)snprintf(index_path, sizeof index_path, "%.*sdigest", (int)(strlen(path) - strlen("log")),
+                   path);
+    const struct bytes_mut intact = sim_damage_read(cluster_sim_disk(fixture->cluster, 0), path);
+    const struct bytes_mut intact_index =
+        sim_damage_read(cluster_sim_disk(fixture->cluster, 0), index_path);
     fixture_inflict(fixture, path, DAMAGE_BIT, position);
-    if (interlude == INTERLUDE_OTHER_GAP) {
-        fixture_inflict(fixture, path, DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
-    }
     fixture_resume(fixture);
 
     end_transaction(&load, &load.writers[0], false);
     fixture_run_s(fixture, 5);
-    CHECK(strstr(fixture->message, "transactions cannot end"));
-    if (interlude == INTERLUDE_RESTART) {
-        fixture_stop(fixture);
-    }
-    fixture_inflict(fixture, path, DAMAGE_BIT, position); /* The sector is readable again. */
-    if (interlude == INTERLUDE_RESTART) {
-        fixture_resume(fixture);
-    }
+    CHECK(strstr(fixture->message, "there is no other copy"));
 
-    (void)read_committed(&load, 0, 1); /* The node may not have noticed yet. */
-    if (interlude != INTERLUDE_OTHER_GAP) {
-        fixture_run_s(fixture, 60);
-        CHECK_INT(count_missing(&load), 0);
+    fixture_stop(fixture);
+    fixture_put_back(fixture, path, intact);
+    if (has_index) {
+        fixture_put_back(fixture, index_path, intact_index);
+    } else {
+        free(intact_index.data);
     }
+    fixture_resume(fixture);
+
+    (void)read_committed(&load, 0, MIB);
+    CHECK(fixture->has_rejected_files);
     load.writers[0].has_failed = load.writers[1].has_failed = load.writers[2].has_failed = true;
     workload_finish(&load, 0);
 }
 
-/* LOS-5: a marker from a state without the batch would not cover it. */
-TEST(loss, a_transaction_stays_aborted_if_its_reported_gap_is_readable_again)
+/* LOS-7: a marker from a state without the batch would not cover it. */
+TEST(loss, a_transaction_stays_aborted_if_the_files_from_before_its_gap_are_put_back)
 {
-    for (enum interlude interlude = 0; interlude < INTERLUDE_COUNT; interlude++) {
-        check_returning_batch(interlude, false);
-        check_returning_batch(interlude, true);
+    for (int has_index = 0; has_index < 2; has_index++) {
+        check_returning_batch(has_index, false);
+        check_returning_batch(has_index, true);
     }
 }
 
@@ -351,13 +352,6 @@ static void hide_open_transaction(struct workload *load, char path[PATH_BYTES_MA
     fixture_inflict(fixture, path, DAMAGE_SECTOR, position);
     fixture_resume(fixture);
     end_transaction(load, &load->writers[0], false);
-    fixture_run_s(fixture, 5);
-}
-
-/* Take the first step of accepting a loss, which replaces the damaged segments. */
-static void await_final_gaps(struct fixture *fixture)
-{
-    damage_queue_make_gaps_final(fixture_partition(fixture)->replica);
     fixture_run_s(fixture, 5);
 }
 
@@ -399,7 +393,7 @@ TEST(loss, a_gap_that_is_made_final_still_shows_that_it_had_no_abort_marker)
     workload_finish(&load, 0);
 }
 
-/* LOS-6 */
+/* LOS-7 */
 TEST(loss, a_gap_cannot_return_once_its_loss_is_accepted)
 {
     static struct workload load;
@@ -476,7 +470,7 @@ TEST(loss, a_transaction_stays_open_without_a_snapshot_if_the_log_starts_inside_
     cluster_sim_destroy(fixture->cluster);
 }
 
-/* LOS-5: the state is built around damage that is newer than the report of the loss. */
+/* LOS-7: the state is built around damage that is newer than the report of the loss. */
 TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
 {
     static struct workload load;
@@ -495,7 +489,7 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
     lose_snapshot(fixture, path);
     fixture_inflict(fixture, path, DAMAGE_BIT, 10000); /* After both batches. */
     fixture_resume(fixture);
-    await_final_gaps(fixture);
+    fixture_run_s(fixture, 5);
     int64_t position = find_batch(&load, BATCH_DATA, path);
 
     fixture_inflict(fixture, path, DAMAGE_BIT, position);
@@ -594,34 +588,28 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
     static struct workload load;
     char path[PATH_BYTES_MAX];
 
-    for (int is_transient = 0; is_transient < 2; is_transient++) {
-        struct writer *writer = &load.writers[0];
-        workload_start(&load, 1);
-        int64_t position = write_abort(&load, path);
-        fixture_produce(&load.fixture,
-                        BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
-        fixture_stop(&load.fixture);
-        lose_snapshot(&load.fixture, path);
-        fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
-        fixture_resume(&load.fixture);
+    struct writer *writer = &load.writers[0];
+    workload_start(&load, 1);
+    int64_t position = write_abort(&load, path);
+    fixture_produce(&load.fixture,
+                    BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+    fixture_stop(&load.fixture);
+    lose_snapshot(&load.fixture, path);
+    fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
+    fixture_resume(&load.fixture);
 
-        write_record(&load, writer);
-        CHECK(writer->has_failed);
-        CHECK_INT(txn_client_call(&load.client, &writer->request), KAFKA_KAFKA_STORAGE_ERROR);
-        fixture_run_s(&load.fixture, 20);
-        CHECK(strstr(load.fixture.message, "also aborts any transaction"));
-        const struct wire_message fill = {
-            .kind = WIRE_FILL_LOSS,
-            .as.fill_loss = {.log = load.fixture.log, .batches = fixture_value_at(0)}};
-        CHECK_INT(fixture_ask(&load.fixture, fill).as.outcome.error, PYR_ERR_UNSUPPORTED);
-        if (is_transient) {
-            fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
-            fixture_run_s(&load.fixture, 20);
-        }
+    write_record(&load, writer);
+    CHECK(writer->has_failed);
+    CHECK_INT(txn_client_call(&load.client, &writer->request), KAFKA_KAFKA_STORAGE_ERROR);
+    fixture_run_s(&load.fixture, 20);
+    CHECK(strstr(load.fixture.message, "also aborts any transaction"));
+    const struct wire_message fill = {
+        .kind = WIRE_FILL_LOSS,
+        .as.fill_loss = {.log = load.fixture.log, .batches = fixture_value_at(0)}};
+    CHECK_INT(fixture_ask(&load.fixture, fill).as.outcome.error, PYR_ERR_UNSUPPORTED);
 
-        workload_finish(&load, 0);
-        CHECK_INT(load.fixture.has_aborted, !is_transient);
-    }
+    workload_finish(&load, 0);
+    CHECK(load.fixture.has_aborted);
 }
 
 /* LOS-2: a new leader refuses markers until it has committed its first batch. */
@@ -641,7 +629,7 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
     struct replica *replica = fixture_partition(fixture)->replica;
     int64_t epoch_start = replica->consensus.leadership.epoch_start;
 
-    await_final_gaps(fixture);
+    fixture_run_s(fixture, 5);
     CHECK_INT(replica_accept_loss(replica, nullptr), PYR_OK);
     replica->consensus.leadership.epoch_start = INT64_MAX;
     fixture_run_s(fixture, 2);
@@ -650,30 +638,6 @@ TEST(loss, a_lost_marker_is_not_dropped_before_its_transaction_can_be_aborted)
 
     (void)fixture_accept_loss(fixture);
     CHECK(fixture->has_aborted);
-    workload_finish(&load, 0);
-}
-
-/* LOS-5: the second gap could become readable after the snapshot has forgotten it. */
-TEST(loss, one_of_several_gaps_that_may_hide_a_transaction_cannot_be_filled)
-{
-    static struct workload load;
-    struct fixture *fixture = &load.fixture;
-    char paths[2][PATH_BYTES_MAX];
-    workload_start(&load, 1);
-    (void)write_abort(&load, paths[0]);
-    fixture_produce(fixture, 2 * SEGMENT_RECORDS);
-    fixture_run_s(fixture, 2);
-    fixture_find_segment(fixture, SEGMENT_RECORDS + BLOCK_RECORDS, paths[1]);
-    fixture_stop(fixture);
-    lose_snapshot(fixture, paths[0]);
-    fixture_inflict(fixture, paths[0], DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
-    fixture_inflict(fixture, paths[1], DAMAGE_BIT, BLOCK_BYTES + BLOCK_BYTES / 2);
-    fixture_resume(fixture);
-
-    const struct wire_message fill = {
-        .kind = WIRE_FILL_LOSS,
-        .as.fill_loss = {.log = fixture->log, .batches = fixture_value_at(0)}};
-    CHECK_INT(fixture_ask(fixture, fill).as.outcome.error, PYR_ERR_UNSUPPORTED);
     workload_finish(&load, 0);
 }
 

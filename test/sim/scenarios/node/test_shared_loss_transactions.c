@@ -124,7 +124,7 @@ static void check_abort_after_rebuild(uint64_t delay_s)
     cluster_sim_destroy(scene.cluster);
 }
 
-/* LOS-5 */
+/* LOS-7 */
 TEST(shared_loss, a_transaction_whose_batch_comes_back_from_a_peer_can_be_aborted)
 {
     check_abort_after_rebuild(0);
