@@ -401,6 +401,31 @@ TEST(replica_copy, takes_only_the_response_that_it_has_asked_for)
     finish_copy(&copy);
 }
 
+/* Let each response say that its source has just purged the tombstones up to its end. */
+static void claim_purges(struct peer_msg *msg)
+{
+    struct consensus_repair *response = &msg->message.as.repair;
+
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE &&
+        repair_is_about(&msg->message, REPAIR_SUBJECT_COPY)) {
+        response->cleaned_to = response->purged_to = response->offset_end;
+    }
+}
+
+/* CMP-1: the batches that have arrived may have keys whose tombstones will now never come. */
+TEST(replica_copy, starts_over_if_its_source_purges_meanwhile)
+{
+    struct copy copy;
+    prepare_catch_up(&copy);
+    const struct replica *replica = await_response(&copy);
+    trio.tamper = claim_purges;
+
+    TICK_UNTIL(replica->counts.installs > 0 || replica->counts.installs_abandoned > REPLICAS);
+
+    CHECK_INT(replica->counts.installs, 0);
+    finish_copy(&copy);
+}
+
 static bool is_offer_valid(const struct replica *replica)
 {
     return install_snapshot_check(replica, &held_offer.msg, nullptr) == PYR_OK;

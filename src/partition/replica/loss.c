@@ -346,7 +346,7 @@ int64_t replica_last_loss_ms(const struct replica *replica)
 
 uint64_t replica_loss_generation(const struct replica *replica)
 {
-    return replica->counts.losses + (MUTANT(copy_hides_loss) ? 0 : replica->counts.installs);
+    return replica->counts.losses + replica->counts.installs;
 }
 
 void replica_forget_loss(struct replica *replica)
