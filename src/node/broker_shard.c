@@ -163,19 +163,6 @@ static void check_health(struct broker_shard *broker)
     features_check_health(broker);
 }
 
-static void report_lost_wal_files(struct broker_shard *broker)
-{
-    uint32_t count = shard_take_lost_wal_count(broker->shard);
-
-    if (count > 0) {
-        broker_log_warning(
-            broker, "wal_repaired",
-            "replacing %s that another program has deleted, replaced or truncated; make sure "
-            "that nothing else changes the data directory",
-            plural(count, "WAL file").text);
-    }
-}
-
 void broker_step(struct broker_shard *broker)
 {
     broker->now_ns = io_now_mono_ns(broker->io);
@@ -195,7 +182,6 @@ void broker_step(struct broker_shard *broker)
     }
     disk_space_step(broker);
     shard_step(broker->shard);
-    report_lost_wal_files(broker);
     io_turn_end_phase("planning flushes, retention and checkpoints");
     replica_manager_step(broker);
     io_turn_end_phase("starting and stopping replicas");

@@ -198,6 +198,7 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
 
     scrub_skip_log(partition);
     retention_skip_log(partition);
+    deleted_files_skip_log(partition);
     logs_remove(shard, partition);
     partition->is_deleted = true;
     segment_log_detach(partition->segments);

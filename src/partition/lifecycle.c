@@ -143,7 +143,7 @@ static enum pyr_err shard_start(struct shard *shard,
          * log is opened. */
         segment_memory_update(at);
     }
-    shard->files.recreates_files = shard->dir->is_node;
+    shard->files.checks_files = shard->dir->is_node;
     shard->files.has_old_clocks = dir_predates_expiry_clock(shard->dir);
     return wal_start(shard->wal, reterr);
 }
@@ -213,7 +213,7 @@ void shard_step(struct shard *shard)
     file_cache_shrink_if_needed(&shard->files);
     cache_follow_budget(&shard->cache);
     shard_flush_step(shard);
-    shard_lost_files_step(shard);
+    shard_deleted_files_step(shard);
     shard_retention_step(shard);
     wal_load_step(shard);
     shard_checkpoint_step(shard);

@@ -283,6 +283,10 @@ static_assert(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* How often a node checks that the files of a WAL still exist, while it writes to that WAL. */
 #define WAL_CHECK_NS UINT64_C(1000000000)
+/* How long a node that has lost a WAL file waits for its final checkpoints. */
+#define WAL_LOST_STOP_NS UINT64_C(30000000000)
+/* How often a node lists the directories of its logs, to find deleted segments. */
+#define SEGMENT_LIST_NS UINT64_C(30000000000)
 
 /* Minimum and maximum interval between retention checks. The maximum applies even if nothing is due
  * to expire until later, because timers stop while the machine is suspended. */

@@ -86,7 +86,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .age_max_ms = log->age_max_ms,
         .allocate_bytes_max = log->files->allocate_bytes_max,
         .has_prepared = log->has_prepared,
-        .checks_files = log->files->recreates_files,
+        .checks_files = log->files->checks_files,
         .is_mirrored = log->mirror.is_on,
         .data = {.follows_buffered = log->was_buffered},
     };

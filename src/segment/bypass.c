@@ -42,8 +42,7 @@ void segment_bypass_expect(struct segment_log *log)
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run)
 {
     struct segment_bypass *bypass = &log->bypass;
-    bool has_lost_file = log->recreation.is_due || bypass->is_lost;
-    if (log->has_failed || has_lost_file || log->mirror.is_on || !fits(log, run)) {
+    if (log->has_failed || log->mirror.is_on || !fits(log, run)) {
         return nullptr;
     }
     const struct segment_info *info = &segment_log_last(log)->info;
@@ -123,7 +122,7 @@ enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append 
     if (end > align_down(bypass->run_end, BLOCK_BYTES)) {
         bypass->run_end = 0; /* This append writes the block, so the next run must not. */
     }
-    if (bypass->count == 0 || bypass->is_lost || MUTANT(bypass_rewritten)) {
+    if (bypass->count == 0 || MUTANT(bypass_rewritten)) {
         return PYR_OK;
     }
     /* The job gets a copy, because the log adds ranges while the job runs. */
@@ -147,9 +146,6 @@ void segment_bypass_advance(struct segment_log *log, uint32_t position)
     if (passed > 0) {
         bypass->count -= passed;
         memmove(bypass->ranges, bypass->ranges + passed, bypass->count * sizeof *bypass->ranges);
-    }
-    if (bypass->count == 0) {
-        bypass->is_lost = false;
     }
     if (is_settled) {
         segment_bypass_settle(log);

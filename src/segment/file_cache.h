@@ -55,11 +55,10 @@ struct file_cache {
     int64_t allocate_bytes_max;   /* Maximum space that a segment preallocates at a time. */
     uint8_t *buffers[SEGMENT_DIRECT_BUFFERS_MAX]; /* Free direct I/O buffers. */
     uint32_t buffer_count;
-    uint64_t lent_count;  /* The buffers of direct_buffer_bytes that are in use. */
-    uint64_t lent_max;    /* Further buffers are only as large as their appends. */
-    bool recreates_files; /* The owner runs the jobs of segment/repair/recreate.h for its logs. */
-    bool has_lost_files;  /* One of those logs has requested them. */
-    bool has_old_clocks;  /* Version 0.3.0 or earlier may have written some of the segments. */
+    uint64_t lent_count; /* The buffers of direct_buffer_bytes that are in use. */
+    uint64_t lent_max;   /* Further buffers are only as large as their appends. */
+    bool checks_files;   /* Appends and syncs look for deleted files (segment/file_check.h). */
+    bool has_old_clocks; /* Version 0.3.0 or earlier may have written some of the segments. */
 };
 
 struct segment_handle_options {

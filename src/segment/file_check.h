@@ -2,9 +2,10 @@
 /*
  * Notices that something else has deleted or truncated the files of an open log.
  *
- * Each append and sync first checks its segments' files by name, and so does a scrub that has met
- * damage. If one is missing or short, the log requests a pass of jobs that creates the files again
- * (repair/recreate.h).
+ * A node's appends and syncs first check their segments' files by name, and fail the log if one is
+ * missing or short. The files of a sealed segment are found missing by a read, by the scrub or in a
+ * listing of the directory. That requests a check of the segment, which turns the deletion into
+ * ordinary damage (repair/mirror_repair.h).
  *
  * Invariants:
  *   SEG-22  A node's sync fails if a .log or .digest that it covers was missing or short when it
@@ -14,11 +15,8 @@
 
 #include "segment/log.h"
 
-/** Return the minimum size of the .log or the .digest of the segment @info. The .log must also
- * reach @pinned_end. */
-int64_t segment_required_bytes(const struct segment_info *info,
-                               enum segment_kind kind,
-                               uint32_t pinned_end);
+/** Return the minimum size of the .log or the .digest of the segment @info. */
+int64_t segment_required_bytes(const struct segment_info *info, enum segment_kind kind);
 
 /** Return PYR_ERR_NOT_FOUND if the .log or the .digest of the segment @info in @dir is missing or
  * short. The .log must also reach @pinned_end. Blocks. */
@@ -28,8 +26,6 @@ enum pyr_err segment_check_files(struct io *io,
                                  uint32_t pinned_end,
                                  struct pyr_error *reterr);
 
-/** Request a pass over @log, unless one is in progress. */
-void segment_recreate_request(struct segment_log *log);
-
-/** Return whether a pass over @log is requested or in progress. */
-bool segment_recreate_is_due(const struct segment_log *log);
+/** Request a check of each sealed segment of @log whose .log or .digest is not among @entries, a
+ * listing of its directory. An outdated listing causes only a needless check. */
+void segment_check_listing(struct segment_log *log, const struct io_entries *entries);

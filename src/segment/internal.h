@@ -18,7 +18,6 @@ struct segment_bypass {
     bool is_append_compatible; /* The running append neither rolls nor dirties the page cache. */
     bool is_unknown;           /* Recovery has not yet found the blocks; see `keeps_tail`. */
     bool is_closing;           /* Roll as soon as the segment is no longer pinned. */
-    bool is_lost; /* The file was recreated, so appends must write the blocks in `ranges` too. */
 };
 
 /* The second copies of the segments; see segment/mirror.h. */
@@ -29,14 +28,6 @@ struct segment_mirror {
     bool has_new_copies;  /* Until the requested check ends, a bad second copy is not damage. */
     int64_t check_offset; /* The segments from here up to `check_end` await a check. */
     int64_t check_end;
-};
-
-/* The pass that recreates deleted files; see segment/repair/recreate.h. */
-struct segment_recreation {
-    bool is_due;
-    bool has_dir;     /* The job for the directory is done. */
-    bool has_changed; /* An attempt, even a failed one, has changed the current segment's files. */
-    int64_t offset;   /* The segments that start below this offset are done. */
 };
 
 /* The current versions of the rewritten segments; see segment/versions.h. */
@@ -75,7 +66,6 @@ struct segment_log {
 
     struct segment_bypass bypass;
     struct segment_mirror mirror;
-    struct segment_recreation recreation;
     struct segment_versions versions;
 
     struct segment_epoch *epochs;
@@ -127,6 +117,12 @@ void segment_log_push(struct segment_log *log, struct segment *segment);
 /** Replace the last blocks of @segment with @tails, which match its metadata or are NULL. The
  * segment takes ownership. */
 void segment_log_set_tails(struct segment_log *log, struct segment *segment, uint8_t *tails);
+
+/** Return whether @segment is complete and synced. */
+static inline bool segment_is_sealed(const struct segment *segment)
+{
+    return segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
+}
 
 /** Note that the files of @segment were replaced with those that @info describes. */
 void segment_log_on_new_files(struct segment_log *log,

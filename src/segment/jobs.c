@@ -2,7 +2,6 @@
 #include "segment/jobs.h"
 
 #include "base/assert.h"
-#include "segment/file_check.h"
 #include "segment/internal.h"
 
 /* Sets of jobs, with one bit for each. */
@@ -12,37 +11,28 @@ enum {
     JOBS_PREPARE = 1 << SEGMENT_JOB_PREPARE,
     JOBS_REMOVE = 1 << SEGMENT_JOB_REMOVE,
     JOBS_COMPACT = 1 << SEGMENT_JOB_COMPACT,
-    JOBS_REPLACING = 1 << SEGMENT_JOB_CHECK | 1 << SEGMENT_JOB_RECREATE | 1 << SEGMENT_JOB_INSTALL,
+    JOBS_REPLACING = 1 << SEGMENT_JOB_CHECK | 1 << SEGMENT_JOB_INSTALL,
     JOBS_ALL = (1 << SEGMENT_JOB_COUNT) - 1,
 };
 
-static const struct job_rule {
-    uint32_t waits_for; /* The running jobs that keep this one from starting. */
-    /* The job uses the files of the log's segments, so it waits until deleted ones are back. */
-    bool needs_files;
-} job_rules[SEGMENT_JOB_COUNT] = {
-    [SEGMENT_JOB_APPEND] = {JOBS_REPLACING | JOBS_APPEND, .needs_files = true},
-    [SEGMENT_JOB_SYNC] = {JOBS_REPLACING | JOBS_SYNC, .needs_files = true},
+/* For each job, the running jobs that keep it from starting. */
+static const uint32_t job_waits_for[SEGMENT_JOB_COUNT] = {
+    [SEGMENT_JOB_APPEND] = JOBS_REPLACING | JOBS_APPEND,
+    [SEGMENT_JOB_SYNC] = JOBS_REPLACING | JOBS_SYNC,
     /* A running append may be about to use the file that the previous job has prepared. */
-    [SEGMENT_JOB_PREPARE] = {JOBS_REPLACING | JOBS_PREPARE | JOBS_APPEND, .needs_files = false},
-    [SEGMENT_JOB_REMOVE] = {JOBS_REPLACING | JOBS_REMOVE, .needs_files = false},
-    [SEGMENT_JOB_COMPACT] = {JOBS_REPLACING | JOBS_COMPACT, .needs_files = true},
-    [SEGMENT_JOB_CHECK] = {JOBS_ALL, .needs_files = true},
-    [SEGMENT_JOB_RECREATE] = {JOBS_ALL, .needs_files = false},
-    [SEGMENT_JOB_INSTALL] = {JOBS_ALL, .needs_files = true},
-    [SEGMENT_JOB_RESET] = {JOBS_ALL, .needs_files = false},
+    [SEGMENT_JOB_PREPARE] = JOBS_REPLACING | JOBS_PREPARE | JOBS_APPEND,
+    [SEGMENT_JOB_REMOVE] = JOBS_REPLACING | JOBS_REMOVE,
+    [SEGMENT_JOB_COMPACT] = JOBS_REPLACING | JOBS_COMPACT,
+    [SEGMENT_JOB_CHECK] = JOBS_ALL,
+    [SEGMENT_JOB_INSTALL] = JOBS_ALL,
+    [SEGMENT_JOB_RESET] = JOBS_ALL,
     /* The caller stops a compaction between two of its steps, when it uses no files. */
-    [SEGMENT_JOB_RENAME] = {JOBS_ALL & ~JOBS_COMPACT, .needs_files = true},
+    [SEGMENT_JOB_RENAME] = JOBS_ALL & ~JOBS_COMPACT,
 };
 
 bool segment_job_may_start(const struct segment_log *log, enum segment_job job)
 {
-    const struct job_rule *rule = &job_rules[job];
-
-    if (rule->needs_files && segment_recreate_is_due(log)) {
-        return false;
-    }
-    return (log->running_jobs & rule->waits_for) == 0;
+    return (log->running_jobs & job_waits_for[job]) == 0;
 }
 
 enum pyr_err segment_job_check(const struct segment_log *log,

@@ -19,9 +19,8 @@ enum segment_job {
     SEGMENT_JOB_PREPARE, /* Preallocates the next segment's file. */
     SEGMENT_JOB_REMOVE,  /* Deletes segments that are no longer in the log. */
     SEGMENT_JOB_COMPACT,
-    SEGMENT_JOB_CHECK,    /* Restores files from their second copies (repair/mirror_repair.h). */
-    SEGMENT_JOB_RECREATE, /* Replaces deleted files (repair/recreate.h). */
-    SEGMENT_JOB_INSTALL,  /* Replaces segments with copies from peers (install.h). */
+    SEGMENT_JOB_CHECK,   /* Restores files from their second copies (repair/mirror_repair.h). */
+    SEGMENT_JOB_INSTALL, /* Replaces segments with copies from peers (install.h). */
     /* The remaining two take no time on the owner's thread, so they are never running. */
     SEGMENT_JOB_RESET,  /* Empties the log. */
     SEGMENT_JOB_RENAME, /* Ends all writes, so that the directory can be renamed. */

@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "io/full_io.h"
 #include "io/grow.h"
-#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/tail.h"
 #include "segment/versions.h"
@@ -210,10 +209,6 @@ void segment_log_record_error(struct segment_log *log, enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_BUSY);
 
-    if (err == PYR_ERR_NOT_FOUND && log->files->recreates_files) {
-        segment_recreate_request(log);
-        return;
-    }
     bool is_transient =
         err == PYR_OK || err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_INVALID;
     if (!is_transient) {
@@ -408,6 +403,16 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
         segment_state_set(log->rows[index], SEGMENT_STATE_FULL);
     }
     return log->rows[index]->info.end.offset;
+}
+
+bool segment_log_has_sealed(const struct segment_log *log)
+{
+    return log->count > 0 && segment_is_sealed(log->rows[0]);
+}
+
+bool segment_log_awaits_seal(const struct segment_log *log)
+{
+    return log->count > 1 && !segment_is_sealed(log->rows[log->count - 2]);
 }
 
 void segment_log_set_only_copy(struct segment_log *log, bool is_only_copy)

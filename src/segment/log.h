@@ -189,6 +189,12 @@ void segment_log_set_only_copy(struct segment_log *log, bool is_only_copy);
 /** Return what segment_log_set_only_copy() has set, or else what @log was opened with. */
 bool segment_log_is_only_copy(const struct segment_log *log);
 
+/** Return whether @log has a sealed segment. */
+bool segment_log_has_sealed(const struct segment_log *log);
+
+/** Return whether @log has rolled past a segment that no sync has sealed yet. */
+bool segment_log_awaits_seal(const struct segment_log *log);
+
 /** Return whether the log's directory can be renamed: no job is running and no reader has yet to
  * open a segment file by name. */
 bool segment_log_is_idle(const struct segment_log *log);
@@ -337,7 +343,7 @@ struct segment_append {
     bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */
     struct write_skip *skips; /* Blocks that bypassed the WAL. */
     size_t skip_count;
-    bool checks_files; /* See segment/repair/recreate.h. */
+    bool checks_files; /* See segment/file_check.h. */
     bool is_mirrored;
     bool needs_mirror_check; /* One of the segment's two copies seems damaged. */
     bool is_started;
@@ -423,7 +429,7 @@ struct segment_sync {
     bool is_started;
     uint32_t fsync_count; /* Files of the active segment whose fsync has started. */
     bool syncs_dir;
-    bool checks_files; /* See segment/repair/recreate.h. */
+    bool checks_files; /* See segment/file_check.h. */
     bool is_mirrored;
     bool needs_mirror_check; /* One of a segment's two copies seems damaged. */
     /* Each sync backs up the log's last, partly filled disk block in case of a torn write,

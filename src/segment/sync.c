@@ -72,7 +72,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
         .io = log->io,
         .dir = log->dir,
         .syncs_dir = log->dir_dirty,
-        .checks_files = log->files->recreates_files,
+        .checks_files = log->files->checks_files,
         .is_mirrored = log->mirror.is_on,
         .tail_sequence = ++log->tail_sequence,
         .end = segment_log_end(log),
@@ -229,7 +229,7 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
         segment_mirror_request_check(log, job->infos[0].identity.offset_base, INT64_MAX);
     }
     if (job->err == PYR_OK) {
-        ASSERT(job->checks_files == log->files->recreates_files); /* SEG-22 */
+        ASSERT(job->checks_files == log->files->checks_files); /* SEG-22 */
         mark_sealed(log, job);
         ASSERT(job->end.offset >= log->synced.offset);
         log->synced = job->end;

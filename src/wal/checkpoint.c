@@ -250,7 +250,9 @@ static void work_done(struct io_job *job)
     } else {
         work->state = WAL_CHECKPOINT_NONE;
         bool can_wait = work->err == PYR_ERR_DISK_FULL || err_is_shortage(work->err);
-        if (!can_wait) {
+        if (work->err == PYR_ERR_NOT_FOUND && wal->is_watched) {
+            wal->is_check_due = true; /* The check restores the directory for another attempt. */
+        } else if (!can_wait) {
             wal_fail(wal, &work->reason); /* WAL-4: a failed sync is never retried. */
         }
     }
@@ -277,6 +279,9 @@ static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct
     }
     if (wal->checkpoint.state != WAL_CHECKPOINT_NONE) {
         return err_set(reterr, PYR_ERR_BUSY, "a WAL checkpoint is in progress; retry later");
+    }
+    if (wal->is_abandoned && wal->is_preparing) { /* check.c may be restoring the directory. */
+        return err_set(reterr, PYR_ERR_BUSY, "the WAL's files are being checked; retry later");
     }
     return wal_checkpoint_check_bytes(body, reterr);
 }

@@ -538,21 +538,13 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     if (chosen) {
         chosen->state = WAL_FILE_PREPARING;
     }
-    prepare->is_replacing = chosen && chosen->is_lost;
-    if (prepare->is_replacing) { /* Free its space for the new file. */
-        io_close(files->io, chosen->buffered);
-        io_close(files->io, chosen->file);
-        chosen->buffered = nullptr;
-        chosen->file = nullptr;
-    }
     prepare->io = files->io;
     prepare->dir = files->dir;
     prepare->is_direct = files->is_direct;
-    prepare->is_recycling = chosen && !chosen->is_lost;
+    prepare->is_recycling = chosen != nullptr;
     prepare->file = chosen ? chosen->file : nullptr;
     prepare->zeros_start = 0;
-    /* The replacement of a lost file has its length, which can be less than that of a new file. */
-    prepare->zeros_end = (int64_t)(chosen ? MIN(chosen->bytes, new_bytes) : new_bytes);
+    prepare->zeros_end = (int64_t)new_bytes;
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
         .identity = files->identity,
@@ -588,8 +580,7 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
             row = &files->rows[index];
         }
     }
-    bool has_row = prepare->is_recycling || prepare->is_replacing;
-    if (has_row) {
+    if (prepare->is_recycling) {
         ASSERT(row);
         ASSERT(row->state == WAL_FILE_PREPARING);
         row->state = WAL_FILE_FREE;
@@ -597,7 +588,7 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
     if (prepare->err != PYR_OK) {
         return;
     }
-    if (!has_row) {
+    if (!prepare->is_recycling) {
         ASSERT(!row);
         ASSERT(files->count < files->rows_max);
         row = &files->rows[files->count++];

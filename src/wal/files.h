@@ -63,8 +63,6 @@ struct wal_file {
     uint64_t bytes_cut; /* How much of that length a truncated file lacks. */
     bool is_damaged;    /* The file has a hole, a bad sector or the wrong length. */
     bool is_kept; /* It has batches that recovery could not use, so it is retired as if damaged. */
-    bool is_lost; /* The file was deleted or truncated while the WAL was open (check.c). */
-    bool has_failed_check; /* Result of the job that checks for that. */
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* The file has written data that is not yet durable. */
@@ -178,8 +176,7 @@ struct wal_prepare {
     struct io_file *file;          /* The file to recycle, or the newly created file. */
     bool is_direct;
     bool is_recycling;
-    bool is_replacing; /* The new file takes the slot of a lost one. */
-    bool may_wait;     /* Wait for a free file descriptor. Startup reports the error instead. */
+    bool may_wait; /* Wait for a free file descriptor. Startup reports the error instead. */
     const char *dir;
     uint8_t *zeros;      /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;      /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */

@@ -356,9 +356,7 @@ static enum pyr_err find_space(struct wal *wal,
     if (class == WAL_CLASS_DATA && !wal->growth.is_disk_full && wal_growth_awaited_file(wal)) {
         return report_growing(wal, reterr);
     }
-    /* A stopping WAL creates no files, and its checkpoint makes the lost one unnecessary. */
-    bool is_lost = wal->active->is_lost && wal->state == WAL_STATE_OPEN;
-    bool must_leave = is_lost || should_roll_early(wal, bytes);
+    bool must_leave = should_roll_early(wal, bytes);
     bool is_roll = must_leave || bytes > space_left(wal, wal->active, wal->link.position, class);
     /* If client data would fit once the current WAL file is extended, wait for the extension. A
      * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
@@ -402,7 +400,7 @@ static bool gathering_has_space(const struct wal *wal,
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
 
     const struct wal_flush *flush = wal->gathering;
-    if (!flush || flush->file->is_lost) {
+    if (!flush) {
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);

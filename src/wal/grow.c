@@ -102,7 +102,7 @@ struct wal_file *wal_growth_awaited_file(const struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         bool can_take_entries = file == wal->active || file->state == WAL_FILE_READY;
-        if (can_take_entries && !file->is_lost && file->bytes < file->bytes_wanted) {
+        if (can_take_entries && file->bytes < file->bytes_wanted) {
             return file;
         }
     }
@@ -131,10 +131,6 @@ static struct wal_file *choose_file(const struct wal *wal,
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
 
     struct wal_file *file = wal->active;
-    if (file->is_lost) {
-        end = WAL_FILE_DATA_POSITION + MAX(ahead, needed);
-        file = wal_files_after(&wal->files, file->generation);
-    }
     while (file && file->bytes >= most && end > file->bytes) {
         end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
@@ -260,7 +256,7 @@ static uint64_t shrunk_bytes(const struct wal *wal, const struct wal_file *file)
         bytes = align_up(used + bytes, WAL_GROWTH_UNIT_BYTES);
     }
     bytes = MAX(bytes, file->bytes_wanted);
-    return (is_unused || has_unused_end) && !file->is_lost ? bytes : file->bytes;
+    return is_unused || has_unused_end ? bytes : file->bytes;
 }
 
 /* Start shrinking a file that is too long, and return whether there is one. */
@@ -296,7 +292,8 @@ static void start_unpaced_step(struct wal *wal,
 void wal_growth_start(struct wal *wal)
 {
     struct wal_growth *growth = &wal->growth;
-    if (wal->is_preparing || wal->state != WAL_STATE_OPEN || growth->retry_timer.is_started) {
+    if (wal->is_preparing || wal->state != WAL_STATE_OPEN || wal->is_abandoned ||
+        growth->retry_timer.is_started) {
         return;
     }
     if (growth->is_shrink_due && start_shrinking(wal)) {

@@ -145,8 +145,10 @@ struct wal {
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
-    bool is_check_due;              /* See wal_check_files(). */
-    uint32_t unreported_lost_count; /* See wal_take_lost_count(). */
+    bool is_watched;       /* The owner calls wal_check_files(), and handles an abandoned WAL. */
+    bool is_check_due;     /* See wal_check_files(). */
+    bool has_failed_check; /* Result of the job that checks the files. */
+    bool is_abandoned;     /* See wal_abandon(). */
     struct io_job prepare_job;
     struct wal_prepare prepare;
     struct wal_run run_file; /* The contents of `run`. The job that creates a file updates them. */

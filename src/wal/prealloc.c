@@ -26,9 +26,7 @@ static void count_new_file(struct wal *wal)
 {
     struct wal_prepare *prepare = &wal->prepare;
 
-    if (!prepare->is_replacing) {
-        wal->run_file.files++;
-    }
+    wal->run_file.files++;
     enum pyr_err err = wal_run_write(prepare->io, wal->checkpoint_dir, &prepare->header.identity,
                                      &wal->run_file, &prepare->reason);
     /* Appends may be waiting for the file. The next file, or the next start, corrects the count. */
@@ -79,25 +77,13 @@ static void prepare_done(struct io_job *job)
     wal_poll(wal);
 }
 
-/* A lost file is replaced even if there are enough spares, or the next start would miss it. */
-static bool has_free_lost_file(const struct wal_files *files)
-{
-    for (uint32_t index = 0; index < files->count; index++) {
-        if (files->rows[index].is_lost && files->rows[index].state == WAL_FILE_FREE) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void wal_prealloc_start(struct wal *wal)
 {
     if (wal->is_preparing || wal->state != WAL_STATE_OPEN || !wal->is_prepare_due) {
         return;
     }
     wal->is_prepare_due = false;
-    bool lacks_spare = wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED;
-    if (!lacks_spare && !has_free_lost_file(&wal->files)) {
+    if (wal->is_abandoned || wal_files_count(&wal->files, WAL_FILE_READY) >= FILES_READY_WANTED) {
         return;
     }
     if (!wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare)) {

@@ -256,6 +256,10 @@ static enum pyr_err append_check(const struct wal *wal,
     if (wal->state != WAL_STATE_OPEN) {
         return err_set(reterr, PYR_ERR_CLOSED, "the WAL in '%s' is not open", wal->dir);
     }
+    if (wal->is_abandoned && entry->kind != WAL_ENTRY_COMMIT) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the node is stopping, because a WAL file was deleted");
+    }
     bool is_state = wal_kind_is_state(entry->kind);
     uint64_t bytes_max = is_state ? WAL_STATE_PAYLOAD_BYTES_MAX : wal->options.entry_bytes_max;
     if (entry->parts[0].count > bytes_max || entry->parts[1].count > bytes_max ||

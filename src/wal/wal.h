@@ -436,15 +436,15 @@ uint64_t wal_busy_ns(const struct wal *wal);
 /** Return the state. If the WAL has failed and @ret_reason is not NULL, store the cause there. */
 enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason);
 
-/** Start looking for files that were deleted or truncated. The WAL then replaces them. */
+/** Start looking for files that were deleted or truncated. Finding one abandons the WAL. */
 void wal_check_files(struct wal *wal);
 
-/** Return whether replay would need such a file. The caller must take checkpoints until it would
- * not. */
-bool wal_needs_lost_file(const struct wal *wal);
+/** Make all further appends return PYR_ERR_BUSY, except those of commit entries. The caller should
+ * write a final checkpoint (wal_set_final_position()), and close the WAL. */
+void wal_abandon(struct wal *wal);
 
-/** Return how many such files were found since the last call. */
-uint32_t wal_take_lost_count(struct wal *wal);
+/** Return whether the WAL was abandoned, by the caller or by a check of its files. */
+bool wal_is_abandoned(const struct wal *wal);
 
 /** Fill @ret_usage with the WAL's current space usage. */
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage);

@@ -384,31 +384,6 @@ class DiskErrors(unittest.TestCase):
             self.assertEqual(cluster.type("consume", "sole").stdout, left + "new\n")
             harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
-    def test_files_deleted_while_running(self):
-        """disk errors: a node copies back deleted partitions that it has open, replaces its WAL, and loses nothing"""
-        cluster = harness.Cluster(1, {"storage.shards": 1})
-        node = cluster.nodes[1]
-        self.start(cluster)
-        large = ("x" * 200000 + "\n") * 8
-        self.assertEqual(cluster.type("produce", "--compression=none", "orders", lines=large).stderr, "")
-        harness.wait_for("the flush", lambda: any(b"xxx" in path.read_bytes() for path in node.data.glob("orders-0/*.log")))
-
-        for name in "orders-0", "__meta-0":
-            shutil.rmtree((node.data / name).rename(node.directory / name))
-        for path in node.data.glob("wal/*/*.wal"):
-            path.unlink()
-        self.assertEqual(cluster.type("produce", "--compression=none", "orders", lines=large).stderr, "")
-        self.assertEqual(cluster.type("topic", "create", "more").stderr, "")
-        # The file that was in use is replaced last.
-        harness.wait_for("new WAL files", lambda: all((wal / "00000000.wal").exists() for wal in node.data.glob("wal/*")))
-        self.assertEqual(cluster.type("produce", "orders", lines="last\n").stderr, "")
-        self.assertIn("wal_repaired", node.log.read_text())
-        cluster.kill(1)
-        cluster.start()
-
-        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + large + large + "last\n")
-        harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
-
     def expect_exit_without_directory(self, cluster, node):
         """Check that the next write gets no acknowledgement from @node, which creates nothing and exits with the reason."""
         done = cluster.type("produce", "--timeout=1s" if len(cluster.nodes) == 1 else "--timeout=60s", "orders", lines="second\n")
@@ -430,7 +405,7 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
 
         cluster.type("backup", "create", cluster.directory / "backup").check_returncode()
-        cluster.pause(1)  # Until the markers are gone, a node may rightly replace the other files.
+        cluster.pause(1)  # Until the markers are gone, a node would name one of the other files.
         subprocess.run(["rm", "-rf", *node.data.iterdir()], check=True)
         cluster.resume(1)
         self.expect_exit_without_directory(cluster, node)

@@ -275,14 +275,15 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
     (void)printf("# %" PRIu64 " images\n", images);
 }
 
-/* SEG-22: the flush must not skip blocks that were lost with the file, or with its end. */
-TEST(bypass, a_node_writes_the_blocks_of_a_deleted_or_truncated_segment_again)
+/* SEG-22: the flush would skip the blocks that were lost with the file, or with its end. */
+TEST(bypass, a_node_fails_if_the_blocks_of_a_segment_were_deleted_or_truncated)
 {
     static struct rig rig;
     for (int round = 0; round < 2; round++) {
         struct sim_disk *disk = sim_disk_create();
+        struct pyr_error error;
         rig_prepare(&rig, disk, true);
-        rig.fixture.shard->files.recreates_files = true;
+        rig.fixture.shard->files.checks_files = true;
         uint64_t before = bypassed(&rig);
         append(&rig, LARGE, 1);
         CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
@@ -293,11 +294,11 @@ TEST(bypass, a_node_writes_the_blocks_of_a_deleted_or_truncated_segment_again)
         } else {
             CHECK(sim_disk_truncate(disk, SEGMENT_PATH, segment_log_end(rig.log->segments).bytes));
         }
-        save(&rig);
+        commit(&rig, rig.log->offset_end);
 
-        int64_t floor = rig.log->offset_end;
+        CHECK_INT(shard_save(rig.fixture.shard, &error), PYR_ERR_FAILED);
+        CHECK(strstr(error.message, "was deleted or truncated. Make sure"));
         shard_case_crash(&rig.fixture);
-        sim_disk_destroy(check_image(disk, true, &floor, 0));
         sim_disk_destroy(disk);
     }
 }
@@ -308,7 +309,7 @@ TEST(bypass, a_checkpoint_does_not_rely_on_a_deleted_file)
     static struct rig rig;
     struct sim_disk *disk = sim_disk_create();
     rig_prepare(&rig, disk, true);
-    rig.fixture.shard->files.recreates_files = true;
+    rig.fixture.shard->files.checks_files = true;
     append(&rig, LARGE, 1);
     CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
     commit(&rig, rig.log->offset_end);
@@ -320,9 +321,8 @@ TEST(bypass, a_checkpoint_does_not_rely_on_a_deleted_file)
     segment_path(path, dir, 0, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
 
     CHECK_INT(io_remove(rig.fixture.io, path), 0);
-    save(&rig);
 
-    CHECK_INT(io_stat(rig.fixture.io, path, &(struct io_stat){0}), 0);
+    CHECK_INT(shard_save(rig.fixture.shard, nullptr), PYR_ERR_FAILED);
     int64_t floor = rig.log->offset_end;
     shard_case_crash(&rig.fixture);
     sim_disk_destroy(check_image(disk, true, &floor, 0));

@@ -34,6 +34,3 @@ bool partition_poll_roll(struct partition *partition, int64_t offset_end);
 /** Like partition_poll_roll, but also compact those segments, and remove the tombstones that
  * partition_purge_below() allows. */
 bool partition_poll_compaction(struct partition *partition, int64_t offset_end);
-
-/** Return how many WAL files were found deleted or truncated since the last call. */
-uint32_t shard_take_lost_wal_count(struct shard *shard);

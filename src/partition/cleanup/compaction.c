@@ -402,8 +402,7 @@ static bool compaction_plan(struct partition *partition, struct work *work)
     }
     compaction_charge(partition);
     bool is_throttled = io_now_mono_ns(partition->shard->io) < partition->shard->cleaner.resume_ns;
-    bool must_stop = partition->is_compaction_paused || partition->is_deleting ||
-                     segment_recreate_is_due(partition->segments);
+    bool must_stop = partition->is_compaction_paused || partition->is_deleting;
     if (is_throttled && !must_stop) {
         return false;
     }

@@ -66,6 +66,8 @@ void compaction_on_rate_change(struct shard *shard);
 /** Call after the rate limit of the scrub has changed. Ends any pause that the old limit caused. */
 void scrub_on_rate_change(struct shard *shard);
 
-/** Start the jobs that recreate log files which were deleted or truncated while the node was
- * running. */
-void shard_lost_files_step(struct shard *shard);
+/** On a node, look for files that something else has deleted, and stop if a WAL file is one. */
+void shard_deleted_files_step(struct shard *shard);
+
+/** Make the search for deleted files skip @partition, which is being removed. */
+void deleted_files_skip_log(const struct partition *partition);

@@ -183,6 +183,10 @@ static void retention_apply(struct partition *partition)
     retention_advance_clock(partition);
     replica_expire_producers(partition->replica);
     flush_roll_idle(partition);
+    if (partition->shard->files.checks_files) {
+        /* Do not wait for a checkpoint: a node survives the deletion only of a sealed segment. */
+        flush_seal_rolled(partition);
+    }
     if (options->retention_ms == 0 && options->retention_bytes == 0 && !options->is_tiered) {
         return;
     }

@@ -82,6 +82,10 @@ struct dir {
     /* Recovery has cut a write from the end of a WAL. It looked torn, but the device may have
      * damaged it after it was acknowledged. */
     _Atomic bool has_torn_wal;
+    /* A shard has found that a WAL file was deleted, and this many shards have since written their
+     * final checkpoint (cleanup/deleted_files.c). */
+    _Atomic bool has_lost_wal;
+    _Atomic uint32_t saved_shard_count;
     _Atomic uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;

@@ -100,7 +100,7 @@ enum pyr_err loss_scan_begin(struct partition *partition,
     struct segment_view view;
 
     TRY(segment_log_view_retained(partition->segments, offset, &view, reterr));
-    if (partition->works[WORK_APPEND] || segment_recreate_is_due(partition->segments) ||
+    if (partition->works[WORK_APPEND] ||
         segment_log_close_at(partition->segments, view.info.identity.offset_base) == 0) {
         segment_log_view_release(partition->segments, &view);
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being written", partition->name);

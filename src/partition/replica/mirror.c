@@ -8,6 +8,7 @@
 
 #define MIRROR_PAUSE_NS (20 * NS_PER_MS) /* Lets the log's other jobs run between two checks. */
 #define MIRROR_RETRY_NS (10 * NS_PER_S)
+#define MIRROR_CHECKPOINT_NS (500 * NS_PER_MS) /* How often a check looks for its checkpoint. */
 
 struct mirror_check {
     struct io_job job;
@@ -21,6 +22,29 @@ static void mirror_check_run(struct io_job *job)
     segment_mirror_run(&check->files);
 }
 
+/* Act on the deleted or truncated files that the job @files has found. It has ended with @err. */
+static void on_missing_files(struct replica *replica,
+                             const struct segment_mirror_job *files,
+                             enum pyr_err err)
+{
+    struct partition *partition = replica->partition;
+    int64_t base = files->info.identity.offset_base;
+
+    if (files->needs_recovery) {
+        flush_fail_for_missing_file(partition, &files->error);
+    }
+    if (err == PYR_ERR_BUSY) {
+        shard_checkpoint_request(partition->shard);
+        replica->mirror.next_ns = replica_now_ns(replica) + MIRROR_CHECKPOINT_NS;
+    }
+    if (files->has_lost_batches && segment_is_lost(&files->info)) {
+        flush_on_lost_segment(partition, base);
+    }
+    if (files->has_lost_batches && !files->is_intact) {
+        partition_report_damage(partition, base);
+    }
+}
+
 static void mirror_check_done(struct io_job *job)
 {
     struct mirror_check *check = job->ctx;
@@ -30,10 +54,12 @@ static void mirror_check_done(struct io_job *job)
     const struct segment_mirror_job *files = &check->files;
     struct pyr_error error;
 
-    bool has_failed = segment_mirror_apply(partition->segments, &check->files, &error) != PYR_OK;
+    enum pyr_err err = segment_mirror_apply(partition->segments, &check->files, &error);
+    bool has_failed = err != PYR_OK;
     mirror->next_ns = replica_now_ns(replica) + (has_failed ? MIRROR_RETRY_NS : MIRROR_PAUSE_NS);
     shard_report_job(partition->shard, partition, "checking segment files",
                      has_failed ? error.message : nullptr);
+    on_missing_files(replica, files, err);
     if (files->has_repaired) {
         partition->has_restored_file = true;
     }
@@ -60,7 +86,7 @@ void mirror_step(struct replica *replica)
     struct partition *partition = replica->partition;
     struct replica_mirror *mirror = &replica->mirror;
 
-    if (partition->holds_node_state) {
+    if (partition->holds_node_state && !replica->is_config_unknown) {
         segment_mirror_set(partition->segments, replica->consensus.set.member_count == 1);
     }
     if (replica_now_ns(replica) < mirror_due_ns(replica)) {
@@ -76,6 +102,8 @@ void mirror_step(struct replica *replica)
         io_free(partition->shard->io, check);
         return;
     }
+    const struct checkpoint_marks *durable = &partition->checkpoint.durable;
+    check->files.checkpoint_end = MAX(durable->end, durable->segment);
     check->replica = replica;
     check->job = (struct io_job){.run = mirror_check_run, .done = mirror_check_done, .ctx = check};
     mirror->check = check;

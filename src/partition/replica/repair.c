@@ -334,6 +334,10 @@ static void repair_on_seek_done(struct replica *replica)
     repair->offset = repair->scrub.offset_corrupt;
     bool is_found =
         (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && repair->offset < repair->scrub.offset;
+    if (is_found && repair->scrub.lacks_files) {
+        repair_release_buffers(replica); /* mirror.c replaces the files, and then resumes this. */
+        return;
+    }
     /* The range that was just rewritten is still damaged. A lost write is worth another attempt,
      * but a sector that is still unreadable will not heal, so the segment must then be replaced. */
     if (is_found && repair->offset < repair->repaired_end) {

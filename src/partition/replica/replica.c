@@ -638,6 +638,7 @@ static void step_without_config(struct replica *replica)
     struct pyr_error error;
     ASSERT(replica->consensus.role == CONSENSUS_FOLLOWER);
 
+    mirror_step(replica); /* It notices deleted files. */
     repair_step(replica);
     uint64_t now_ns = replica_now_ns(replica);
     if ((replica->damage < 0 || replica->build) && now_ns >= replica_build_due_ns(replica)) {

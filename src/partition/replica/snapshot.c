@@ -32,7 +32,6 @@
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/read_queue.h"
-#include "segment/file_check.h"
 #include "segment/state_file.h"
 
 struct snapshot_write {
@@ -419,9 +418,6 @@ static enum pyr_err build_continue(struct replica *replica)
         TRY(snapshot_load(replica, snapshot));
         return apply_log(replica, replica->state.conditions.offset_end);
     }
-    if (err == PYR_ERR_NOT_FOUND) {
-        segment_recreate_request(replica->partition->segments);
-    }
     if (segment_error_is_damage(err) || (err == PYR_ERR_IO && !replica_is_only_copy(replica))) {
         return block_build(replica, build->want.offset);
     }
@@ -474,7 +470,6 @@ static enum pyr_err build_start(struct replica *replica)
     }
     replica->snapshot_awaited = (struct quorum_position){0};
     replica->counts.state_builds++;
-    replica->partition->has_recreated_files = false;
     file_write_free(&replica->write);
     build = io_alloc(replica->state.io, sizeof *build, alignof(struct state_build));
     if (!build) {

@@ -621,9 +621,6 @@ void shard_checkpoint_step(struct shard *shard)
         return;
     }
     if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
-        if (wal_needs_lost_file(shard->wal) && !shard->is_stopping) {
-            shard_checkpoint_request(shard);
-        }
         /* Judge the cost only now, because the WAL may have taken a large batch since it was
          * busy. */
         if (shard->checkpoint.is_wal_busy && !checkpoint_is_costly(shard)) {

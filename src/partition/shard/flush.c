@@ -12,8 +12,8 @@
  *
  * On a full disk the data stays in the cache and the WAL, appends to unreplicated logs are
  * rejected, and a timer retries the flush. The same timer retries it if memory or file descriptors
- * have run out. An unreadable block at the end of a file is rewritten (SEG-19), and a node
- * recreates deleted files (SEG-22). Any other I/O error fails the shard (SEG-6).
+ * have run out. An unreadable block at the end of a file is rewritten (SEG-19). Any other I/O
+ * error fails the shard (SEG-6), and so does a file that was deleted under a node (SEG-22).
  *
  * Losing records of a node's metadata could bring back a removed permission, so an operator may not
  * accept such a loss. A metadata log without other replicas is therefore flushed and synced at
@@ -261,19 +261,32 @@ bool flush_is_paused(const struct shard *shard, uint64_t now_ns)
            (shard->is_disk_full && now_ns < shard->disk_retry_ns);
 }
 
+void flush_fail_for_missing_file(struct partition *partition, const struct pyr_error *error)
+{
+    struct pyr_error failure;
+
+    err_fill(&failure, PYR_ERR_IO,
+             "%.200s. Make sure that no other program changes the data directory, and start the "
+             "node again. It restores what the WAL and other replicas have, and 'pyralog why' "
+             "reports any loss",
+             error->message);
+    shard_fail(partition->shard, &failure);
+}
+
 bool flush_check_result(struct partition *partition,
                         enum pyr_err err,
                         const struct pyr_error *error)
 {
     struct shard *shard = partition->shard;
-    bool awaits_files = err == PYR_ERR_NOT_FOUND && segment_recreate_is_due(partition->segments);
 
     record_shortage(shard, err);
     if (err == PYR_ERR_DISK_FULL) {
         shard_disk_full(shard, error);
     } else if (err_is_shortage(err)) {
         shard->needs_check = true;
-    } else if (err != PYR_OK && !awaits_files) {
+    } else if (err == PYR_ERR_NOT_FOUND && shard->files.checks_files) {
+        flush_fail_for_missing_file(partition, error);
+    } else if (err != PYR_OK) {
         shard_fail(shard, error);
     }
     return err == PYR_OK;
@@ -400,6 +413,18 @@ static void roll_if_idle(struct partition *partition, bool is_due)
     }
     if (is_planned) {
         work_start(work, partition->shard);
+    }
+}
+
+void flush_seal_rolled(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+    if (!segment_log_awaits_seal(partition->segments) || shard->failure.code != PYR_OK) {
+        return;
+    }
+    struct work *work = cannot_flush(shard) ? nullptr : shard_work_free(shard);
+    if (work && flush_plan_sync(partition, work)) {
+        work_start(work, shard);
     }
 }
 
@@ -630,9 +655,7 @@ struct work *shard_work_free(struct shard *shard)
 /* Return whether @partition has data for its segments, and nothing else is writing them. */
 static bool flush_can_start(const struct partition *partition)
 {
-    bool is_busy = partition->works[WORK_APPEND] ||
-                   segment_log_is_installing(partition->segments) ||
-                   segment_recreate_is_due(partition->segments);
+    bool is_busy = partition->works[WORK_APPEND] || segment_log_is_installing(partition->segments);
     return !is_busy && partition->offset_written < flush_write_end(partition);
 }
 
@@ -712,10 +735,11 @@ static void flush_finish(struct shard *shard, struct work *work)
 
     struct partition *partition = work->partition;
     /* A finished job may be followed by an fsync or a preallocation for the same log. Nothing
-     * follows a scrub job, which only reads data. Nothing follows a preallocation either, because a
-     * failed one would then be retried in a loop. The same loop would occur while disk space,
-     * memory or file descriptors are lacking. */
-    bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
+     * follows a scrub job or a listing, which only read. Nothing follows a preallocation either,
+     * because a failed one would then be retried in a loop. The same loop would occur while disk
+     * space, memory or file descriptors are lacking. */
+    bool is_followed =
+        work->kind != WORK_PREPARE && work->kind != WORK_SCRUB && work->kind != WORK_LIST;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK && !cannot_flush(shard)) {
         flush_start_follow_up(shard, partition);

@@ -67,10 +67,16 @@ struct shard_scrub {
     struct scrub_position position;
 };
 
-/* The schedule of the periodic check for WAL files that were deleted or truncated from outside. */
-struct shard_wal_check {
-    uint64_t position; /* The WAL's end position when its files were last checked. */
-    uint64_t next_ns;  /* The earliest time at which the WAL's files are checked again. */
+/* The search for files that something else has deleted (cleanup/deleted_files.c). */
+struct shard_file_watch {
+    uint64_t wal_position; /* The WAL's end position when its files were last checked. */
+    uint64_t wal_next_ns;  /* The earliest time at which the WAL's files are checked again. */
+    uint64_t list_next_ns; /* The earliest time at which the next pass over the logs begins. */
+    struct partition *list_next; /* The log that the pass has reached; NULL between passes. */
+    /* After the loss of a WAL: when the shard fails at the latest, or 0. */
+    uint64_t stop_ns;
+    /* `checkpoint.count` once the final checkpoint is complete, or 0 if none is awaited. */
+    uint64_t final_count;
 };
 
 /* The log that has waited longest for space in the write cache or the WAL, and therefore gets the
@@ -355,9 +361,8 @@ struct shard {
     struct shard_cleaner cleaner;
     /* Owner: cleanup/scrub.c. State of the background scan for corruption. */
     struct shard_scrub scrub;
-    /* Owner: cleanup/lost_files.c. When to check next for WAL files that were deleted from
-     * outside. */
-    struct shard_wal_check wal_check;
+    /* Owner: cleanup/deleted_files.c. */
+    struct shard_file_watch file_watch;
     /* Owner: cleanup/progress_file.c. State of the file that saves the progress of background
      * cleanup across restarts. */
     struct shard_progress_file progress_file;
@@ -367,10 +372,6 @@ struct shard {
     /* Owner: recovery/orphans.c. Log directories that startup found but the checkpoint does not
      * list. */
     struct shard_orphans orphans;
-
-    /* Owner: cleanup/lost_files.c. Some log's files may have been deleted from outside, and still
-     * have to be recreated. */
-    bool is_recreating;
 
     /* Shared. Any file may assign the next fields. */
     struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
@@ -648,6 +649,13 @@ void partition_describe_entry(const struct partition *partition, struct wal_entr
 bool flush_check_result(struct partition *partition,
                         enum pyr_err err,
                         const struct pyr_error *error);
+
+/** Fail the shard of @partition with advice, because of @error: something else has deleted or
+ * truncated a file of a segment that is not sealed. */
+void flush_fail_for_missing_file(struct partition *partition, const struct pyr_error *error);
+
+/** Start a sync of @partition if it has rolled past a segment that is not sealed yet. */
+void flush_seal_rolled(struct partition *partition);
 
 /** Update the flush state of @partition, because the files of its segment at @base were lost and
  * have been replaced with a placeholder. */

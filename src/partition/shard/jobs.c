@@ -93,7 +93,7 @@ static void work_run(struct io_job *job)
     case WORK_PROGRESS_FILE:
     case WORK_CLOCK_FILE:
     case WORK_CREATE:
-    case WORK_RECREATE:
+    case WORK_LIST:
         work->run(work);
         return;
     case WORK_KINDS:

@@ -20,7 +20,6 @@
 #include "segment/compaction/compact.h"
 #include "segment/log.h"
 #include "segment/remove.h"
-#include "segment/repair/recreate.h"
 #include "segment/repair/scrub.h"
 
 struct deleted;
@@ -47,7 +46,7 @@ enum work_kind {
     /* Save the clock that retention uses (io/expiry_clock.h). This job belongs to no single log. */
     WORK_CLOCK_FILE,
     WORK_CREATE, /* Create the directory of a small log that has had none so far (inline_log.h). */
-    WORK_RECREATE, /* Recreate log files that were deleted from outside (cleanup/lost_files.c). */
+    WORK_LIST,   /* List a log's directory, to find deleted segments (cleanup/deleted_files.c). */
     WORK_KINDS,
 };
 
@@ -83,6 +82,14 @@ struct progress_file_write {
     uint8_t *data;
     size_t count;
     enum pyr_err err;
+};
+
+/* Input and result of WORK_LIST. */
+struct dir_listing {
+    struct io *io;
+    char path[PATH_BYTES_MAX];
+    struct io_entries entries;
+    int errnum;
 };
 
 struct work {
@@ -121,7 +128,7 @@ struct work {
 
     union {
         struct segment_append append;
-        struct segment_recreate recreate;
+        struct dir_listing listing;
         struct segment_sync sync;
         struct segment_prepare prepare;
         struct segment_removal removal;

@@ -490,9 +490,6 @@ struct partition {
      * WAL may have lost records. */
     int64_t loss_ms;
 
-    /* Owner: replica/snapshot.c. Signal: deleted or truncated files of this log were created again
-     * since the replica began to build its state. That may have brought back batches. */
-    bool has_recreated_files;
     /* Owner: replica/damage_report.c. The segment (by base offset) and the offset of the first
      * unrepaired corruption that the background scan has found, or -1. A replica also stores
      * corruption that it has confirmed by other means in `damage_offset`. Checkpoints save that

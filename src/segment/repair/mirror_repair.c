@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "segment/file_check.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 #include "segment/remove.h"
@@ -193,7 +194,7 @@ static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job
     job->epoch_count = log->epoch_count;
     const struct segment *segment = log->rows[index];
     job->info = segment->info;
-    job->is_sealed = segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
+    job->is_sealed = segment_is_sealed(segment);
     mirror->check_offset = segment->info.end.offset;
     return true;
 }
@@ -340,10 +341,76 @@ static enum pyr_err mirror_check_single(struct segment_mirror_job *job, bool *re
     return mirror_rebuild_digest(job);
 }
 
+static bool lacks_file(const struct segment_mirror_job *job,
+                       enum segment_kind kind,
+                       enum segment_suffix suffix)
+{
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, job->dir, job->info.identity.offset_base, kind, suffix);
+    return io_path_is_short(job->io, path, segment_required_bytes(&job->info, kind));
+}
+
+/* Create or lengthen the file @kind, with zeros in place of what it lacks. */
+static enum pyr_err fill_with_zeros(struct segment_mirror_job *job, enum segment_kind kind)
+{
+    struct io_file *file = nullptr;
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+    int errnum = io_open(job->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    if (errnum == 0) {
+        errnum = io_truncate(job->io, file, segment_required_bytes(&job->info, kind));
+    }
+    io_close(job->io, file);
+    return err_check_errno(&job->error, errnum, "cannot replace the deleted or short '%s'", path);
+}
+
+static enum pyr_err replace_with_lost_segment(struct segment_mirror_job *job)
+{
+    /* Recovery cannot replay the WAL into a lost segment. */
+    if (job->info.end.offset > job->checkpoint_end) {
+        return err_set(&job->error, PYR_ERR_BUSY,
+                       "segment %020" PRId64 " in '%s' was deleted; waiting for a checkpoint",
+                       job->info.identity.offset_base, job->dir);
+    }
+    const struct segment_outline outline =
+        segment_outline_of(job->io, job->dir, &job->info, job->epochs, job->epoch_count);
+
+    return segment_reconstruct_lost(&outline, &job->info, &job->error);
+}
+
+/* Turn deleted or truncated files of the segment into ordinary damage. */
+static enum pyr_err replace_missing_files(struct segment_mirror_job *job)
+{
+    enum pyr_err err = segment_check_files(job->io, job->dir, &job->info, 0, &job->error);
+    if (err == PYR_OK) {
+        return PYR_OK;
+    }
+    if (!job->is_sealed || io_path_is_short(job->io, job->dir, 0)) {
+        job->needs_recovery = true;
+        return err;
+    }
+    bool lacks_digest = lacks_file(job, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
+    bool has_copy = job->is_mirrored && !lacks_file(job, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_COPY);
+
+    job->has_replaced_files = true;
+    job->has_lost_batches = lacks_file(job, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+    if (job->has_lost_batches && lacks_digest && !has_copy) {
+        return replace_with_lost_segment(job);
+    }
+    TRY(lacks_digest ? fill_with_zeros(job, SEGMENT_KIND_DIGEST) : PYR_OK);
+    TRY(job->has_lost_batches ? fill_with_zeros(job, SEGMENT_KIND_LOG) : PYR_OK);
+    err = io_dir_commit(job->io, job->dir, &job->error);
+    job->has_failed_sync = err != PYR_OK;
+    return err;
+}
+
 static enum pyr_err mirror_check_segment(struct segment_mirror_job *job)
 {
     bool has_digest = false;
 
+    TRY(replace_missing_files(job));
     job->is_intact = job->is_mirrored;
     TRY(job->is_mirrored ? mirror_check_copies(job) : mirror_check_single(job, &has_digest));
     if (!job->is_sealed) {
@@ -376,6 +443,21 @@ void segment_mirror_run(struct segment_mirror_job *job)
     job->is_intact &= job->err == PYR_OK;
 }
 
+/* Make @segment use the files that @info describes. */
+static void mirror_adopt_files(struct segment_log *log,
+                               struct segment *segment,
+                               const struct segment_info *info)
+{
+    segment_log_on_new_files(log, segment, info);
+    if (!segment_is_lost(info)) {
+        return;
+    }
+    segment->state = SEGMENT_STATE_SEALED; /* Even if the original was compacted. */
+    if (log->synced.segment == info->identity.offset_base) {
+        log->synced = segment_end_of(info);
+    }
+}
+
 enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct segment_mirror_job *job,
                                   struct pyr_error *reterr)
@@ -385,11 +467,11 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
 
     segment_job_end(log, SEGMENT_JOB_CHECK);
     io_free(log->io, job->epochs);
-    log->has_failed |= job->has_failed_sync; /* SEG-6 */
+    log->has_failed |= job->has_failed_sync || job->needs_recovery; /* SEG-6 */
     if (job->has_replaced_files) {
         size_t index = segment_log_index_of(log, base);
         ASSERT(index < log->count); /* SEG-23: no other job has removed the segment. */
-        segment_log_on_new_files(log, log->rows[index], &job->info);
+        mirror_adopt_files(log, log->rows[index], &job->info);
     }
     if (job->err != PYR_OK) {
         segment_mirror_request_check(log, base, base + 1);

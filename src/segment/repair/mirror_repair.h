@@ -9,6 +9,10 @@
  * A log that is not mirrored runs the same job after damage was found in a segment. It then
  * restores only what follows from the other files and from memory (reconstruct.h).
  *
+ * The job first turns deleted or truncated files of a sealed segment into ordinary damage. It fills
+ * them up with zeros, or creates a lost segment if neither the .log nor the .digest is left. If the
+ * segment is not sealed, or its directory is gone, the log fails, and only recovery can go on.
+ *
  * Invariants:
  *   SEG-20  A segment file is replaced with a copy only after that copy has been verified, in its
  *           new place, against the segment's metadata in memory or, at startup, against the other
@@ -44,6 +48,8 @@ enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_e
 
 /* A job that checks one segment, or removes all copies. Callers may read only its results. */
 struct segment_mirror_job {
+    /* Input, after segment_mirror_plan(): recovery would replay the WAL from this offset. */
+    int64_t checkpoint_end;
     struct io *io;
     const char *dir; /* Owned by the log. */
     bool removes_copies;
@@ -57,8 +63,10 @@ struct segment_mirror_job {
     bool has_failed_sync;
     enum pyr_err err;
     struct pyr_error error;
-    bool has_repaired; /* Result: a damaged file was restored. */
-    bool is_intact;    /* Result: all files of the segment `info` are intact now. */
+    bool has_lost_batches; /* Result: the .log was missing or short. */
+    bool needs_recovery;   /* Result: files are missing that an open log cannot do without. */
+    bool has_repaired;     /* Result: a damaged file was restored. */
+    bool is_intact;        /* Result: all files of the segment `info` are intact now. */
 };
 
 /** Return whether a job is running or segment_mirror_plan() has work to do. */
@@ -72,7 +80,7 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
 void segment_mirror_run(struct segment_mirror_job *job);
 
 /** Apply the result of @job. After an error, the next job repeats the work. A segment without an
- * intact copy is not an error. */
+ * intact copy is not an error. PYR_ERR_BUSY means that the job waits for a checkpoint. */
 enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct segment_mirror_job *job,
                                   struct pyr_error *reterr);

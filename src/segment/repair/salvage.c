@@ -52,17 +52,14 @@ static int salvage_read_chunk(struct salvage *salvage,
     return 0;
 }
 
-/* Read up to @bytes_max of @file, and write them to @copy unless that is NULL. */
+/* Read @file, and write it to @copy unless that is NULL. */
 static int salvage_read_open_file(struct salvage *salvage,
                                   struct io_file *file,
-                                  int64_t bytes_max,
                                   struct io_file *copy)
 {
-    ASSERT(bytes_max >= 0);
-
     salvage->bad_bytes = 0;
     TRY_ERRNO(io_bytes(salvage->io, file, &salvage->file_bytes));
-    int64_t end = MIN(salvage->file_bytes, bytes_max);
+    int64_t end = salvage->file_bytes;
 
     for (int64_t at = 0; at < end; at += SALVAGE_CHUNK_BYTES) {
         size_t count = (size_t)MIN(end - at, SALVAGE_CHUNK_BYTES);
@@ -88,7 +85,7 @@ static int salvage_read_file(struct salvage *salvage, const char *name, struct i
     }
     int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
     TRY_ERRNO(errnum == EINVAL ? io_open(io, path, IO_OPEN_READ, &file) : errnum);
-    errnum = salvage_read_open_file(salvage, file, INT64_MAX, copy);
+    errnum = salvage_read_open_file(salvage, file, copy);
     io_close(io, file);
     return errnum;
 }
@@ -218,27 +215,4 @@ enum pyr_err segment_salvage(struct io *io,
     io_free(io, salvage.chunk);
     return err_check_errno(reterr, salvage.shortage, "cannot replace the unreadable files in '%s'",
                            dir);
-}
-
-int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max, const char *path)
-{
-    struct salvage salvage = {.io = io, .chunk = io_alloc(io, SALVAGE_CHUNK_BYTES, BLOCK_BYTES)};
-    struct io_file *copy = nullptr;
-    if (!salvage.chunk) {
-        return ENOMEM;
-    }
-    IGNORE_ERROR(io_remove(io, path), "if the file stays, the open fails");
-    int errnum = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &copy);
-    if (errnum == 0) {
-        errnum = salvage_read_open_file(&salvage, file, bytes_max, copy);
-    }
-    if (errnum == 0) {
-        errnum = io_sync(io, copy);
-    }
-    io_close(io, copy);
-    io_free(io, salvage.chunk);
-    if (errnum != 0) {
-        IGNORE_ERROR(io_remove(io, path), "the first error is returned");
-    }
-    return errnum;
 }

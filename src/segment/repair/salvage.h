@@ -27,10 +27,3 @@ enum pyr_err segment_salvage(struct io *io,
                              int64_t active_base,
                              bool *ret_is_replaced,
                              struct pyr_error *reterr);
-
-/** Write up to @bytes_max of @file to the new file @path and sync that, with zeros in place of
- * unreadable blocks. Returns 0, or an errno value after removing @path. Blocks. */
-[[nodiscard]] int segment_salvage_copy(struct io *io,
-                                       struct io_file *file,
-                                       int64_t bytes_max,
-                                       const char *path);

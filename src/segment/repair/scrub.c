@@ -13,6 +13,7 @@
 #include "segment/digest_index.h"
 #include "segment/file_check.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/rebuild_index.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)
@@ -215,7 +216,7 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
         return PYR_OK; /* The segment was deleted during the step. */
     }
     if (scrub->lacks_files) {
-        segment_recreate_request(log);
+        segment_mirror_request_check(log, scrub->segment, scrub->segment + 1);
     }
     segment_copy_error(reterr, &scrub->error);
     return segment_error_is_damage(err) ? PYR_ERR_CORRUPT : PYR_ERR_IO;

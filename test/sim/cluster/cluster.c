@@ -5,6 +5,7 @@
  */
 #include "sim/cluster/cluster.h"
 
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +20,7 @@
 #include "node/peer/node_heartbeat.h"
 #include "partition/reshard.h"
 #include "partition/shard/internal.h"
+#include "segment/internal.h"
 #include "sim/cluster/internal.h"
 
 #define DIR "/data"
@@ -658,6 +660,34 @@ void cluster_sim_close_segments(struct cluster_sim *cluster, int32_t number)
                              LIST_FRONT(&shard->files.lru, struct segment, lru_link));
         }
     }
+}
+
+static bool shard_is_writing(const struct shard *shard, const char *path)
+{
+    const char *name = strrchr(path, '/') + 1;
+    size_t dir_bytes = (size_t)(name - 1 - path);
+    int64_t base = MAX(segment_name_base(name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE),
+                       segment_name_base(name, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE));
+
+    for (const struct partition *at = shard->partitions; at && base >= 0; at = at->next) {
+        const struct segment_log *log = at->segments;
+        if (strlen(log->dir) == dir_bytes && strncmp(log->dir, path, dir_bytes) == 0) {
+            size_t index = segment_log_index_of(log, base);
+            return index == log->count || !segment_is_sealed(log->rows[index]);
+        }
+    }
+    return false;
+}
+
+bool cluster_sim_is_writing(struct cluster_sim *cluster, int32_t number, const char *path)
+{
+    bool is_writing = fnmatch("*.wal", path, 0) == 0;
+
+    for (uint32_t index = 0; index < cluster->nodes[number].broker_count; index++) {
+        is_writing |= shard_is_writing(
+            broker_storage_shard(cluster_sim_broker(cluster, number, index)), path);
+    }
+    return is_writing;
 }
 
 void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes)

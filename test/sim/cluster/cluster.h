@@ -173,6 +173,10 @@ void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t
 /** Make the running node @number close its segment files, as it does when it has too many open. */
 void cluster_sim_close_segments(struct cluster_sim *cluster, int32_t number);
 
+/** Return whether @path is a WAL file of the running node @number, or the .log or .digest of a
+ * segment that it has not sealed. The node may stop if such a file is deleted or truncated. */
+bool cluster_sim_is_writing(struct cluster_sim *cluster, int32_t number, const char *path);
+
 /** Leave only @free_bytes for state on the running node @number, as if the rest were in use. They
  * may be negative. That memory stays in use after a restart, until cluster_sim_free_state(). */
 void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes);

@@ -634,14 +634,14 @@ TEST(compaction, keeps_a_requested_drop_until_it_is_done_or_canceled)
 
     log->is_compaction_paused = false;
     shard_compaction_step(life.shard, true);
-    log->segments->recreation.is_due = true; /* Deleted files are recreated first. */
+    log->is_compaction_paused = true;
     for (int turn = 0; log->compaction.job; turn++) {
         CHECK(turn < 1000);
         shard_case_tick(&life);
     }
     CHECK(log->cleaned.drop);
 
-    log->segments->recreation.is_due = false;
+    log->is_compaction_paused = false;
     shard_compaction_step(life.shard, true);
     CHECK(log->compaction.job);
     loss_request_drop(log, nullptr);

@@ -249,7 +249,7 @@ TEST(flush, is_not_awaited_or_started_if_it_cannot_run)
     CHECK(flush_hasten_sync(plain, 10));
     shard->is_disk_full = false;
 
-    /* A missing file fails the shard, unless it is going to be recreated. */
+    /* A missing file fails the shard. */
     const struct pyr_error error = {.code = PYR_ERR_NOT_FOUND, .message = "test"};
     CHECK(!flush_check_result(plain, error.code, &error));
     CHECK_INT(shard_health(shard, nullptr), PYR_ERR_FAILED);
@@ -318,12 +318,12 @@ TEST(flush_roll_now, waits_for_a_preallocation_and_for_memory)
     end();
 }
 
-/* The checkpoint needs a copy of the last block. Only a node recreates the files of a log. */
+/* The checkpoint needs a copy of the last block. Only a node checks the files first. */
 TEST(flush_sync_now, does_not_take_a_truncated_segment_for_synced)
 {
     for (int is_node = 0; is_node < 2; is_node++) {
         begin();
-        shard->files.recreates_files = is_node;
+        shard->files.checks_files = is_node;
         CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
 
         CHECK(sim_disk_truncate(life.disk, "/data/orders-0/00000000000000000000.log", 10));
@@ -331,7 +331,7 @@ TEST(flush_sync_now, does_not_take_a_truncated_segment_for_synced)
         CHECK(flush_sync_now(shard, plain, nullptr) != PYR_OK);
 
         CHECK_INT(plain->offset_synced, 0);
-        CHECK_INT(shard_health(shard, nullptr) == PYR_OK, is_node);
+        CHECK_INT(shard_health(shard, nullptr), PYR_ERR_FAILED);
         end();
     }
 }
@@ -347,14 +347,14 @@ TEST(flush_sync_now, reads_the_last_block_of_a_sealed_segment_from_its_file)
         CHECK_INT(segment_log_close_at(plain->segments, 0), 10);
         CHECK_INT(flush_sync_now(shard, plain, nullptr), PYR_OK);
         plain->offset_synced = 0;
-        plain->segments->mirror.is_on = shard->files.recreates_files = true;
+        plain->segments->mirror.is_on = shard->files.checks_files = true;
         CHECK(is_truncated ? sim_disk_truncate(life.disk, path, 10)
                            : sim_disk_break_sector(life.disk, path, 0));
 
         CHECK(flush_sync_now(shard, plain, nullptr) != PYR_OK);
 
         CHECK_INT(plain->offset_synced, 0);
-        CHECK_INT(shard_health(shard, nullptr) == PYR_OK, is_truncated);
+        CHECK_INT(shard_health(shard, nullptr), PYR_ERR_FAILED);
         end();
     }
 }
@@ -418,7 +418,6 @@ TEST(checkpoint, is_not_delayed_on_a_full_disk_or_while_the_shard_stops)
         begin();
         shard->is_disk_full = row == DISK_FULL;
         shard->is_stopping = row == STOPPING;
-        shard->wal->files.rows[0].is_lost = row == STOPPING;
         shard->checkpoint.paced_ns = IO_TIME_NEVER;
         shard->checkpoint.stored_bytes = 2 * CHECKPOINT_SLACK_BYTES;
         checkpoint_request_paced(shard);
@@ -557,15 +556,9 @@ TEST(jobs, that_finish_during_a_step_are_applied_in_the_next)
     end();
 }
 
-TEST(jobs, are_not_scheduled_in_a_shortage_or_while_the_shard_stops)
+TEST(jobs, are_not_scheduled_while_the_shard_stops)
 {
     begin();
-    plain->segments->recreation.is_due = shard->is_recreating = true;
-    shard->flush.shortage_retry_ns = IO_TIME_NEVER;
-    shard_lost_files_step(shard);
-    CHECK(!plain->works[WORK_RECREATE] && shard->is_recreating);
-    plain->segments->recreation.is_due = false;
-
     shard->is_stopping = true;
     shard->wal_load.file_bytes = 1;
     shard_set_rates(shard, 0, MIB);
@@ -573,23 +566,6 @@ TEST(jobs, are_not_scheduled_in_a_shortage_or_while_the_shard_stops)
     CHECK(!shard->scrub.timer.is_started && !shard->wal_load.timer.is_started);
     shard->is_stopping = false;
     shard->wal_load.file_bytes = 0;
-    end();
-}
-
-TEST(lost_files, start_over_if_the_directory_is_deleted_during_a_pass)
-{
-    begin();
-    CHECK_INT(shard_save(shard, nullptr), PYR_OK);
-    CHECK_INT(disk_rename(life.disk, "/data/orders-0", "/aside"), 0);
-    shard->files.recreates_files = shard->is_recreating = true;
-    plain->segments->recreation = (struct segment_recreation){.is_due = true, .has_dir = true};
-
-    for (int round = 0; segment_recreate_is_due(plain->segments); round++) {
-        CHECK(round < 100);
-        shard_case_tick(&life);
-    }
-
-    CHECK(plain->has_recreated_files && shard_case_check(&life, 0, false));
     end();
 }
 
@@ -617,9 +593,6 @@ TEST(loss_scan, needs_a_segment_that_is_not_being_written)
     CHECK_INT(flush_now(shard, plain, nullptr), PYR_OK);
 
     CHECK(loss_scan_begin(plain, 99, &scan, nullptr) != PYR_OK);
-    plain->segments->recreation.is_due = true;
-    CHECK_INT(loss_scan_begin(plain, 0, &scan, nullptr), PYR_ERR_BUSY);
-    plain->segments->recreation.is_due = false;
     CHECK_WITH(plain->segments->bypass.pinned_end, 1,
                loss_scan_begin(plain, 0, &scan, nullptr) == PYR_ERR_BUSY);
     CHECK_INT(loss_scan_begin(plain, 0, &scan, nullptr), PYR_OK);

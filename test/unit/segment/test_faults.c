@@ -14,7 +14,6 @@
 #include "segment/install.h"
 #include "segment/mirror.h"
 #include "segment/repair/mirror_repair.h"
-#include "segment/repair/recreate.h"
 #include "segment/repair/repair.h"
 #include "segment/repair/salvage.h"
 #include "segment/repair/verify.h"
@@ -207,6 +206,7 @@ static enum pyr_err run_checks(bool is_mirrored)
     segment_mirror_set(log, is_mirrored);
     while (segment_mirror_is_due(log)) {
         if (segment_mirror_plan(log, &job)) {
+            job.checkpoint_end = RECORDS;
             segment_mirror_run(&job);
             TRY(segment_mirror_apply(log, &job, &fixture.log.error));
         }
@@ -234,35 +234,6 @@ static enum pyr_err append_with_copies(void)
     TRY(log_case_sync(&fixture.log));
     gap_case_checkpoint(&fixture);
     return check_with_copies();
-}
-
-static enum pyr_err recreate(void)
-{
-    struct segment_log *log = fixture.log.log;
-
-    log->files->recreates_files = true;
-    segment_recreate_request(log);
-    while (segment_recreate_is_due(log)) {
-        struct segment_recreate job = {.metadata.log = log->log, .checkpoint_end = RECORDS};
-        if (segment_recreate_plan(log, &job)) {
-            segment_recreate_run(&job);
-            TRY(segment_recreate_apply(log, &job, &fixture.log.error));
-        }
-    }
-    return PYR_OK;
-}
-
-static void close_and_lose_segment(void)
-{
-    CHECK_INT(restart(), PYR_OK);
-    lose_segment();
-}
-
-/* The log still has the last block in memory. */
-static void cut_active_segment(void)
-{
-    CHECK(sim_disk_truncate(fixture.disk, path_of(THIRD, SEGMENT_KIND_LOG), BLOCK_BYTES));
-    CHECK(sim_disk_truncate(fixture.disk, path_of(THIRD, SEGMENT_KIND_DIGEST), DIGEST_ENTRIES_AT));
 }
 
 static enum pyr_err overwrite_last_interval(void)
@@ -488,16 +459,10 @@ SLOW_TEST(segment_faults, of_a_mirrored_append)
         (struct scenario){do_nothing, append_with_copies, .lost_count = 0, .is_mirrored = true});
 }
 
-/* On a full disk, the file may have been deleted to free space. */
-SLOW_TEST(segment_faults, while_open_files_are_copied_back)
+SLOW_TEST(segment_faults, while_a_deleted_segment_becomes_a_lost_one)
 {
-    sweep_faults((struct scenario){lose_segment, recreate, .is_fragile = true});
-}
-
-SLOW_TEST(segment_faults, while_closed_files_are_recreated)
-{
-    sweep_faults((struct scenario){close_and_lose_segment, recreate, .lost_count = THIRD - SECOND});
-    sweep_faults((struct scenario){cut_active_segment, recreate, .is_fragile = true});
+    sweep_faults(
+        (struct scenario){lose_segment, check_without_copies, .lost_count = THIRD - SECOND});
 }
 
 SLOW_TEST(segment_faults, while_a_bad_sector_is_overwritten)

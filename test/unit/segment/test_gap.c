@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
- * segment/gap.c, repair/gap_repair.c and repair/recreate.c, and what recovery, compaction and the
+ * segment/gap.c, repair/gap_repair.c and file_check.c, and what recovery, compaction and the
  * search for aborted transactions do with gaps.
  */
 #include <errno.h>
@@ -23,7 +23,6 @@
 #include "segment/repair/fill_file.h"
 #include "segment/repair/lost_markers.h"
 #include "segment/repair/mirror_repair.h"
-#include "segment/repair/recreate.h"
 #include "segment/repair/verify.h"
 #include "sim/io/io.h"
 #include "sim/io/sweep.h"
@@ -343,119 +342,91 @@ TEST(segment_gap, reassembly_refuses_a_file_that_has_an_offset_twice)
 
 /* -- Deleted files -- */
 
-/* Close and delete the files of the segment at @base, and request a pass that creates them. */
 static void delete_segment(struct gap_case *fixture, int64_t base)
 {
     struct segment_log *log = fixture->log.log;
 
-    file_cache_evict(log->files, log->rows[segment_log_index_of(log, base)]);
     CHECK_INT(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, nullptr), PYR_OK);
-    log->files->recreates_files = true;
-    segment_recreate_request(log);
 }
 
-/* Run the next job of the pass. */
-static enum pyr_err recreate_step(struct gap_case *fixture)
+/* List the log's directory, and return whether that has requested a check. */
+static bool listing_finds_deletion(struct gap_case *fixture)
 {
-    struct segment_recreate job = {.metadata.log = fixture->log.options.log,
-                                   .checkpoint_end = fixture->log.recovery_point.offset};
+    struct io_entries entries = {0};
 
-    CHECK(segment_recreate_plan(fixture->log.log, &job));
-    segment_recreate_run(&job);
-    return segment_recreate_apply(fixture->log.log, &job, &fixture->log.error);
+    CHECK_INT(io_dir_list(fixture->log.io, "/log", &entries, nullptr), PYR_OK);
+    segment_check_listing(fixture->log.log, &entries);
+    io_entries_free(fixture->log.io, &entries);
+    return segment_mirror_is_due(fixture->log.log);
 }
 
-static void recreate_all(struct gap_case *fixture)
+static enum pyr_err run_check(struct gap_case *fixture,
+                              int64_t checkpoint_end,
+                              struct segment_mirror_job *ret_job)
 {
-    while (segment_recreate_is_due(fixture->log.log)) {
-        CHECK_INT(recreate_step(fixture), PYR_OK);
-    }
+    CHECK(segment_mirror_plan(fixture->log.log, ret_job));
+    ret_job->checkpoint_end = checkpoint_end;
+    segment_mirror_run(ret_job);
+    return segment_mirror_apply(fixture->log.log, ret_job, &fixture->log.error);
 }
 
-TEST(segment_recreate, seals_a_lost_active_segment_and_appends_after_it)
+TEST(deleted_segment, becomes_a_lost_segment_once_a_checkpoint_covers_it)
 {
-    static struct segment_verify_result result;
+    struct segment_mirror_job job;
     struct gap_case fixture;
     gap_case_init(&fixture);
-    const int64_t base = fixture.log.recovery_point.segment;
-    delete_segment(&fixture, base);
+    const int64_t end = fixture.log.log->rows[0]->info.end.offset;
+    CHECK_INT(gap_case_survey(&fixture).record_count, 0); /* Opens the files. */
+    CHECK(!listing_finds_deletion(&fixture));
 
-    recreate_all(&fixture);
+    delete_segment(&fixture, 0);
 
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    CHECK_INT(fixture.log.recovery_point.offset, RECORDS);
-    gap_case_reopen(&fixture);
-    CHECK_INT(fixture.log.report.offset_damaged, base);
+    CHECK(listing_finds_deletion(&fixture));
+    CHECK_INT(run_check(&fixture, end - 1, &job), PYR_ERR_BUSY);
+    CHECK_INT(run_check(&fixture, end, &job), PYR_OK);
+    CHECK(job.has_lost_batches && segment_is_lost(&job.info));
+    CHECK(!listing_finds_deletion(&fixture));
+    CHECK_INT(gap_case_survey(&fixture).record_count, end);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    CHECK_INT(fixture.log.recovery_point.segment, RECORDS);
-    CHECK_INT(gap_case_survey(&fixture).record_count, RECORDS - base);
-    const struct recovery_point expected = {.offset_end = RECORDS + BATCH_RECORDS};
-    CHECK_INT(segment_verify_dir(fixture.log.io, "/log", &expected, &result, nullptr), PYR_OK);
-    CHECK_INT(result.finding_count, 1);
-    CHECK(strstr(result.findings[0].text, "to 179 are lost"));
     gap_case_deinit(&fixture);
 }
 
-/* `rm -r` deletes the directory last, perhaps after the pass has found it in place. */
-TEST(segment_recreate, starts_over_if_the_directory_is_deleted_during_the_pass)
+TEST(deleted_segment, loses_its_records_with_the_log_file_but_not_with_the_index)
 {
-    struct io_entries entries = {0};
-    char path[PATH_BYTES_MAX];
+    static const enum segment_kind kinds[] = {SEGMENT_KIND_DIGEST, SEGMENT_KIND_LOG};
+    struct segment_mirror_job job;
     struct gap_case fixture;
     gap_case_init(&fixture);
-    struct io *io = fixture.log.io;
-    CHECK_INT(gap_case_survey(&fixture).record_count,
-              0); /* Opens all files, which keeps their data. */
-    fixture.log.files.recreates_files = true;
-    segment_recreate_request(fixture.log.log);
-    CHECK_INT(recreate_step(&fixture), PYR_OK);
-    CHECK_INT(recreate_step(&fixture), PYR_OK);
-    CHECK_INT(io_dir_list(io, "/log", &entries, nullptr), PYR_OK);
-    for (size_t index = 0; index < entries.count; index++) {
-        segment_path_join(path, "/log", entries.rows[index].name);
-        CHECK_INT(io_remove(io, path), 0);
+    const struct segment_info info = fixture.log.log->rows[1]->info;
+    const int64_t base = info.identity.offset_base;
+
+    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
+        bool is_log = kinds[index] == SEGMENT_KIND_LOG;
+        CHECK_INT(io_remove(fixture.log.io, log_case_path(&fixture.log, base, kinds[index])), 0);
+
+        CHECK(listing_finds_deletion(&fixture));
+        CHECK_INT(run_check(&fixture, 0, &job), PYR_OK);
+
+        CHECK_INT(job.has_lost_batches, is_log);
+        CHECK_INT(gap_case_survey(&fixture).record_count, is_log ? info.end.offset - base : 0);
     }
-    io_entries_free(io, &entries);
-    CHECK_INT(io_remove(io, "/log"), 0);
-
-    CHECK_INT(recreate_step(&fixture), PYR_ERR_BUSY);
-    recreate_all(&fixture);
-
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    gap_case_reopen(&fixture);
-    CHECK_INT(log_case_read(&fixture.log, 0, 5000), RECORDS);
     gap_case_deinit(&fixture);
 }
 
 /* SEG-6 */
-TEST(segment_recreate, ends_if_the_log_is_reset_during_the_pass)
+TEST(deleted_segment, fails_the_log_unless_it_is_sealed)
 {
+    struct segment_mirror_job job;
     struct gap_case fixture;
     gap_case_init(&fixture);
-    struct segment_log *log = fixture.log.log;
-    delete_segment(&fixture, 0);
-    CHECK_INT(recreate_step(&fixture), PYR_OK);
-    CHECK_INT(segment_log_reset_check(log, nullptr), PYR_OK);
-    segment_log_reset(log, &(struct segment_end){.segment = RECORDS, .offset = RECORDS});
+    const int64_t base = fixture.log.recovery_point.segment;
+    delete_segment(&fixture, base);
+    CHECK(!listing_finds_deletion(&fixture));
+    segment_mirror_request_check(fixture.log.log, base, base + 1);
 
-    CHECK(!segment_recreate_plan(log, &(struct segment_recreate){0}));
+    CHECK_INT(run_check(&fixture, RECORDS, &job), PYR_ERR_NOT_FOUND);
 
-    CHECK(!segment_recreate_is_due(log));
-    gap_case_deinit(&fixture);
-}
-
-TEST(segment_recreate, fails_the_log_if_lost_batches_are_past_the_checkpoint)
-{
-    struct gap_case fixture;
-    gap_case_init(&fixture);
-    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
-    delete_segment(&fixture, fixture.log.recovery_point.segment);
-
-    while (recreate_step(&fixture) == PYR_OK) {
-    }
-
-    CHECK(strstr(fixture.log.error.message, "start the node again"));
+    CHECK(job.needs_recovery);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_ERR_FAILED);
     gap_case_deinit(&fixture);
 }

@@ -9,10 +9,10 @@
 TEST(segment_jobs, start_only_beside_compatible_jobs)
 {
     static const char *const may_start[SEGMENT_JOB_RESET] = {
-        [SEGMENT_JOB_APPEND] = ".x.xx.....",   [SEGMENT_JOB_SYNC] = "x.xxx.....",
-        [SEGMENT_JOB_PREPARE] = "xx.xx.....",  [SEGMENT_JOB_REMOVE] = "xxx.x.....",
-        [SEGMENT_JOB_COMPACT] = "xxxx.....x",  [SEGMENT_JOB_CHECK] = "..........",
-        [SEGMENT_JOB_RECREATE] = "..........", [SEGMENT_JOB_INSTALL] = "..........",
+        [SEGMENT_JOB_APPEND] = ".x.xx....",  [SEGMENT_JOB_SYNC] = "x.xxx....",
+        [SEGMENT_JOB_PREPARE] = "xx.xx....", [SEGMENT_JOB_REMOVE] = "xxx.x....",
+        [SEGMENT_JOB_COMPACT] = "xxxx....x", [SEGMENT_JOB_CHECK] = ".........",
+        [SEGMENT_JOB_INSTALL] = ".........",
     };
 
     for (enum segment_job running = 0; running < SEGMENT_JOB_RESET; running++) {
@@ -23,16 +23,5 @@ TEST(segment_jobs, start_only_beside_compatible_jobs)
         }
         segment_job_end(&log, running);
         CHECK(segment_job_may_start(&log, SEGMENT_JOB_INSTALL));
-    }
-}
-
-TEST(segment_jobs, wait_for_deleted_files_if_they_use_them)
-{
-    const struct segment_log log = {.recreation.is_due = true};
-
-    for (enum segment_job job = 0; job < SEGMENT_JOB_COUNT; job++) {
-        bool needs_no_files = job == SEGMENT_JOB_PREPARE || job == SEGMENT_JOB_REMOVE ||
-                              job == SEGMENT_JOB_RECREATE || job == SEGMENT_JOB_RESET;
-        CHECK_INT(segment_job_may_start(&log, job), needs_no_files);
     }
 }

@@ -18,7 +18,6 @@
 #include "segment/repair/mirror_file.h"
 #include "segment/repair/mirror_repair.h"
 #include "segment/repair/reconstruct.h"
-#include "segment/repair/recreate.h"
 #include "segment/repair/salvage.h"
 #include "segment/repair/verify.h"
 #include "segment/state_file.h"
@@ -635,21 +634,9 @@ TEST(segment_salvage, replaces_nothing_if_a_path_is_too_long)
     gap_case_deinit(&fixture);
 }
 
-/* Starting over cannot help if the directory's parent is gone too. */
-TEST(segment_recreate, fails_the_log_if_it_cannot_create_the_directory)
+TEST(segment_file_open, cannot_create_a_file_in_a_missing_directory)
 {
-    struct segment_recreate job = {0};
     gap_case_init_empty(&fixture);
-    CHECK_INT(io_remove(subject->io, "/log/" SEGMENT_METADATA_FILE_NAME), 0);
-    subject->files.recreates_files = true;
-    segment_recreate_request(subject->log);
-    fail_next(SIM_MAKE_DIR, nullptr, ENOENT);
-
-    CHECK(segment_recreate_plan(subject->log, &job));
-    segment_recreate_run(&job);
-
-    CHECK_INT(segment_recreate_apply(subject->log, &job, nullptr), PYR_ERR_NOT_FOUND);
-    CHECK(subject->log->has_failed);
     const struct segment_file_name name = {"/other", 0, SEGMENT_KIND_INDEX};
     CHECK_INT(segment_file_open(subject->io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE,
                                 &(struct io_file *){nullptr}, nullptr),

@@ -13,7 +13,6 @@
 #include "segment/direct_reader.h"
 #include "segment/mirror.h"
 #include "segment/repair/mirror_repair.h"
-#include "segment/repair/recreate.h"
 #include "segment/repair/repair.h"
 #include "segment/repair/scrub.h"
 #include "segment/resident_index.h"
@@ -49,7 +48,7 @@ static void fail_next(enum sim_kind kind, const char *name, int error)
 
 /* -- Jobs -- */
 
-/* SEG-6. An embedded log does not recreate deleted files. */
+/* SEG-6 */
 TEST(segment_log, starts_no_job_after_it_has_failed)
 {
     const struct bypass_run run = {0};
@@ -68,8 +67,6 @@ TEST(segment_log, starts_no_job_after_it_has_failed)
     CHECK(!segment_prepare_plan(log, &(struct segment_prepare){0}));
     CHECK(!segment_mirror_plan(log, &(struct segment_mirror_job){0}));
     CHECK(!segment_bypass_open(log, &run));
-    log->recreation.is_due = true;
-    CHECK(!segment_recreate_plan(log, &(struct segment_recreate){0}));
     gap_case_deinit(&fixture);
 }
 
@@ -215,7 +212,6 @@ TEST(segment_bypass, takes_only_a_run_that_is_sure_to_be_appended_to_the_open_fi
 {
     gap_case_init_empty(&fixture);
     struct segment_log *log = subject->log;
-    bool *const obstacles[] = {&log->recreation.is_due, &log->bypass.is_lost, &log->use_mmap};
     segment_log_configure(log, MIB, 1000, false);
     segment_bypass_expect(log);
     CHECK_INT(log_case_append(subject, 1), PYR_OK);
@@ -225,11 +221,9 @@ TEST(segment_bypass, takes_only_a_run_that_is_sure_to_be_appended_to_the_open_fi
     CHECK(may_bypass((struct bypass_run){0}));
     CHECK(!may_bypass((struct bypass_run){.offset_end = (int64_t)INT32_MAX + 2}));
     CHECK(!may_bypass((struct bypass_run){.clock_ms = 1000}));
-    for (size_t index = 0; index < COUNT_OF(obstacles); index++) {
-        *obstacles[index] = true;
-        CHECK(!may_bypass((struct bypass_run){0}));
-        *obstacles[index] = false;
-    }
+    log->use_mmap = true;
+    CHECK(!may_bypass((struct bypass_run){0}));
+    log->use_mmap = false;
 
     log->use_mmap = true; /* A mapped log has no buffer for direct I/O. */
     segment_bypass_expect(log);

@@ -3,6 +3,7 @@
  * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
  * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
  * needed. Otherwise the node must name the loss, and serve everything else once that is accepted.
+ * A node may exit only if it loses a file that it is writing; it is then started again.
  * The nodes report a problem while clients fail, and none once they are all served.
  *
  * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
@@ -13,8 +14,8 @@
  * space, at each of its steps in turn.
  *
  * Covers segment/repair/reconstruct.c, segment/repair/mirror_repair.c,
- * segment/repair/mirror_file.c, segment/state_file.c, segment/repair/recreate.c,
- * partition/cleanup/lost_files.c and partition/replica/mirror.c.
+ * segment/repair/mirror_file.c, segment/state_file.c, partition/cleanup/deleted_files.c
+ * and partition/replica/mirror.c.
  */
 #include <errno.h>
 #include <fnmatch.h>
@@ -98,7 +99,7 @@ static const struct file_kind kinds[] = {
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
 
-/* The last three apply only to a .log. */
+/* The last two apply only to a .log. */
 enum damage {
     FLIP,
     BAD_SECTOR,
@@ -107,12 +108,11 @@ enum damage {
     DELETION,
     SEGMENT_LOSS, /* All files of the segment are deleted, except for second copies. */
     DIR_LOSS,
-    CLOSED_DIR_LOSS, /* The same, when a running node has none of the files open. */
     DAMAGES
 };
 
-static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",     "truncate",
-                                                  "delete", "segment", "directory", "closed"};
+static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",    "truncate",
+                                                  "delete", "segment", "directory"};
 
 /* A clean stop always takes a checkpoint. */
 enum moment { RUNNING_BEFORE, CRASHED_BEFORE, RUNNING_AFTER, CRASHED_AFTER, STOPPED, MOMENTS };
@@ -218,9 +218,6 @@ static void apply_damage(const struct cell *cell)
     } else if (cell->damage == SEGMENT_LOSS) {
         sim_damage_delete_segment(disk, cell->path);
     } else if (cell->damage == DIR_LOSS) {
-        sim_damage_delete_parent(disk, cell->path);
-    } else if (cell->damage == CLOSED_DIR_LOSS) {
-        cluster_sim_close_segments(fixture.cluster, cell->victim);
         sim_damage_delete_parent(disk, cell->path);
     } else {
         sim_damage_delete(disk, cell->path);
@@ -378,10 +375,14 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
     return "a replica stays damaged or closed";
 }
 
-/* Return whether only recovery can get records back from the WAL (segment/repair/recreate.h). */
+/* Return whether @cell takes a file away from a running node that is writing to it. */
 static bool may_exit(const struct cell *cell)
 {
-    return fixture.nodes == 1 && cell->damage == CLOSED_DIR_LOSS && cell->moment == RUNNING_BEFORE;
+    if (cell->damage < TRUNCATION || !cluster_sim_is_up(fixture.cluster, cell->victim)) {
+        return false;
+    }
+    return cell->damage == DIR_LOSS ||
+           cluster_sim_is_writing(fixture.cluster, cell->victim, cell->path);
 }
 
 /* Apply the damage, and return once the victim has had the time to find it. */
@@ -389,14 +390,18 @@ static const char *strike(struct cell *cell, bool may_lose)
 {
     bool must_fail_verify =
         cell->moment == STOPPED && (cell->kind->flags & (KIND_IS_PAIRED | KIND_HAS_RECORDS));
+    bool is_exit_allowed = may_exit(cell);
 
     apply_damage(cell);
     if (must_fail_verify && !damage_fixture_fails_verify(&fixture, cell->victim)) {
         return "'log verify' finds nothing";
     }
-    if (may_exit(cell)) {
+    if (is_exit_allowed) {
         cluster_sim_run(fixture.cluster, SCRUB_S * NS_PER_S);
         fixture.exit_count = 0;
+    }
+    if (is_exit_allowed && cluster_sim_is_up(fixture.cluster, cell->victim)) {
+        cluster_sim_crash(fixture.cluster, cell->victim); /* It would exit at the next write. */
     }
     TRY_TEXT(cell->shortage ? start_with_shortages(cell) : nullptr);
     TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? nullptr : start_victim(cell));
@@ -530,10 +535,6 @@ static bool is_applicable(const struct cell *cell)
     }
     if (cell->damage < SEGMENT_LOSS) {
         return true;
-    }
-    bool is_running = cell->moment == RUNNING_BEFORE || cell->moment == RUNNING_AFTER;
-    if (cell->damage == CLOSED_DIR_LOSS && !is_running) {
-        return false;
     }
     /* A deleted log's directory is the only record of it. A single node keeps both copies of its
      * own state in one directory. */

@@ -76,6 +76,12 @@ static int64_t lost_max_of(enum damage damage)
     return damage < DAMAGE_CUT ? BLOCK_RECORDS : SEGMENT_RECORDS;
 }
 
+/* A node exits if its active segment is truncated. test_damage_matrix.c covers that. */
+static bool would_exit(struct fixture *fixture, const char *path, enum damage damage)
+{
+    return damage == DAMAGE_CUT && cluster_sim_is_writing(fixture->cluster, 0, path);
+}
+
 /* -- Tests -- */
 
 /* The first block holds the replica's configuration. */
@@ -108,6 +114,10 @@ TEST(loss, damage_in_a_running_node_costs_only_its_own_records)
         fixture_stop(&fixture); /* This empties the write cache, as time would. */
         fixture_resume(&fixture);
         fixture_find_segment(&fixture, (int64_t)(turn / DAMAGE_DELETED) * (RECORDS / 2), path);
+        if (would_exit(&fixture, path, damage)) {
+            cluster_sim_destroy(fixture.cluster);
+            continue;
+        }
 
         fixture_inflict(&fixture, path, damage, 2 * (int64_t)BLOCK_BYTES);
 
@@ -151,6 +161,10 @@ TEST(loss, records_come_back_from_the_wal_before_and_after_a_checkpoint)
         CHECK_INT(fixture_partition(&fixture)->checkpoint.durable.end > 0, turn % 3 > 0);
         partition_drop_cache(fixture_partition(&fixture));
         fixture_find_segment(&fixture, (int64_t)(turn / DAMAGE_DELETED) * (RECORDS / 2), path);
+        if (would_exit(&fixture, path, (enum damage)(turn % DAMAGE_DELETED))) {
+            cluster_sim_destroy(fixture.cluster);
+            continue;
+        }
 
         fixture_inflict(&fixture, path, (enum damage)(turn % DAMAGE_DELETED),
                         2 * (int64_t)BLOCK_BYTES);

@@ -502,29 +502,6 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_damaged_after_the_report)
     workload_finish(&load, 0);
 }
 
-/* The state is built around the truncated end, and the last block then comes back from memory. */
-TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_memory)
-{
-    static struct workload load;
-    struct fixture *fixture = &load.fixture;
-    char path[PATH_BYTES_MAX];
-    workload_start(&load, 1);
-    fixture_produce(fixture, BLOCK_RECORDS);
-    write_record(&load, &load.writers[0]);
-    fixture_run_s(fixture, 10);
-    fixture_find_segment(fixture, 0, path);
-    fixture_stop(fixture);
-    lose_snapshot(fixture, path);
-
-    cluster_sim_start(fixture->cluster, 0);
-    fixture_inflict(fixture, path, DAMAGE_CUT, 2000);
-    fixture_run_s(fixture, 3);
-    end_transaction(&load, &load.writers[0], false);
-    fixture_run_s(fixture, 1);
-
-    workload_finish(&load, 0);
-}
-
 static bool is_examining_loss(struct fixture *fixture)
 {
     const struct broker_shard *broker = cluster_sim_broker(fixture->cluster, 0, 0);
@@ -802,7 +779,7 @@ TEST(loss, a_search_for_aborts_does_not_pass_the_uncached_part_of_a_lost_segment
 
     cluster_sim_close_segments(fixture->cluster, 0);
     sim_damage_delete_segment(cluster_sim_disk(fixture->cluster, 0), path);
-    segment_recreate_request(fixture_partition(fixture)->segments);
+    partition_report_damage(fixture_partition(fixture), SEGMENT_RECORDS + 10);
     fixture_produce(fixture, 1);
     fixture_run_s(fixture, 10);
 

@@ -3,7 +3,7 @@
  * Tests the loss of all WAL files of a node, with a crash at the worst moment. Damage to one file
  * is in test_damage_matrix.c.
  *
- * Covers wal/check.c.
+ * Covers wal/check.c and partition/cleanup/deleted_files.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -32,53 +32,58 @@ static void truncate_wal(struct sim_disk *disk)
     }
 }
 
-/* All nodes lose their files and crash, so no replica can make up for another. */
+/* Make the WAL of each node write, so that it checks its files, and wait until all have exited. */
+static void write_until_exit(int32_t nodes)
+{
+    IGNORE_ERROR(ask_create(fixture.cluster, 1, "last", 209), "the node may exit first");
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+    CHECK_INT(fixture.exit_count, nodes);
+    fixture.exit_count = 0;
+}
+
+/* All nodes lose their files, so no replica can make up for another. */
 static void lose_wal_while_running(int32_t nodes, void (*lose)(struct sim_disk *disk))
 {
     damage_fixture_start(&fixture, nodes);
+    expect_success(damage_fixture_write(&fixture));
     for (int32_t number = 0; number < nodes; number++) {
         struct shard *shard = broker_storage_shard(cluster_sim_broker(fixture.cluster, number, 0));
         shard_set_rates(shard, 0, 0); /* The next scrub is normally days away. */
         lose(cluster_sim_disk(fixture.cluster, number));
     }
-    expect_success(damage_fixture_write(&fixture));
-    cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
-    expect_success(damage_fixture_write(&fixture));
 
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_crash(fixture.cluster, number);
-        CHECK(!damage_fixture_fails_verify(&fixture, number));
-    }
+    write_until_exit(nodes);
+
     cluster_sim_start_nodes(fixture.cluster, nodes);
     cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
-
+    expect_success(damage_fixture_write(&fixture));
     expect_success(damage_fixture_check(&fixture, false));
     CHECK_INT(fixture.exit_count, 0);
     damage_fixture_stop(&fixture);
 }
 
-TEST(lost_wal, a_running_node_replaces_its_files)
+TEST(lost_wal, a_running_node_saves_its_records_and_exits)
 {
     lose_wal_while_running(1, sim_damage_delete_wal);
     lose_wal_while_running(1, truncate_wal);
 }
 
-SLOW_TEST(lost_wal, three_running_nodes_replace_their_files)
+SLOW_TEST(lost_wal, three_running_nodes_save_their_records_and_exit)
 {
     lose_wal_while_running(3, sim_damage_delete_wal);
 }
 
 /* A crash can cost the newest changes, but the node must start, and take writes again. */
-SLOW_TEST(lost_wal, a_crash_during_the_replacement_does_not_stop_the_start)
+SLOW_TEST(lost_wal, a_crash_before_that_exit_does_not_stop_the_start)
 {
     enum { IMAGES = 40 };
     struct sim_disk *images[IMAGES];
     damage_fixture_start(&fixture, 1);
     struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
+    expect_success(damage_fixture_write(&fixture));
     sim_damage_delete_wal(disk);
     sim_record_start(disk);
-    expect_success(damage_fixture_write(&fixture));
-    cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
+    write_until_exit(1);
     sim_record_stop(disk);
     for (size_t index = 0; index < IMAGES; index++) {
         size_t event = index * sim_record_count(disk) / IMAGES;
@@ -87,7 +92,9 @@ SLOW_TEST(lost_wal, a_crash_during_the_replacement_does_not_stop_the_start)
     }
 
     for (size_t index = 0; index < IMAGES; index++) {
-        cluster_sim_crash(fixture.cluster, 0);
+        if (index > 0) {
+            cluster_sim_crash(fixture.cluster, 0);
+        }
         cluster_sim_disk_restore(fixture.cluster, 0, images[index]);
         cluster_sim_start(fixture.cluster, 0);
         cluster_sim_run(fixture.cluster, 3 * NS_PER_S);

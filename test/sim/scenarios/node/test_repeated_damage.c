@@ -439,7 +439,8 @@ TEST(repeated_damage, a_replica_opens_if_its_files_fail_right_after_recovery)
 {
     for (int is_deleted = 0; is_deleted < 2; is_deleted++) {
         struct fixture fixture;
-        start_with_records(&fixture, SEGMENT_RECORDS / 2);
+        /* A node survives the deletion only of a sealed segment. */
+        start_with_records(&fixture, is_deleted ? 2 * SEGMENT_RECORDS : SEGMENT_RECORDS / 2);
         const struct segment_paths paths = find_paths(&fixture, 0);
         fixture_shut_down(&fixture);
         cluster_sim_start(fixture.cluster, 0);
@@ -552,8 +553,8 @@ TEST(repeated_damage, a_second_copy_that_a_crash_has_torn_restores_the_first)
     fixture_inflict(&fixture, "/data/__meta-0/00000000000000000000.log.copy", DAMAGE_BIT,
                     bytes - 1);
 
-    cluster_sim_start(fixture.cluster, 0);
     fixture_inflict(&fixture, path, DAMAGE_DELETED, 0);
+    cluster_sim_start(fixture.cluster, 0);
     fixture_run_s(&fixture, 30);
 
     CHECK_TEXT(fixture.message, "");

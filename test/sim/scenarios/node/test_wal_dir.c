@@ -287,18 +287,26 @@ TEST(wal_dir, a_node_exits_when_its_device_is_unmounted)
     check_and_stop();
 }
 
-TEST(wal_dir, a_running_node_replaces_a_deleted_checkpoint)
+/* The node must exit after its next write, and the next start must have everything. */
+static void check_exit_and_start(void)
 {
-    start_fixture(1);
-    sim_damage_delete_tree(first_disk(), "/data/wal");
-    check_no_failure(damage_fixture_write(&fixture));
+    CHECK_INT(ask_create(fixture.cluster, 1, "last", 209), PYR_OK);
     cluster_sim_run(fixture.cluster, 3 * NS_PER_S);
-    cluster_sim_crash(fixture.cluster, 0);
+    CHECK_INT(fixture.exit_count, 1);
+    fixture.exit_count = 0;
     start_with("/wal");
     check_and_stop();
 }
 
-TEST(wal_dir, a_running_node_leaves_files_that_were_replaced_by_copies)
+TEST(wal_dir, a_running_node_replaces_a_deleted_checkpoint_and_exits)
+{
+    start_fixture(1);
+    check_no_failure(damage_fixture_write(&fixture));
+    sim_damage_delete_tree(first_disk(), "/data/wal");
+    check_exit_and_start();
+}
+
+TEST(wal_dir, a_running_node_exits_if_its_files_were_replaced_by_older_copies)
 {
     start_fixture(1);
     struct sim_disk *copy = sim_disk_copy(first_disk());
@@ -308,15 +316,10 @@ TEST(wal_dir, a_running_node_leaves_files_that_were_replaced_by_copies)
     }
     *strrchr(path, '/') = '\0';
 
+    check_no_failure(damage_fixture_write(&fixture));
     copy_dir(copy, path, path);
-    check_no_failure(damage_fixture_write(&fixture));
-    cluster_sim_run(fixture.cluster, 3 * NS_PER_S);
-    check_no_failure(damage_fixture_write(&fixture));
-
-    cluster_sim_crash(fixture.cluster, 0);
-    start_with("/wal");
     sim_disk_destroy(copy);
-    check_and_stop();
+    check_exit_and_start();
 }
 
 /* -- Moving -- */
