@@ -316,6 +316,11 @@ static void try_strike(struct run *run, const struct strike *strike)
               wound->position, MIN(wound->position_end, bytes), bytes);
     run->result->counts[FUZZ_COUNT_damage_flips + (int)strike->harm]++;
     copies_note_wound(run, *wound);
+    if (is_up && strike->harm >= STALENESS) {
+        run->states[wound->node].may_stop |=
+            strike->harm == DIR_LOSS ||
+            cluster_sim_is_writing(run->cluster, wound->node, wound->path);
+    }
     if (strike->harm >= SEGMENT_LOSS) {
         note_deleted_files(run, strike);
     }

@@ -71,6 +71,8 @@ bool faults_start(struct run *run, int32_t number)
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
         state->replay_start[log] = INT64_MAX;
     }
+    state->may_stop = false;
+    state->has_exited = false;
     run_trace(run, "START node %d", number + 1);
     if (cluster_sim_try_start(run->cluster, number, &state->refusal) != PYR_OK) {
         run_trace(run, "node %d does not start: %s", number + 1, state->refusal.message);
@@ -184,6 +186,12 @@ void faults_inject(struct run *run)
     uint64_t choice = prng_below(&run->prng, 100);
     int32_t number = draw_victim(run);
 
+    /* As a service manager would, usually start the nodes again that have exited. */
+    for (int32_t other = 0; other < run->nodes; other++) {
+        if (run->states[other].has_exited && run_chance(run, 70)) {
+            (void)faults_start(run, other);
+        }
+    }
     while (number == run->whole_node) {
         number = draw_victim(run);
     }

@@ -87,6 +87,10 @@ struct wound {
 
 struct run_node {
     bool is_full;
+    /* Since its start, it has lost the WAL file, unsealed segment or directory that allows it to
+     * stop (docs/reference/recovery.md). */
+    bool may_stop;
+    bool has_exited;    /* It is down because it has stopped by itself. */
     bool is_wal_broken; /* Recovery may use nothing of its WAL. */
     /* After a crash, the raw offset from which each log is replayed; otherwise INT64_MAX. */
     int64_t replay_start[SIM_TXN_LOGS];

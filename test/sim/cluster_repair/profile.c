@@ -94,6 +94,13 @@ static void on_node_exit(void *ctx, int32_t number, const struct pyr_error *erro
     if (!is_damaged) {
         run_violate(run, "node %d exits although its disk works: %s", number + 1, error->message);
     }
+    bool lacks_file = strstr(error->message, "deleted") || strstr(error->message, "No such file");
+    if (lacks_file && !run->states[number].may_stop) {
+        run_violate(run, "node %d exits for a file that it can do without: %s", number + 1,
+                    error->message);
+    }
+    run->states[number].has_exited = true;
+    copies_audit(run); /* What only the node's descriptors and memory had is gone now. */
 }
 
 /* Draw the settings of @run, and form its cluster. */
