@@ -701,6 +701,18 @@ static const struct view_node *find_loss_reporter(const struct view *view,
     return reporter;
 }
 
+static void report_loss(const struct diagnosis *diagnosis,
+                        const struct view_node *node,
+                        const struct view_problem *problem)
+{
+    uint64_t trim_offset = problem->status.trim_offset;
+    char offset[24];
+
+    (void)snprintf(offset, sizeof offset, "%" PRIu64, trim_offset);
+    REPORT(diagnosis, trim_offset > 0 ? RULE_RECORDS_DELETED : RULE_RECORDS_DAMAGED,
+           node->row->node, problem->partition->name, problem->status.error, offset);
+}
+
 /* Report @problem as one finding together with all other problems of @node that have the same
  * activity (the operation that fails). Do nothing if an earlier problem has that activity, because
  * it has been reported already. */
@@ -711,8 +723,7 @@ static void report_activity(const struct diagnosis *diagnosis,
     bool is_first = problem_matters(diagnosis, node, problem);
     if (is_first && problem->status.cause == CAUSE_LOSS && problem->partition) {
         if (node == find_loss_reporter(diagnosis->now, problem->partition)) {
-            REPORT(diagnosis, RULE_RECORDS_DAMAGED, node->row->node, problem->partition->name,
-                   problem->status.error);
+            report_loss(diagnosis, node, problem);
         }
         return;
     }

@@ -342,6 +342,19 @@ uint32_t health_problem_count(const struct broker_shard *broker, bool of_request
     return count;
 }
 
+/* Return the offset after the lost records of @hosted, or 0 if a trim is no remedy for them. The
+ * old records of a compacted log are still needed, and a safety margin follows the newest ones. */
+static uint64_t trim_offset_of(const struct hosted_partition *hosted)
+{
+    const struct segment_loss loss = replica_damage(hosted->replica).loss;
+    bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
+
+    if (is_own || replica_status(hosted->replica).options->is_compacted || loss.margin_count > 0) {
+        return 0;
+    }
+    return (uint64_t)loss.end.value;
+}
+
 void health_put_json(struct broker_shard *broker, struct json *json)
 {
     json_begin_array(json, "problems");
@@ -356,6 +369,9 @@ void health_put_json(struct broker_shard *broker, struct json *json)
                                            .cause = series->cause,
                                            .duration_ms =
                                                (series->last_ns - series->first_ns) / NS_PER_MS};
+        if (series->cause == CAUSE_LOSS && hosted && hosted->replica) {
+            problem.trim_offset = trim_offset_of(hosted);
+        }
         string_copy(bytes_of_text(series->activity), problem.activity, sizeof problem.activity);
         string_copy(bytes_of_text(series->error), problem.error, sizeof problem.error);
         json_begin_object(json, nullptr);
