@@ -16,9 +16,11 @@ modules = {
   'confirm': ['Confirm.test_question', 'Confirm.test_reset'],
   'connect': [],
   'data_loss': [],
+  'deleted_files': [],
   'diagnostics': ['Diagnostics.test_top'],
   'disk_budget': [],
   'event_loop': [],
+  'everyday_damage': [],
   'failover': ['Failover.test_leader'],
   'group_members': [],
   'group_tools': ['Tools.test_consumer', 'Tools.test_share'],
@@ -85,7 +87,7 @@ foreach name : ['pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_join', '
   sleep_wrappers += '-Wl,--wrap=' + name
 endforeach
 # These use harness.nightly.
-has_nightly_cases = ['connect', 'data_loss', 'diagnostics', 'forward', 'group_tools',
+has_nightly_cases = ['connect', 'data_loss', 'diagnostics', 'everyday_damage', 'forward', 'group_tools',
   'health', 'http_api', 'membership', 'schema_copies', 'schemas', 'slow_disks', 'txn_tools']
 helpers = {
   'event_loop': [example_programs.get('service', []),
