@@ -388,7 +388,7 @@ struct gap_reader {
     bool is_past_limit; /* The wanted batch ends after want->offset_end. */
 };
 
-/* Return whether the batches from @before to @after hold the offset that @want starts with, or a
+/* Return whether the gap from @before to @after holds the offset that @want starts with, or a
  * later one. */
 static bool reaches_wanted(const struct segment_read *want,
                            const struct digest_entry *before,
@@ -439,7 +439,7 @@ static enum pyr_err meet_batch(struct gap_reader *reader, struct pyr_error *rete
     ASSERT(batch.count > 0);
     ASSERT(next.position <= reader->interval.gap_start.position); /* SEG-9 */
 
-    if (is_first && !reaches_wanted(want, &reader->point, &next)) {
+    if (is_first && !segment_read_can_start(want, &reader->point, &next)) {
         reader->point = next;
         return PYR_OK;
     }

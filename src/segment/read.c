@@ -252,11 +252,9 @@ static enum pyr_err choose_start(struct reader *reader)
     return PYR_OK;
 }
 
-/* Return whether the read @want can start with the batch that begins at @before and ends at
- * @after. */
-static bool can_start(const struct segment_read *want,
-                      const struct digest_entry *before,
-                      const struct digest_entry *after)
+bool segment_read_can_start(const struct segment_read *want,
+                            const struct digest_entry *before,
+                            const struct digest_entry *after)
 {
     if (!want->is_record_offset) {
         return after->offset > want->offset;
@@ -284,7 +282,7 @@ static enum pyr_err seek_offset(struct reader *reader, struct segment_batch *ret
         TRY(current_header(reader, &header));
         struct digest_entry before = reader->point;
         TRY(step_over(reader, header, ret_batch));
-        if (can_start(reader->want, &before, &reader->point)) {
+        if (segment_read_can_start(reader->want, &before, &reader->point)) {
             reader->point = before;
             return PYR_OK;
         }

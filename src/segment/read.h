@@ -111,3 +111,9 @@ enum pyr_err segment_view_read_into(struct segment_view *view,
                                     struct bytes_mut *buffer,
                                     struct segment_run *ret_run,
                                     struct pyr_error *reterr);
+
+/** Return whether the read @want can start with the batch that begins at @before and ends at
+ * @after. */
+bool segment_read_can_start(const struct segment_read *want,
+                            const struct digest_entry *before,
+                            const struct digest_entry *after);

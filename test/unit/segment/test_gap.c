@@ -13,6 +13,7 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "record/batch.h"
+#include "record/control.h"
 #include "segment/aborted.h"
 #include "segment/compaction/compact.h"
 #include "segment/compaction/compact_internal.h"
@@ -645,6 +646,83 @@ TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
 }
 
 /* LOS-1 */
+/* Fill a log whose first batch has a key that is overwritten later, and whose second is internal. */
+static void init_with_internal_batch(struct gap_case *fixture)
+{
+    uint8_t memory[CONTROL_BATCH_BYTES_MAX];
+    const struct bytes_mut batch = control_build((struct bytes_mut){memory, sizeof memory},
+                                                 &(struct control){.type = CONTROL_TOKEN}, 0);
+    gap_case_init_empty(fixture);
+    batch_set_offset_and_epoch(batch, BATCH_RECORDS, fixture->log.epoch);
+
+    fixture->log.key = "overwritten";
+    CHECK_INT(log_case_append(&fixture->log, 1), PYR_OK);
+    CHECK_INT(log_case_append_batch(&fixture->log, batch), PYR_OK);
+    CHECK_INT(log_case_append(&fixture->log, 1), PYR_OK);
+    fixture->log.key = "other";
+    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+}
+
+/* The placeholder follows removed records, and must not pass for the batch that holds them. */
+TEST(segment_gap, a_read_by_record_offset_begins_where_an_ordinary_one_does)
+{
+    static uint8_t memory[SEGMENT_BYTES];
+    const struct segment_read want = {.is_record_offset = true,
+                                      .offset_end = INT64_MAX,
+                                      .buffer = {memory, sizeof memory}};
+    struct segment_run ordinary;
+    struct segment_run run;
+    struct segment_view view;
+    struct gap_case fixture;
+    init_with_internal_batch(&fixture);
+    CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.map_bytes = 1 << 16}),
+              SEGMENT_COMPACT_DONE);
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+
+    CHECK_INT(segment_view_read(&view, &want, &ordinary, nullptr), PYR_OK);
+    CHECK_INT(segment_gap_read(&view, &want, &run, nullptr), PYR_OK);
+
+    CHECK_INT(ordinary.internal_count, 1);
+    CHECK_INT(run.position, ordinary.position);
+    segment_log_view_release(fixture.log.log, &view);
+    gap_case_deinit(&fixture);
+}
+
+/* LOS-7 */
+TEST(segment_gap, is_made_final_without_a_change_to_the_other_batches)
+{
+    static uint8_t memory[SEGMENT_BYTES];
+    const struct segment_read want = {.offset = BATCH_RECORDS,
+                                      .offset_end = INT64_MAX,
+                                      .buffer = {memory, sizeof memory}};
+    struct segment_run run;
+    struct segment_view view;
+    struct segment_gap gap;
+    struct control control;
+    struct gap_case fixture;
+    init_with_internal_batch(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), BATCH_HEADER_BYTES, 0));
+    const struct segment_drop drop = {
+        .accepted = {.record_count = BATCH_RECORDS, .end = {BATCH_RECORDS}},
+        .keeps_gaps = true};
+
+    CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.drop = &drop}),
+              SEGMENT_COMPACT_DONE);
+
+    gap_case_checkpoint(&fixture);
+    CHECK_INT(gap_case_restart(&fixture), PYR_OK);
+    CHECK_INT(segment_compacted_end(fixture.log.log), 0); /* A state can be built from it. */
+    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, nullptr), PYR_OK);
+    CHECK_INT(segment_gap_find(&view, 0, &gap, nullptr), PYR_OK);
+    CHECK(gap.is_final && gap.offset_end == BATCH_RECORDS);
+    CHECK_INT(segment_gap_read(&view, &want, &run, nullptr), PYR_OK);
+    const struct batch_header header = batch_header_of(run.data);
+    CHECK(control_read(run.data, &header, &control) && control.type == CONTROL_TOKEN);
+    segment_log_view_release(fixture.log.log, &view);
+    gap_case_deinit(&fixture);
+}
+
 TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
 {
     struct gap_case fixture;
