@@ -770,5 +770,5 @@ TEST(diagnose, says_whether_a_lost_disk_heals_by_itself)
     check_new_disk(2, intact, "elect a leader by themselves");
     check_new_disk(1, intact, "with the original disk");
     check_new_disk(2, crashed, "with the original disk");
-    check_new_disk(2, leader, "Appends resume when the new disk has a copy");
+    check_new_disk(2, leader, "Appends resume when the new replicas have a copy");
 }

@@ -336,8 +336,11 @@ TEST(segment_install, splits_only_at_a_boundary_that_fits_its_segment)
         {.offset = 20, .epoch = 5, .internal_count = 1},
     };
     struct digest_entry boundary = {.offset = 20, .epoch = 3, .internal_count = 1};
-    uint8_t data[BATCH_HEADER_BYTES];
-    const struct bytes batch = {data, sizeof data};
+    uint8_t data[2 * BATCH_HEADER_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){data, sizeof data});
+    CHECK_INT(builder_add(&builder, &(struct record){0}, nullptr), PYR_OK);
+    const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     struct segment_install install;
     struct gap_case fixture;
     gap_case_init_empty(&fixture);
@@ -355,10 +358,9 @@ TEST(segment_install, splits_only_at_a_boundary_that_fits_its_segment)
     } batches[] = {{4, PYR_ERR_CORRUPT}, {3, PYR_OK}, {2, PYR_ERR_CORRUPT}};
 
     for (size_t row = 0; row < COUNT_OF(batches); row++) {
-        batch_build_lost(
-            &(struct batch_lost){10 + (int64_t)row, 1, batches[row].epoch, 0, false, false, false},
-            data);
-        CHECK_INT(segment_install_write(&install, batch, 1, 0), batches[row].err);
+        batch_set_offset_and_epoch(batch, 10 + (int64_t)row, batches[row].epoch);
+        CHECK_INT(segment_install_write(&install, (struct bytes){data, batch.count}, 1, 0),
+                  batches[row].err);
     }
 
     boundary.offset = 15;
