@@ -9,7 +9,7 @@ import subprocess
 import harness
 
 TARGET = "src/cli/pyralog"
-RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
+RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e", "0.5.0": "fa1367aed"}  # Their commits.
 ZERO_UNIONS = "-fzero-init-padding-bits=unions"  # Releases before 0.5.0 expect this of the compiler, but do not ask for it.
 SOURCES = (".python-version", "bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
 

@@ -43,7 +43,7 @@ test('forward_kafka', python, args: files('forward.py'), kwargs: exclusive_test)
 foreach name : ['old_cluster', 'rolling_upgrade']
   test(name, python, args: files('../compat' / name + '.py'), kwargs: exclusive_test + {'suite': 'upgrade'})
 endforeach
-foreach version : ['0.4.0']
+foreach version : ['0.4.0', '0.5.0']
   test('rolling_upgrade_from_' + version.underscorify(), python, args: [files('../compat/rolling_upgrade.py'), version],
     kwargs: exclusive_test + {'suite': 'upgrade'})
 endforeach
