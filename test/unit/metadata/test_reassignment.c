@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests of the controller's side of reassignment and decommissioning. Covers
- * metadata/reassignment.c and metadata/decommission.c; test/sim/scenarios/node/test_reassign.c
- * tests them end to end.
+ * metadata/reassignment.c, metadata/salvage.c and metadata/decommission.c;
+ * test/sim/scenarios/node/test_reassign.c tests them end to end.
  */
 #include "lib/case.h"
 #include "metadata/decommission.h"
+#include "metadata/salvage.h"
 #include "metadata_case.h"
+#include "quorum/epoch.h"
 
 enum { NODES = 5, REPLICAS = 3 };
 
@@ -214,5 +216,71 @@ TEST(cluster_drain_nodes, empties_decommissioned_nodes)
 
     CHECK_INT(decommission(&setup, 1, true, &error), PYR_OK);
     CHECK_INT(cluster_active_node_count(meta), 4);
+    fixture_destroy(setup.fixture);
+}
+
+/* -- Salvage -- */
+
+/* Send the request of @keeper, which leads in the election @round, and commit the change if it is
+ * accepted. */
+static enum pyr_err salvage(const struct setup *setup,
+                            enum salvage_phase phase,
+                            int32_t round,
+                            struct replica_id keeper)
+{
+    const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
+    const struct cluster_salvage_step step = {.log = setup->log,
+                                              .phase = phase,
+                                              .epoch = epoch_of(round, keeper.node),
+                                              .keeper = keeper.storage,
+                                              .moves = current_partition(setup).reassignments};
+    struct controller_result result;
+
+    enum pyr_err err = cluster_partition_salvage(&ctx, &step, &result, nullptr);
+    if (err == PYR_OK) {
+        CHECK(fixture_commit(setup->fixture, &result));
+        CHECK_INT(metadata_image_check(setup->fixture->meta, nullptr), PYR_OK);
+    }
+    return err;
+}
+
+/* SLV-1 */
+TEST(salvage, replaces_all_replicas_but_the_keeper_and_allows_no_move_until_it_grows)
+{
+    const struct setup setup = setup_create();
+    const struct cluster_partition before = current_partition(&setup);
+
+    CHECK_INT(salvage(&setup, SALVAGE_GROWING, 5, before.replicas[0]), PYR_ERR_CONDITION);
+    CHECK_INT(salvage(&setup, SALVAGE_NONE, 5, before.replicas[0]), PYR_ERR_INVALID);
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 5, before.replicas[0]), PYR_OK);
+
+    fixture_compact(setup.fixture);
+    const struct cluster_partition after = current_partition(&setup);
+    CHECK_INT(after.salvage.phase, SALVAGE_SHRINKING);
+    for (int32_t index = 0; index < REPLICAS; index++) {
+        CHECK_INT(replica_id_equal(&after.replicas[index], &before.replicas[index]), index == 0);
+    }
+    CHECK(reassign(&setup, 3, 4, 5) != PYR_OK);
+
+    CHECK_INT(salvage(&setup, SALVAGE_GROWING, 5, before.replicas[0]), PYR_OK);
+    complete(&setup, after.reassignments);
+    CHECK_INT(current_partition(&setup).salvage.phase, SALVAGE_NONE);
+    fixture_destroy(setup.fixture);
+}
+
+TEST(salvage, is_taken_over_only_by_a_later_leader_and_only_while_it_shrinks)
+{
+    const struct setup setup = setup_create();
+    const struct cluster_partition before = current_partition(&setup);
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 5, before.replicas[0]), PYR_OK);
+
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 4, before.replicas[1]), PYR_ERR_CONDITION);
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 6, before.replicas[1]), PYR_OK);
+
+    const struct cluster_partition after = current_partition(&setup);
+    CHECK(replica_id_equal(&after.replicas[1], &before.replicas[1]));
+    CHECK_INT(salvage(&setup, SALVAGE_GROWING, 5, before.replicas[0]), PYR_ERR_CONDITION);
+    CHECK_INT(salvage(&setup, SALVAGE_GROWING, 6, before.replicas[1]), PYR_OK);
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 7, before.replicas[2]), PYR_ERR_CONDITION);
     fixture_destroy(setup.fixture);
 }
