@@ -221,6 +221,19 @@ TEST(cluster_drain_nodes, empties_decommissioned_nodes)
 
 /* -- Salvage -- */
 
+static void raise_feature_level(const struct setup *setup)
+{
+    const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
+    struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER};
+    struct controller_result result;
+
+    record.as.self = (struct cluster_identity){.id = {{1}},
+                                               .name = "test",
+                                               .feature_level = FEATURE_LEVEL_SALVAGE};
+    CHECK_INT(cluster_write_record(&ctx, &record, &result, nullptr), PYR_OK);
+    CHECK(fixture_commit(setup->fixture, &result));
+}
+
 /* Send the request of @keeper, which leads in the election @round, and commit the change if it is
  * accepted. */
 static enum pyr_err salvage(const struct setup *setup,
@@ -245,10 +258,12 @@ static enum pyr_err salvage(const struct setup *setup,
 }
 
 /* SLV-1 */
-TEST(salvage, replaces_all_replicas_but_the_keeper_and_allows_no_move_until_it_grows)
+TEST(salvage, replaces_all_replicas_but_the_keeper_and_ends_only_after_it_grows)
 {
     const struct setup setup = setup_create();
     const struct cluster_partition before = current_partition(&setup);
+    CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 5, before.replicas[0]), PYR_ERR_VERSION);
+    raise_feature_level(&setup);
 
     CHECK_INT(salvage(&setup, SALVAGE_GROWING, 5, before.replicas[0]), PYR_ERR_CONDITION);
     CHECK_INT(salvage(&setup, SALVAGE_NONE, 5, before.replicas[0]), PYR_ERR_INVALID);
@@ -260,7 +275,8 @@ TEST(salvage, replaces_all_replicas_but_the_keeper_and_allows_no_move_until_it_g
     for (int32_t index = 0; index < REPLICAS; index++) {
         CHECK_INT(replica_id_equal(&after.replicas[index], &before.replicas[index]), index == 0);
     }
-    CHECK(reassign(&setup, 3, 4, 5) != PYR_OK);
+    complete(&setup, after.reassignments);
+    CHECK_INT(current_partition(&setup).salvage.phase, SALVAGE_SHRINKING);
 
     CHECK_INT(salvage(&setup, SALVAGE_GROWING, 5, before.replicas[0]), PYR_OK);
     complete(&setup, after.reassignments);
@@ -272,6 +288,7 @@ TEST(salvage, is_taken_over_only_by_a_later_leader_and_only_while_it_shrinks)
 {
     const struct setup setup = setup_create();
     const struct cluster_partition before = current_partition(&setup);
+    raise_feature_level(&setup);
     CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 5, before.replicas[0]), PYR_OK);
 
     CHECK_INT(salvage(&setup, SALVAGE_SHRINKING, 4, before.replicas[1]), PYR_ERR_CONDITION);

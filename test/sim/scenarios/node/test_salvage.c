@@ -143,3 +143,29 @@ TEST(salvage, keeps_the_records_of_a_later_leader)
     expect_healed(&scene, RECORD(DAMAGED));
     cluster_sim_destroy(scene.cluster);
 }
+
+/* The move waits until the leader has given up the records, and then takes even that replica. */
+TEST(salvage, lets_a_move_that_begins_meanwhile_finish_afterward)
+{
+    struct scene scene;
+    scene_start(&scene, NODES + 1);
+    for (int32_t number = 0; number < scene.nodes; number++) {
+        flip_record(&scene, number, DAMAGED);
+    }
+    (void)fetch_record(&scene, DAMAGED);
+    wait_s(&scene, 15);
+    int32_t keeper = await_leader(&scene);
+    struct wire_message leave = {.kind = WIRE_NODE_LEAVE,
+                                 .as.node_leave = {.node = {keeper + 1}, .timeout_ms = 2000}};
+    request_salvage(&scene);
+    cluster_sim_run(scene.cluster, 100 * NS_PER_MS);
+
+    CHECK_INT(ask_topic_change(scene.cluster, scene.nodes, &leave), PYR_OK);
+
+    wait_s(&scene, 20);
+    accept_losses(&scene);
+    CHECK(await_leader(&scene) != keeper && replica_on(&scene, scene.bystander));
+    append_record(&scene);
+    expect_records(&scene, 0, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
