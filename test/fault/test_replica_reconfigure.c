@@ -438,6 +438,10 @@ TEST(config, is_taken_from_the_checkpoint_during_a_change)
     }
     CHECK_INT(replica_reserve(replica, 100, &(struct bytes_mut){0}, nullptr), PYR_OK);
     await_synced_config(replica->partition);
+    /* A flush copies the batch before it has written it. */
+    CHECK(flushed_config_written(replica->partition).count > 0);
+    CHECK_WITH(replica->partition->offset_written, 0,
+               flushed_config_written(replica->partition).count == 0);
 
     repair.replica = replica;
     CHECK(OVERRIDE(replica->is_config_unknown, true));

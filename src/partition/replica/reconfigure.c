@@ -203,7 +203,7 @@ static enum pyr_err complete_membership(struct replica *replica)
     struct partition *partition = replica->partition;
     struct config_history *membership = &replica->membership;
     const struct config_history_row *newest = config_history_newest(membership);
-    struct batch_iter flushed = {.rest = flushed_config_newest(partition)};
+    struct batch_iter flushed = {.rest = flushed_config_written(partition)};
     struct config_history_row row;
 
     membership->offset_end = MAX(membership->offset_end, partition->offset_written);

@@ -11,10 +11,10 @@ struct flushed_config {
     uint8_t batch[];
 };
 
-static struct flushed_config *newest_synced_config(const struct partition *partition)
+static struct flushed_config *newest_config(const struct partition *partition, int64_t offset_end)
 {
     struct flushed_config *config = partition->flushed_configs;
-    while (config && config->offset_end > partition->offset_synced) {
+    while (config && config->offset_end > offset_end) {
         config = config->older;
     }
     return config;
@@ -65,7 +65,7 @@ bool flushed_config_add(struct partition *partition, struct bytes batches)
         if (!config) {
             return false;
         }
-        struct flushed_config *synced = newest_synced_config(partition);
+        struct flushed_config *synced = newest_config(partition, partition->offset_synced);
         if (synced) {
             free_configs(io, &synced->older);
         }
@@ -80,14 +80,14 @@ bool flushed_config_add(struct partition *partition, struct bytes batches)
 
 struct bytes flushed_config_synced(const struct partition *partition)
 {
-    const struct flushed_config *config = newest_synced_config(partition);
+    const struct flushed_config *config = newest_config(partition, partition->offset_synced);
 
     return config ? (struct bytes){config->batch, config->count} : (struct bytes){0};
 }
 
-struct bytes flushed_config_newest(const struct partition *partition)
+struct bytes flushed_config_written(const struct partition *partition)
 {
-    const struct flushed_config *config = partition->flushed_configs;
+    const struct flushed_config *config = newest_config(partition, partition->offset_written);
 
     return config ? (struct bytes){config->batch, config->count} : (struct bytes){0};
 }

@@ -30,8 +30,8 @@ struct partition;
  * is none, and valid until the next flush or reset. */
 struct bytes flushed_config_synced(const struct partition *partition);
 
-/** Like flushed_config_synced(), for all segments. */
-struct bytes flushed_config_newest(const struct partition *partition);
+/** Like flushed_config_synced(), for all that is written. A running flush does not count. */
+struct bytes flushed_config_written(const struct partition *partition);
 
 /** Forget and free all configuration batches of @partition. */
 void flushed_config_clear(struct partition *partition);
