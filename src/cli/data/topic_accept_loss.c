@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "admin/engine.h"
+#include "admin/format.h"
 #include "cli/commands.h"
 #include "cli/common/confirm.h"
 
@@ -117,12 +118,12 @@ static bool accept_round(struct cli_session *session, struct accept_progress *pr
         if (interrupt_is_requested(&session->interrupt)) {
             return false;
         }
-        if (!target->is_done && accept_once(session, progress, target, &error) != PYR_OK) {
-            target->is_done = true;
-            if (progress->error.code == PYR_OK) {
-                progress->error = error;
-            }
+        bool has_failed =
+            !target->is_done && accept_once(session, progress, target, &error) != PYR_OK;
+        if (has_failed && progress->error.code == PYR_OK) {
+            progress->error = error;
         }
+        target->is_done |= has_failed;
         is_done &= target->is_done;
     }
     return is_done;
@@ -148,8 +149,10 @@ static enum pyr_err accept_all(struct cli_session *session,
             poll_count = 0;
         }
         if (++poll_count == HINT_POLLS && !session->is_json) {
-            (void)fprintf(stderr, "Still waiting. The nodes may be copying segments, or waiting "
-                                  "for open transactions to end; see pyralog txn list.\n");
+            (void)fprintf(
+                stderr,
+                "Still waiting. The leader may be rewriting a segment, a node may be down, or "
+                "a transaction may be open; see pyralog why and pyralog txn list.\n");
         }
         TRY_WRAP(engine_pause(session->client, ACCEPT_LOSS_POLL_MS, reterr), reterr, UNFINISHED);
     }

@@ -579,6 +579,21 @@ static void finish_replayed_logs(struct shard *shard)
     }
 }
 
+static void note_wal_end(struct shard *shard,
+                         const struct wal_replay_report *found,
+                         struct shard_report *report)
+{
+    report->bytes_scanned += found->bytes_scanned;
+    report->bytes_truncated += found->bytes_truncated;
+    report->was_clean = found->was_clean;
+    if (found->cut == WAL_CUT_TORN) {
+        shard->dir->has_torn_wal = true;
+    }
+    if (found->truncate_reason[0] != '\0') {
+        memcpy(report->truncate_reason, found->truncate_reason, sizeof report->truncate_reason);
+    }
+}
+
 static enum pyr_err recover_wal(struct shard *shard,
                                 struct shard_report *report,
                                 struct pyr_error *reterr)
@@ -609,15 +624,7 @@ static enum pyr_err recover_wal(struct shard *shard,
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
     shard->position_end = MIN(found.position, shard->position_end); /* Exclude a torn last entry. */
-    report->bytes_scanned += found.bytes_scanned;
-    report->bytes_truncated += found.bytes_truncated;
-    report->was_clean = found.was_clean;
-    if (found.cut == WAL_CUT_TORN) {
-        shard->dir->has_torn_wal = true;
-    }
-    if (found.truncate_reason[0] != '\0') {
-        memcpy(report->truncate_reason, found.truncate_reason, sizeof report->truncate_reason);
-    }
+    note_wal_end(shard, &found, report);
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         at->position = shard->position_end; /* DEL-2 */
     }

@@ -325,6 +325,25 @@ static void request_index_check(struct segment_log *segments, int64_t offset)
     }
 }
 
+/* Begin to repair the batch at which the scan has failed with @err. */
+static void repair_on_damage_found(struct replica *replica, enum pyr_err err)
+{
+    struct replica_repair *repair = replica->repair;
+
+    replica->damage_notice_ns = replica_now_ns(replica);
+    if (err == PYR_ERR_IO && !replica->partition->works[WORK_APPEND]) {
+        /* Roll the segment: its last block, which the next append reads, may be the bad one. */
+        (void)segment_log_close_at(replica->partition->segments, repair->offset);
+    }
+    if (replica_is_only_copy(replica)) {
+        repair_leave_damage(replica, repair->offset);
+        return;
+    }
+    repair->must_replace = repair_lacks_hashes(repair);
+    repair->end = repair_end_of(replica, &repair->view);
+    repair_start_job(repair, REPAIR_FINDING);
+}
+
 static void repair_on_seek_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -369,18 +388,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair_finish(replica);
         return;
     }
-    replica->damage_notice_ns = replica_now_ns(replica);
-    if (err == PYR_ERR_IO && !replica->partition->works[WORK_APPEND]) {
-        /* Roll the segment: its last block, which the next append reads, may be the bad one. */
-        (void)segment_log_close_at(segments, repair->offset);
-    }
-    if (replica_is_only_copy(replica)) {
-        repair_leave_damage(replica, repair->offset);
-        return;
-    }
-    repair->must_replace = repair_lacks_hashes(repair);
-    repair->end = repair_end_of(replica, &repair->view);
-    repair_start_job(repair, REPAIR_FINDING);
+    repair_on_damage_found(replica, err);
 }
 
 void repair_begin_scan(struct replica *replica)

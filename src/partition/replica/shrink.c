@@ -20,19 +20,24 @@ bool replica_is_sole(const struct replica *replica)
     return now.is_committed;
 }
 
-static bool votes_in_each_half(const struct consensus *consensus)
+static bool votes_in_half(const struct consensus *consensus, const struct quorum_half *half)
 {
-    int32_t count = 0;
-
-    for (int32_t index = 0; index < consensus->set.half_count; index++) {
-        const struct quorum_half *half = &consensus->set.halves[index];
-        for (int32_t voter = 0; voter < half->voter_count; voter++) {
-            if (half->members[voter] == consensus->number) {
-                count++;
-            }
+    for (int32_t voter = 0; voter < half->voter_count; voter++) {
+        if (half->members[voter] == consensus->number) {
+            return true;
         }
     }
-    return count == consensus->set.half_count;
+    return false;
+}
+
+static bool votes_in_each_half(const struct consensus *consensus)
+{
+    for (int32_t index = 0; index < consensus->set.half_count; index++) {
+        if (!votes_in_half(consensus, &consensus->set.halves[index])) {
+            return false;
+        }
+    }
+    return true;
 }
 
 bool replica_prepare_to_shrink(struct replica *replica)
