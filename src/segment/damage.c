@@ -29,13 +29,17 @@ bool segment_damage_has_gaps(struct segment_log *log, int64_t offset)
     return damage && damage->has_gaps;
 }
 
-void segment_damage_check_all(struct segment_log *log)
+void segment_damage_check_all(struct segment_log *log, bool checks_losses)
 {
     for (size_t index = 0; index < log->count; index++) {
         struct segment *segment = log->rows[index];
         bool is_empty = segment->info.end.offset == segment->info.identity.offset_base;
-        if (!is_empty && segment->damage.loss.record_count == 0) {
+        bool has_loss = segment->damage.loss.record_count > 0;
+        if (!is_empty && (!has_loss || checks_losses)) {
             segment->damage.needs_check = true;
+        }
+        if (has_loss && checks_losses) {
+            segment->damage.is_measured = false;
         }
     }
 }

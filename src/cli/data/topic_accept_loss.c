@@ -30,12 +30,14 @@ struct accept_options {
 struct accept_target {
     const struct snapshot_partition *partition;
     int64_t printed_end; /* The end of the last loss that was printed, or 0. */
+    bool was_asked;
     bool is_done;
 };
 
 struct accept_progress {
     struct accept_target *targets;
     uint32_t count;
+    bool is_preview;
     int64_t record_count;   /* The lost records of all targets. */
     struct pyr_error error; /* That of the first target that has failed. */
 };
@@ -76,6 +78,17 @@ static void print_loss(const struct cli_session *session,
     (void)fflush(stdout);
 }
 
+static void preview_loss(const struct cli_session *session,
+                         const char *name,
+                         const struct wire_accept_loss_response *loss)
+{
+    (void)fprintf(
+        confirm_preview(session), "%s: %s from offset %" PRId64 " to %" PRId64 "%s\n", name,
+        plural((uint64_t)(loss->record_count - loss->margin_count), "damaged record").text,
+        loss->first, loss->end - 1,
+        loss->margin_count > 0 ? ", with a safety margin for the lost end of the WAL" : "");
+}
+
 /* Ask the leader of @target once to accept its loss, and print that if it is a new one. */
 static enum pyr_err accept_once(struct cli_session *session,
                                 struct accept_progress *progress,
@@ -84,7 +97,8 @@ static enum pyr_err accept_once(struct cli_session *session,
 {
     const struct snapshot_partition *partition = target->partition;
     struct client *client = session->client;
-    struct wire_message message = {.kind = WIRE_ACCEPT_LOSS};
+    struct wire_message message = {.kind = WIRE_ACCEPT_LOSS,
+                                   .as.accept_loss.checks_log = !target->was_asked};
     struct client_call call;
 
     if (!session->topic ||
@@ -97,11 +111,16 @@ static enum pyr_err accept_once(struct cli_session *session,
     const struct wire_accept_loss_response loss = call.response.as.accept_loss_response;
     client_call_release(client, &call);
     TRY(err);
+    target->was_asked = true;
     target->is_done = !loss.is_damaged;
     if (loss.record_count > 0 && loss.end != target->printed_end) {
         target->printed_end = loss.end;
         progress->record_count += loss.record_count;
-        print_loss(session, partition->name, &loss);
+        if (progress->is_preview) {
+            preview_loss(session, partition->name, &loss);
+        } else {
+            print_loss(session, partition->name, &loss);
+        }
     }
     return PYR_OK;
 }
@@ -137,8 +156,10 @@ static enum pyr_err accept_all(struct cli_session *session,
     int64_t record_count = 0;
     int poll_count = 0;
 
+    progress->record_count = 0;
     for (uint32_t index = 0; index < progress->count; index++) {
-        progress->targets[index].is_done = false;
+        struct accept_target *target = &progress->targets[index];
+        *target = (struct accept_target){.partition = target->partition};
     }
     while (!accept_round(session, progress)) {
         if (interrupt_is_requested(&session->interrupt)) {
@@ -151,8 +172,8 @@ static enum pyr_err accept_all(struct cli_session *session,
         if (++poll_count == HINT_POLLS && !session->is_json) {
             (void)fprintf(
                 stderr,
-                "Still waiting. The leader may be rewriting a segment, a node may be down, or "
-                "a transaction may be open; see pyralog why and pyralog txn list.\n");
+                "Still waiting. The leader may be scanning or copying its log, a node may be "
+                "down, or a transaction may be open; see pyralog why.\n");
         }
         TRY_WRAP(engine_pause(session->client, ACCEPT_LOSS_POLL_MS, reterr), reterr, UNFINISHED);
     }
@@ -167,10 +188,11 @@ static enum pyr_err confirm_and_accept(struct cli_session *session,
                                        const char *name,
                                        struct pyr_error *reterr)
 {
+    progress->is_preview = true;
     TRY(CONFIRM_CHECK(session, accept_all(session, progress, reterr)));
+    progress->is_preview = false;
     TRY(confirm_change(session, reterr,
-                       "This drops the damaged records of %s that have no other copy; pyralog why "
-                       "lists them. " NO_UNDO,
+                       "This drops the damaged records of %s that have no other copy. " NO_UNDO,
                        name));
     TRY(cli_catch_interrupt(session, nullptr, reterr));
     TRY(accept_all(session, progress, reterr));

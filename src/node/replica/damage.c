@@ -118,14 +118,37 @@ void damage_accept_by_setting(struct hosted_partition *hosted)
     }
 }
 
+static void put_loss(struct wire_accept_loss_response *response,
+                     const struct hosted_partition *hosted,
+                     const struct segment_loss *loss)
+{
+    response->record_count = loss->record_count;
+    response->margin_count = loss->margin_count;
+    response->first = loss->first.value;
+    response->end = loss->end.value;
+    response->may_abort = replica_loss_may_abort(hosted->replica);
+}
+
+/* Return whether the operator's command must go on, after a request that has ended with @err. It
+ * is done only when the partition has a write quorum of copies again. */
+static bool is_unfinished(const struct hosted_partition *hosted, enum pyr_err err)
+{
+    return err != PYR_ERR_NOT_FOUND || hosted->salvage.target;
+}
+
 void accept_loss_start(struct hosted_partition *hosted, struct op *op)
 {
     struct wire_accept_loss_response *response =
         &((struct message_op *)op)->result.accept_loss_response;
     struct pyr_error error;
 
+    if (((struct message_op *)op)->args.accept_loss.checks_log && !op->is_dry_run) {
+        replica_recheck_log(hosted->replica);
+    }
     enum pyr_err err = check_loss(hosted, &error);
     if (err == PYR_OK && op->is_dry_run) {
+        const struct segment_damage_summary damage = replica_damage(hosted->replica);
+        put_loss(response, hosted, &damage.loss);
         op_complete(hosted->broker, op, STATUS_OK);
         return;
     }
@@ -133,17 +156,12 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
         err = accept_loss(hosted, &error);
     }
     if (err == PYR_OK) {
-        const struct segment_loss *loss = replica_loss(hosted->replica);
-        response->record_count = loss->record_count;
-        response->margin_count = loss->margin_count;
-        response->first = loss->first.value;
-        response->end = loss->end.value;
-        response->may_abort = replica_loss_may_abort(hosted->replica);
+        put_loss(response, hosted, replica_loss(hosted->replica));
     } else if (err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));
         return;
     }
-    response->is_damaged = err != PYR_ERR_NOT_FOUND;
+    response->is_damaged = is_unfinished(hosted, err);
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
@@ -177,6 +195,7 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     if (request->checks_log && replica_may_drop_loss(hosted->replica)) {
+        replica_recheck_log(hosted->replica);
         replica_check_log(hosted->replica);
     }
     enum pyr_err err = check_loss(hosted, &error);
@@ -204,7 +223,7 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         list_ranges(ranges, op, response);
         response->compacted_end = replica_loss_compacted_end(hosted->replica).value;
     }
-    response->is_damaged = err != PYR_ERR_NOT_FOUND;
+    response->is_damaged = is_unfinished(hosted, err);
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
@@ -219,6 +238,16 @@ static void record_problem(struct hosted_partition *hosted,
                      cause == CAUSE_LOSS ? "; see 'pyralog topic accept-loss --help'" : "");
 }
 
+/* Return what the loss of @replica prevents besides reads, as the end of a sentence. */
+static const char *describe_effect(const struct replica *replica)
+{
+    if (!replica_has_state(replica)) {
+        return "; most writes fail meanwhile";
+    }
+    return replica_loss_holds_transactions(replica) ? "; its transactions cannot end meanwhile"
+                                                    : "";
+}
+
 static void report_loss(struct hosted_partition *hosted,
                         const struct segment_damage_summary *damage)
 {
@@ -229,9 +258,7 @@ static void report_loss(struct hosted_partition *hosted,
     err_fill(&problem, PYR_ERR_CORRUPT, "cannot read %s%s%s%s%s", describe_loss(&damage->loss).text,
              is_margin ? "" : ", and there is no other copy",
              damage->check_offset >= 0 ? "; it is still checking the rest of the log" : "",
-             replica_loss_holds_transactions(hosted->replica)
-                 ? "; its transactions cannot end meanwhile"
-                 : "",
+             describe_effect(hosted->replica),
              replica_loss_may_abort(hosted->replica)
                  ? "; accepting the loss also aborts any transaction whose outcome is there"
                  : "");

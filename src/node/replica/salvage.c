@@ -141,6 +141,7 @@ static bool have_voters_retired(struct hosted_partition *hosted)
 
 bool salvage_step(struct hosted_partition *hosted)
 {
+    replica_set_shrunk(hosted->replica, hosted->salvage.target != nullptr);
     if (!is_shrinking(hosted) || !take_turn(hosted)) {
         return is_shrinking(hosted);
     }

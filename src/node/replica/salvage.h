@@ -11,7 +11,7 @@
  * A replica that has promised an epoch above that of the salvage may have records that the keeper
  * lacks, and does not retire. A later leader then begins the salvage again, as its keeper.
  *
- * Clients cannot write until the partition has all of its replicas again.
+ * Clients cannot write until a quorum of the new replicas has caught up.
  *
  * Invariants:
  *   SLV-2  the keeper has every committed record when it goes on alone

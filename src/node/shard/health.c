@@ -348,8 +348,10 @@ static uint64_t trim_offset_of(const struct hosted_partition *hosted)
 {
     const struct segment_loss loss = replica_damage(hosted->replica).loss;
     bool is_own = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE;
+    bool takes_trims = replica_has_state(hosted->replica) && !hosted->salvage.target;
 
-    if (is_own || replica_status(hosted->replica).options->is_compacted || loss.margin_count > 0) {
+    if (is_own || !takes_trims || replica_status(hosted->replica).options->is_compacted ||
+        loss.margin_count > 0) {
         return 0;
     }
     return (uint64_t)loss.end.value;

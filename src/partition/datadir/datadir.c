@@ -358,6 +358,11 @@ enum pyr_err dir_open(struct io_loop *loop,
     TRY(marked_dir_check(dir.io, dir.path, options->must_exist, reterr));
     enum dir_content content = CONTENT_FOREIGN;
     TRY(marked_dir_read_content(dir.io, dir.path, DIR_MARKER_NAME, &content, reterr));
+    if (content == CONTENT_FOREIGN && options->must_exist) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "directory '%s' is not a Pyralog store: it has no file pyralog.store",
+                       dir.path);
+    }
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "directory '%s' is not empty and is not a Pyralog store; choose another. "

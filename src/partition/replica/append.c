@@ -36,19 +36,7 @@ enum pyr_err replica_check_serving(const struct replica *replica, struct pyr_err
                        "log '%s': the new leader has not committed its first batch yet; retry",
                        replica->partition->name);
     }
-    if (replica_state_is_blocked(replica)) {
-        bool awaits_operator = replica_loss_ranges(replica) != nullptr;
-        return err_set(reterr, awaits_operator ? PYR_ERR_CORRUPT : PYR_ERR_BUSY,
-                       "log '%s' cannot load its producer state until its damaged records are "
-                       "repaired or given up; run 'pyralog why'",
-                       replica->partition->name);
-    }
-    if (!replica->state.is_known) {
-        enum pyr_err failure = replica->state_failure;
-        return err_set(reterr, failure == PYR_OK ? PYR_ERR_BUSY : failure,
-                       "log '%s': its producer state is not loaded", replica->partition->name);
-    }
-    return PYR_OK;
+    return replica_check_state(replica, reterr);
 }
 
 /* Return the epoch and offsets that identify the batch ending at @offset_end, so that the caller

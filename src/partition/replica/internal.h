@@ -250,6 +250,7 @@ struct replica {
     struct cache_cursor hash_cursor; /* Where log_hash.c last read the write cache. */
     struct hash_search hash_search;
     struct damage_queue damage_queue;
+    bool is_shrunk;               /* See replica_set_shrunk(). */
     struct replica_mirror mirror; /* Owner: mirror.c. Checks the segment files. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
@@ -912,6 +913,9 @@ void replica_state_cancel_build(struct replica *replica);
 
 /** Return whether damage keeps @replica from building its state. */
 bool replica_state_is_blocked(const struct replica *replica);
+
+/** Return PYR_OK if @replica has its state, or else why not. PYR_ERR_BUSY means that it soon will. */
+enum pyr_err replica_check_state(const struct replica *replica, struct pyr_error *reterr);
 
 /** Start the build of the state over now, because the damage that has blocked it is gone. */
 void replica_state_rebuild(struct replica *replica);

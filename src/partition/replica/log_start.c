@@ -133,6 +133,7 @@ enum pyr_err replica_check_trim(struct replica *replica,
                                 struct record_offset record_offset,
                                 struct pyr_error *reterr)
 {
+    TRY(replica_check_state(replica, reterr)); /* Only the state would apply the trim. */
     return start_check(replica, record_offset.value,
                        partition_record_bounds(replica->partition).committed.value, reterr);
 }

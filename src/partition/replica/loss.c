@@ -275,11 +275,11 @@ static void measure_step(struct replica *replica)
         loss_start_job(loss, measure_run);
         return;
     }
+    bool may_be_put_back =
+        segment_is_reconstructed(&loss->scan.view.info) && loss->scan.found.record_count > 0;
     loss_scan_end(replica->partition, &loss->scan);
     struct segment_damage *marks = segment_damage_at(replica->partition->segments, loss->offset);
     bool is_restored = loss->scan.is_damaged && !loss->scan.has_gaps;
-    bool may_be_put_back =
-        segment_is_reconstructed(&loss->scan.view.info) && loss->scan.found.record_count > 0;
     marks->is_measured = true;
     if (loss->error.code != PYR_OK) {
         announce_loss(replica);

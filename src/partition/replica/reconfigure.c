@@ -490,7 +490,7 @@ static enum pyr_err catch_up_check(struct replica *replica,
     if (MUTANT(voter_before_caught_up)) {
         return PYR_OK;
     }
-    if (behind) {
+    if (behind && !replica->is_shrunk) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': node %" PRId32 " is still catching up",
                        replica->partition->name, behind->node.value);
     }

@@ -105,7 +105,7 @@ static void send_missing(struct replica *replica, const struct peer_msg *request
     struct consensus_message response = repair_response_to(replica, &request->message);
 
     response.as.repair.is_missing = true;
-    response.as.repair.boundary.offset = INT64_MAX; /* To version 0.5.0, the gap's end. */
+    response.as.repair.boundary.offset = INT64_MAX; /* The gap's end, to 0.5.0. */
     repair_respond(replica, &request->envelope.from, &response, (struct bytes){0});
 }
 

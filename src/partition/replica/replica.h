@@ -703,6 +703,13 @@ void replica_check_log(struct replica *replica);
 /** Return a summary of the known, unrepaired damage in all segments of @replica. */
 struct segment_damage_summary replica_damage(const struct replica *replica);
 
+/** Return whether @replica has built its state, which most writes need. */
+bool replica_has_state(const struct replica *replica);
+
+/** If @replica is damaged and has peers, scan all of its log again, even the segments with known
+ * gaps. A salvage ends the repairs from peers, so it must not rely on an old scan. */
+void replica_recheck_log(struct replica *replica);
+
 /** Return whether @replica knows of damage, is still looking for it, or lacks its state. */
 bool replica_has_damage(const struct replica *replica);
 

@@ -120,6 +120,11 @@ static void exclude_other_voters(struct replica *replica)
     }
 }
 
+void replica_set_shrunk(struct replica *replica, bool is_shrunk)
+{
+    replica->is_shrunk = is_shrunk;
+}
+
 void replica_shrink(struct replica *replica)
 {
     const struct quorum_config sole = sole_config(replica);

@@ -21,5 +21,9 @@ bool replica_poll_successors(struct replica *replica,
                              const struct replica_id *successors,
                              int32_t count);
 
+/** Say whether a salvage has taken the other replicas of @replica. Its log then has one copy and
+ * takes no writes, so it grows as soon as a quorum of the new voters has caught up. */
+void replica_set_shrunk(struct replica *replica, bool is_shrunk);
+
 /** Take the next step toward replica_is_sole(). All other voters must be gone for good. */
 void replica_shrink(struct replica *replica);

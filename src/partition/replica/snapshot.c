@@ -586,9 +586,31 @@ static void forgo_missed_snapshot(struct replica *replica)
 
 /* -- Saving -- */
 
+bool replica_has_state(const struct replica *replica)
+{
+    return replica->state.is_known;
+}
+
 bool replica_state_is_blocked(const struct replica *replica)
 {
     return !replica->state.is_known && replica->state_failure == PYR_ERR_CORRUPT;
+}
+
+enum pyr_err replica_check_state(const struct replica *replica, struct pyr_error *reterr)
+{
+    if (replica_state_is_blocked(replica)) {
+        bool awaits_operator = replica_loss_ranges(replica) != nullptr;
+        return err_set(reterr, awaits_operator ? PYR_ERR_CORRUPT : PYR_ERR_BUSY,
+                       "log '%s' cannot do that until its damaged records are "
+                       "repaired or given up; run 'pyralog why'",
+                       replica->partition->name);
+    }
+    if (!replica->state.is_known) {
+        enum pyr_err failure = replica->state_failure;
+        return err_set(reterr, failure == PYR_OK ? PYR_ERR_BUSY : failure,
+                       "log '%s': its producer state is not loaded", replica->partition->name);
+    }
+    return PYR_OK;
 }
 
 bool replica_may_snapshot(const struct replica *replica)

@@ -646,7 +646,7 @@ TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
 }
 
 /* LOS-1 */
-/* Fill a log whose first batch has a key that is overwritten later, and whose second is internal. */
+/* Fill a log whose first batch is overwritten later, and whose second is internal. */
 static void init_with_internal_batch(struct gap_case *fixture)
 {
     uint8_t memory[CONTROL_BATCH_BYTES_MAX];

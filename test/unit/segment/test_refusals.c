@@ -120,7 +120,7 @@ TEST(segment_append, rolls_although_the_prepared_file_is_gone)
     segment_append_run(&job);
     CHECK_INT(segment_append_apply(log, &job, nullptr), PYR_OK);
 
-    segment_damage_check_all(log);
+    segment_damage_check_all(log, false);
     CHECK(log->rows[2]->damage.needs_check && !log->rows[3]->damage.needs_check);
     log->use_mmap = true;
     file_cache_evict(log->files, log->rows[3]);

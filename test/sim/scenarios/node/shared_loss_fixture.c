@@ -339,27 +339,19 @@ bool is_in_salvage(struct scene *scene)
     return false;
 }
 
-void await_salvage_end(struct scene *scene)
-{
-    for (int turn = 0; is_in_salvage(scene); turn++) {
-        CHECK(turn < 120);
-        wait_s(scene, 1);
-    }
-}
-
 void accept_losses(struct scene *scene)
 {
-    const struct wire_message request = {.kind = WIRE_ACCEPT_LOSS,
-                                         .as.accept_loss.log = scene->log};
+    struct wire_message request = {.kind = WIRE_ACCEPT_LOSS,
+                                   .as.accept_loss = {.log = scene->log, .checks_log = true}};
 
     for (int turn = 0; turn < 300; turn++) {
         struct wire_message response;
         if (!try_leader(scene, request, &response)) {
             continue;
         }
+        request.as.accept_loss.checks_log = false;
         CHECK_INT(response.as.accept_loss_response.error, PYR_OK);
         if (!response.as.accept_loss_response.is_damaged) {
-            await_salvage_end(scene);
             return;
         }
     }
@@ -379,7 +371,6 @@ void fill_losses(struct scene *scene)
         const struct wire_fill_loss_response loss = response.as.fill_loss_response;
         CHECK_INT(loss.error, PYR_OK);
         if (!loss.is_damaged) {
-            await_salvage_end(scene);
             return;
         }
         request.as.fill_loss = (struct wire_fill_loss){.log = scene->log};

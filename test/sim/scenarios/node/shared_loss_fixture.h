@@ -93,9 +93,6 @@ void flip_batch_and_wal(struct scene *scene, int32_t number, int64_t offset);
 /** Return whether any running node knows of a salvage of the log that has not ended. */
 bool is_in_salvage(struct scene *scene);
 
-/** Wait until the partition has all of its replicas again. */
-void await_salvage_end(struct scene *scene);
-
 /** Do what `pyralog topic accept-loss` does. */
 void accept_losses(struct scene *scene);
 

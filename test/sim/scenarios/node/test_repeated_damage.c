@@ -282,6 +282,37 @@ TEST(repeated_damage, logs_that_are_put_back_without_their_indexes_lose_nothing)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* Its snapshot goes with it, so the missing files block the state. */
+TEST(repeated_damage, a_directory_that_was_moved_away_can_be_put_back)
+{
+    struct fixture fixture;
+    char path[PATH_BYTES_MAX];
+    start_with_records(&fixture, RECORDS);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    fixture_stop(&fixture);
+    struct sim_disk *complete = sim_disk_copy(disk_of(&fixture));
+    sim_damage_delete_parent(disk_of(&fixture), first.log);
+    fixture_resume(&fixture);
+    fixture_run_s(&fixture, 30);
+    CHECK(strstr(fixture.message, "most writes fail meanwhile"));
+    fixture_shut_down(&fixture);
+
+    for (size_t index = 0; index < sim_disk_file_count(complete); index++) {
+        (void)sim_disk_file(complete, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (strstr(path, ASK_TOPIC "-0/0")) {
+            fixture_put_back(&fixture, path, sim_damage_read(complete, path));
+        }
+    }
+    fixture_resume(&fixture);
+
+    for (int64_t offset = 0; offset < fixture.end; offset++) {
+        CHECK_INT(fetch_error_at(&fixture, offset), PYR_OK);
+    }
+    fixture_produce(&fixture, 1);
+    sim_disk_destroy(complete);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 static void note_stale_finding(void *ctx, const void *result)
 {
     const struct verify_result *verified = result;

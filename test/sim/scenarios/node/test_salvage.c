@@ -169,3 +169,53 @@ TEST(salvage, lets_a_move_that_begins_meanwhile_finish_afterward)
     expect_records(&scene, 0, RECORD(DAMAGED));
     cluster_sim_destroy(scene.cluster);
 }
+
+/* The followers still have the records, in the segment of the gap and in another one. */
+TEST(salvage, first_repairs_what_has_rotted_on_the_leader_since_its_scan)
+{
+    struct scene scene;
+    int32_t keeper = start_damaged(&scene);
+    flip_record(&scene, keeper, DAMAGED + 12);
+    flip_record(&scene, keeper, DAMAGED + 30);
+
+    accept_losses(&scene);
+
+    expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
+
+TEST(salvage, is_done_when_a_write_quorum_has_a_copy_and_no_sooner)
+{
+    struct scene scene;
+    int32_t keeper = start_damaged(&scene);
+    request_salvage(&scene);
+    wait_s(&scene, 10);
+    cluster_sim_crash(scene.cluster, (keeper + 1) % NODES);
+
+    accept_losses(&scene);
+
+    CHECK(!replica_is_sole(replica_on(&scene, keeper)));
+    append_record(&scene);
+    cluster_sim_start(scene.cluster, (keeper + 1) % NODES);
+    expect_healed(&scene, RECORD(DAMAGED));
+    cluster_sim_destroy(scene.cluster);
+}
+
+/* It would otherwise take effect only after a fill, and delete the filled records. */
+TEST(salvage, must_come_before_a_trim_if_the_state_is_blocked)
+{
+    struct scene scene;
+    scene_start(&scene, NODES);
+    flip_everywhere(&scene, DAMAGED);
+    restart_without_snapshots(&scene);
+    wait_s(&scene, 15);
+    const struct wire_message trim = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = scene.log, .offset = DAMAGED + 1, .timeout_ms = 1000}};
+
+    CHECK_INT(ask_leader(&scene, trim).as.outcome.error, PYR_ERR_CORRUPT);
+
+    fill_losses(&scene);
+    expect_healed(&scene, 0);
+    cluster_sim_destroy(scene.cluster);
+}
