@@ -87,33 +87,31 @@ HEALING_MISTAKES = {
     "EXCLUDE_WRITE_QUORUM": ((3, 2, 2), "a replica excludes a whole write quorum"),
 }
 
-# The same for salvage.pml. Each entry names its bounds and W.
+# The same for salvage.pml. Each entry names its bounds, in which W is 2.
+# The code lacks the rules SALVAGE_FIXES, which only a second salvage needs; see docs/internals/model.md.
+SALVAGE_FIXES = dict.fromkeys(("FIX_SOLE_VOTE", "FIX_DURABLE_CONFIG", "FIX_RECIPIENT"))
 SALVAGE_BOUNDS = {
-    "entry": {"EPOCHS": 3, "ENTRIES": 1, "RECORDS": 2},
-    "history": {"EPOCHS": 3, "ENTRIES": 0, "RECORDS": 3},
-    "twice": {"IN_TURN": None, "EPOCHS": 4, "ENTRIES": 0, "RECORDS": 4},
-    "twice-entry": {"IN_TURN": None, "EPOCHS": 2, "ENTRIES": 1, "RECORDS": 4},
+    "once": {"ONCE": None, "EPOCHS": 4, "ENTRIES": 1, "RECORDS": 3},
+    "twice": {"EPOCHS": 3, "ENTRIES": 1, "RECORDS": 4, **SALVAGE_FIXES},
+    "twice-epochs": {"EPOCHS": 4, "ENTRIES": 0, "RECORDS": 4, **SALVAGE_FIXES},
 }
 SALVAGE_MISTAKES = {
-    "RETIRE_ANY_EPOCH": ("entry", 2, "a replica retires although it has promised an epoch above the record's"),
-    "UNSYNCED_KEEPER": ("entry", 2, "a keeper commits an entry that only its followers have synced"),
-    "FORCE_PAST_SURVIVOR": ("entry", 2, "a keeper forces an election when only some other voters have retired"),
-    "FORCE_WITHOUT_KEEPER": ("entry", 2, "a forced election lacks the keeper's vote"),
-    "ANY_OTHER_IDENTITY": ("twice", 2, "a keeper excludes a voter that a later record has replaced"),
-    "SALVAGE_EARLY": ("history", 2, "a keeper salvages before it is the only voter"),
-    "SOLE_VOTER_GRANTS": ("history", 2, "the only voter votes for a removed replica"),
-    "ADD_WHILE_SHRINKING": ("history", 2, "a leader adds replicas while the partition shrinks"),
-    "REPLACED_LEADER_ADDS": ("history", 2, "a leader that the record has replaced adds replicas"),
-    "GROW_OLD_IDENTITY": ("history", 2, "the partition grows with the old identities"),
-    "FORGET_RECORD": ("history", 2, "a restarted node acts on an older record than before"),
-    "END_WITHOUT_VERSION": ("twice-entry", 2, "the controller accepts the END of an earlier salvage"),
+    "RETIRE_ANY_EPOCH": ("once", "a replica retires although it has promised an epoch above the record's"),
+    "BEGIN_UNSYNCED": ("once", "a leader sends BEGIN before it has synced a committed entry"),
+    "COMMIT_UNSYNCED": ("once", "a keeper commits an entry that only its followers have synced"),
+    "FORCE_PAST_SURVIVOR": ("once", "a keeper forces an election when only some other voters have retired"),
+    "SALVAGE_EARLY": ("once", "a keeper salvages before it is the only voter"),
+    "SALVAGE_WITH_LEARNERS": ("twice", "a keeper salvages while it has learners"),
+    "ADD_WHILE_SHRINKING": ("once", "a leader adds replicas while the partition shrinks"),
+    "SUCCESSOR_UNCHECKED": ("once", "a new replica takes the batches that are sent to the retired one"),
+    "FORGET_RECORD": ("twice-epochs", "a restarted node acts on an older record than before"),
+    "END_WITHOUT_VERSION": ("twice", "the controller accepts the END of an earlier salvage"),
 }
-# These leave the partition without a leader forever (MODEL-14).
+# These keep the salvage from ever finishing (MODEL-14).
 SALVAGE_PROGRESS_MISTAKES = {
-    "FORCE_ONLY_ALONE": ("entry", 1, "a forced election waits for all other voters to retire"),
-    "FORCE_NEEDS_BOTH_HALVES": ("history", 2, "a forced election needs a survivor in both halves of a joint configuration"),
-    "BEGIN_LOWER_EPOCH": ("history", 2, "a deposed leader takes over from the keeper of a higher epoch"),
-    "REPLACED_LEADER_BEGINS": ("history", 1, "a leader that a GROWING record has replaced becomes the keeper"),
+    "NO_TAKEOVER": ("once", "a later leader that is not the keeper sends no BEGIN"),
+    "KEEPER_BEGINS_ONCE": ("once", "a keeper that is elected again sends no BEGIN"),
+    "BEGIN_WITHOUT_VOTE": ("twice-epochs", "a leader sends BEGIN although it votes in only one half of its configuration"),
 }
 
 
@@ -171,19 +169,32 @@ def healing_cases():
 
 
 def salvage_cases():
-    def case_of(name, title, bounds, write_quorum, *flags):
-        return Case(name, title, 3, write_quorum, SALVAGE_MODEL, **SALVAGE_BOUNDS[bounds], **dict.fromkeys(flags))
+    def case_of(name, title, bounds, *flags, write_quorum=2, without=None):
+        defines = {key: value for key, value in SALVAGE_BOUNDS[bounds].items() if key != without}
+        return Case(name, title, 3, write_quorum, SALVAGE_MODEL, **defines, **dict.fromkeys(flags))
 
-    found = [case_of(f"safe-salvage-{bounds}-2", "", bounds, 2, "PROGRESS") for bounds in SALVAGE_BOUNDS]
-    others = itertools.product(("entry", "history"), (1, 3))
-    found += [case_of(f"safe-salvage-{bounds}-{quorum}", "", bounds, quorum, "PROGRESS") for bounds, quorum in others]
-    found.append(case_of("safe-salvage-no-begin-version", "", "history", 2, "NO_BEGIN_VERSION"))
+    found = [case_of(f"safe-salvage-{bounds}-2", "", bounds, "PROGRESS") for bounds in SALVAGE_BOUNDS]
+    for bounds, quorum in itertools.product(SALVAGE_BOUNDS, (1, 3)):
+        found.append(case_of(f"safe-salvage-{bounds}-{quorum}", "", bounds, write_quorum=quorum))
     for mistakes, flags in ((SALVAGE_MISTAKES, ()), (SALVAGE_PROGRESS_MISTAKES, ("PROGRESS",))):
-        for name, (bounds, quorum, title) in mistakes.items():
-            found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, quorum, "MISTAKE_" + name, *flags))
-    found.append(case_of("reach-forced", "a keeper excludes all other voters, and leads", "entry", 2, "REACH_FORCED"))
-    found.append(case_of("reach-takeover", "another leader becomes the keeper, and salvages", "entry", 2, "REACH_TAKEOVER"))
-    found.append(case_of("reach-regrowth", "all replicas are voters again, with the salvaged log", "entry", 2, "REACH_REGROWTH"))
+        for name, (bounds, title) in mistakes.items():
+            found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, "MISTAKE_" + name, *flags))
+    found.append(case_of("reach-forced", "a keeper excludes all other voters, and leads", "once", "REACH_FORCED"))
+    found.append(case_of("reach-takeover", "another leader becomes the keeper, and salvages", "once", "REACH_TAKEOVER"))
+    found.append(case_of("reach-regrowth", "all replicas are voters again, with the salvaged log", "once", "REACH_REGROWTH"))
+    found.append(case_of("reach-second-salvage", "a new replica is the keeper of a second salvage", "twice-epochs", "REACH_SECOND_SALVAGE"))
+    for quorum in (1, 3):
+        found.append(case_of(f"reach-stuck-{quorum}", "a shrinking partition gets no leader", "once", "PROGRESS", write_quorum=quorum))
+
+    # The known defects of the code.
+    title = "a sole keeper elects a learner that has the log from before the salvage"
+    found.append(case_of("reach-defect-sole-vote", title, "twice", without="FIX_SOLE_VOTE"))
+    title = "that learner commits an entry, and retires with it"
+    found.append(case_of("reach-defect-sole-vote-loss", title, "twice", "SKIP_HISTORY", without="FIX_SOLE_VOTE"))
+    title = "a keeper loses the configuration in which it votes, and is never elected"
+    found.append(case_of("reach-defect-durable-config", title, "twice-epochs", "PROGRESS", without="FIX_DURABLE_CONFIG"))
+    title = "a new replica copies the log of a deposed leader"
+    found.append(case_of("reach-defect-recipient", title, "twice-epochs", without="FIX_RECIPIENT"))
     return found
 
 

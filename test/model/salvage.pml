@@ -1,40 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A model of a cluster that shrinks a partition to its leader, salvages it, and grows it again
- * (node/replica/salvage.c, metadata/salvage.c).
+ * (node/replica/salvage.c, metadata/salvage.c, partition/replica/shrink.c).
  *
  * Records in the metadata log name the partition's phase and its target replicas. The keeper is the
  * one replica whose identity a SHRINKING record does not replace. The steps are:
  *
- *   begin    a leader gets a SHRINKING record that makes it the keeper; this includes a renewal
+ *   begin    a leader gets a SHRINKING record that makes it the keeper; this includes a takeover
  *   retire   a node replaces its replica with the record's identity, which has an empty log
- *   elect    an ordinary or a forced election, with all of its votes
+ *   exclude  the keeper stops counting the other voters, all of which have retired
+ *   elect    an election, with all of its votes
  *   append   a follower copies the leader's whole log; a quorum of such copies commits it at once
- *   change   a leader appends a joint or a final configuration
+ *   change   a leader appends a configuration
  *   salvage  the keeper rewrites its history
  *   finish   the keeper gets a GROWING record (END)
- *   write    a leader appends the one entry that the model follows, without syncing it
- *   sync     the leader makes that entry durable
- *   crash    the leader loses that entry; any other crash is equivalent to a pause and an election
+ *   write    a leader appends the one entry that the model follows
+ *   sync     the leader makes that entry or its configuration durable
+ *   crash    the leader loses it instead; any other crash is equivalent to a pause and an election
  *
  * A node applies records only when it acts on one, and may skip some. A request to the controller
- * succeeds at once or never: with compare-and-set, a delayed request is equivalent to a record that
- * no node has applied yet. A cleared phase has the same rules as GROWING. Any replica with a log
- * may campaign, even a learner, and a leader may add voters that have not caught up.
+ * is a compare-and-set on the number of reassignments, so a delayed request is equivalent to a
+ * record that no node has applied yet. The exception is a BEGIN that arrives after END, which keeps
+ * that number. A cleared phase has the same rules as GROWING.
  *
- * An identity is one bit, and a set of identities has one octal digit for each record that creates
- * some. Messages are addressed to identities.
+ * An identity is one bit, and a set of identities has one octal digit for each reassignment.
+ * Messages are addressed to nodes, and only the responses name an identity. A new replica ignores
+ * all requests until a peer has answered its rollback check.
  *
  * Invariants:
  *   MODEL-11  A leader that is elected after a commit has the committed entry.
  *   MODEL-12  After a salvage, a replica with an earlier history neither commits nor is a member of
  *             a later configuration.
  *   MODEL-13  Some replica that is not retired has each committed entry on disk.
- *   MODEL-14  While the partition shrinks, some replica can be elected, even if no more replicas
- *             retire because failed elections have raised their promised epochs.
+ *   MODEL-14  If W is 2 and the faults stop, the partition gets a leader and all of its replicas,
+ *             even if failed elections have raised promised epochs.
  *
- * Defines: N (only 3), W, EPOCHS, RECORDS (at most 4), ENTRIES (0 or 1), IN_TURN, PROGRESS
- * (checks MODEL-14), NO_BEGIN_VERSION, and the bugs listed in test/model/README.md.
+ * The code can violate these in a second salvage. Each FIX_ define adds a rule that the code
+ * lacks, and the three together remove the violations.
+ *
+ * Defines: N (only 3), W, EPOCHS, RECORDS (at most 4), ENTRIES (0 or 1), ONCE (no second salvage),
+ * PROGRESS (checks MODEL-14), SKIP_HISTORY (does not check MODEL-12), and the fixes and bugs listed
+ * in test/model/README.md.
  * Reference: docs/internals/model.md.
  */
 #ifndef N
@@ -52,136 +58,150 @@
 #ifndef ENTRIES
 #define ENTRIES 1
 #endif
+#ifndef SKIP_HISTORY
+#define SKIP_HISTORY 0
+#endif
+
+/* What the cluster may use beyond those bounds to finish after the last fault (MODEL-14). */
+#define EXTRA_RECORDS 3
+#define TURNS_MAX 90
 
 #define GROWING 0
 #define SHRINKING 1
 
 #define MIN(a, b) ((a) < (b) -> (a) : (b))
 #define HAS_BIT(bits, i) (((bits) >> (i)) & 1)
+#define ANY_NODE(condition) (condition(0) || condition(1) || condition(2))
+#define EACH_NODE(condition) (condition(0) && condition(1) && condition(2))
 
-#define CREATED_BY(version) (7 << (3 * (version)))
-#define OF_NODE(n) (4681 << (n)) /* Octal 11111. */
+#define CREATED_BY(moves) (7 << (3 * (moves)))
+#define OF_NODE(n) (2396745 << (n)) /* Octal 11111111. */
 #define HAS_NODE(ids, n) (((ids) & OF_NODE(n)) != 0)
 #define COUNT(ids) (HAS_NODE(ids, 0) + HAS_NODE(ids, 1) + HAS_NODE(ids, 2))
 
 /* A log's rank orders it for elections: its last epoch, and then its entries in that epoch. */
-#define FIRST_RANK(epoch) (16 * (epoch))
+#define FIRST_RANK(epoch) (32 * (epoch))
 
 typedef record {
     byte phase;
     byte epoch;
-    short keeper;
-    short targets;
+    byte moves;  /* The number of reassignments. Each BEGIN is one. */
+    byte keeper; /* The keeper's node. */
+    int targets;
 };
-record records[RECORDS + 1];
+record records[RECORDS + EXTRA_RECORDS + 1];
 byte latest; /* The version of the last record. */
 
+/* The epoch of a BEGIN that the keeper has sent, and that is still on its way, or 0. */
+byte delayed_epoch;
+
 typedef replica {
-    byte known; /* The version of the last record that the node has applied. */
-    short id;
-    byte promise;
+    int id;
+    int excluded; /* The voters that it does not count. */
 
     /* The log. */
-    byte rank;        /* 0 if the log is empty. */
-    byte history;     /* The version of the record under which it was last salvaged. */
+    int voters;
+    int old_voters; /* Differs from voters only in a joint configuration. */
+    int learners;
+    short rank;   /* 0 if the log is empty. */
+    byte history; /* The version of the record under which it was last salvaged. */
     bool has_entry;
-    short voters;
-    short old_voters; /* Differs from voters only in a joint configuration. */
+
+    byte known; /* The version of the last record that the node has applied. */
+    byte promise;
+    bool is_checking; /* No peer has answered its rollback check yet. */
 
     /* A leader's memory. */
+    int probed; /* The members whose responses have told it where to continue their logs. */
     bool leads;
     bool is_unsynced; /* The entry is not durable yet. */
     bool is_settled;  /* The configuration is committed. */
     bool has_begun;   /* It has sent BEGIN in this epoch. */
-    short excluded;
+
+    /* The configuration that a crash would bring back. All are 0 if the latest one is durable. */
+    int synced_voters;
+    int synced_old_voters;
+    int synced_learners;
 };
 replica r[N];
 
-short started;    /* The identities that have ever run. A peer may hear of them at any time. */
+int started;      /* The identities that have ever run. A peer may hear of them at any time. */
 byte used_epochs; /* Bitmask. A real epoch contains its candidate's node id. */
 
 /* For the properties. */
 byte written;
 bool committed;
 byte last_history;
-short grown; /* The targets of the last GROWING record. */
 
 /* The choices of a step: the acting node, the record that it acts on, a new epoch, and a follower.
  * These and the scratch variables are 0 between steps. */
 byte i, v, e, peer;
-byte j, k;
-short ids, retired;
-bool is_ordinary, is_forced, is_electable;
+byte j, turns;
+int ids;
 
-#define MEMBERS(n) (r[n].voters | r[n].old_voters)
+#define VOTERS(n) (r[n].voters | r[n].old_voters)
+#define MEMBERS(n) (VOTERS(n) | r[n].learners)
 #define IS_JOINT(n) (r[n].voters != r[n].old_voters)
-#define IS_KEEPER (records[v].phase == SHRINKING && records[v].keeper == r[i].id)
+#define HAS_UNSYNCED_CONFIG(n) (r[n].synced_voters != 0)
+#define IS_SYNCED(n) (!r[n].is_unsynced && !HAS_UNSYNCED_CONFIG(n))
+#define IS_SHRINKING (records[v].phase == SHRINKING)
+#define IS_KEEPER (IS_SHRINKING && records[v].keeper == i)
 
-/* -- Quorums -- */
+/* -- Quorums of replica i among the identities in ids -- */
 
-/* A half of a joint configuration whose voters are all excluded needs no acknowledgement. */
-#define IS_WRITE_QUORUM(half) (COUNT(half & ids) >= MIN(W, COUNT(half & ~r[i].excluded)))
-#define IS_ELECTION_QUORUM(half) (COUNT(half & ids) > COUNT(half) - MIN(W, COUNT(half)))
+/* An exclusion does not change a half that it would leave empty (quorum_set_exclude_voters). */
+#define COUNTED(half) ((half & ~r[i].excluded) != 0 -> half & ~r[i].excluded : half)
+#define WRITE_SIZE(half) MIN(W, COUNT(half))
+#define WRITES(half) (COUNT(half & ids) >= WRITE_SIZE(half))
+#define ELECTS(half) (COUNT(half & ids) > COUNT(half) - WRITE_SIZE(half))
+#define IS_WRITE_QUORUM (WRITES(COUNTED(r[i].voters)) && WRITES(COUNTED(r[i].old_voters)))
+#define IS_ELECTION_QUORUM (ELECTS(COUNTED(r[i].voters)) && ELECTS(COUNTED(r[i].old_voters)))
 
 /* The followers may retire at any time after BEGIN, so their copies alone commit nothing. */
-#ifdef MISTAKE_UNSYNCED_KEEPER
-#define AWAITS_OWN_SYNC false
+#ifdef MISTAKE_COMMIT_UNSYNCED
+#define COMMITS IS_WRITE_QUORUM
 #else
-#define AWAITS_OWN_SYNC (r[i].is_unsynced && (r[i].has_begun || r[i].excluded != 0))
+#define COMMITS (IS_WRITE_QUORUM && (!r[i].has_begun || IS_SYNCED(i)))
 #endif
-#define COMMITS                                                                                    \
-    (IS_WRITE_QUORUM(r[i].voters) && IS_WRITE_QUORUM(r[i].old_voters) && !AWAITS_OWN_SYNC)
-
-/* Candidate c excludes its voter on node n if that node has started the identity in record v. */
-#ifdef MISTAKE_ANY_OTHER_IDENTITY
-#define SEEMS_RETIRED(c, n) ((MEMBERS(c) & r[n].id) == 0)
-#else
-#define SEEMS_RETIRED(c, n) HAS_NODE(records[v].targets & started & ~MEMBERS(c), n)
-#endif
-
-/* Only the keeper is sure to have the entries that the excluded voters helped to commit. */
-#define SURVIVORS_VOTE(c) ((MEMBERS(c) & ~retired & ~ids) == 0)
-#define KEEPER_VOTES ((records[v].keeper & ids) != 0)
-#if defined(MISTAKE_FORCE_PAST_SURVIVOR)
-#define MAY_FORCE(c) (retired != 0 && records[v].keeper == r[c].id)
-#elif defined(MISTAKE_FORCE_WITHOUT_KEEPER)
-#define MAY_FORCE(c) SURVIVORS_VOTE(c)
-#elif defined(MISTAKE_FORCE_ONLY_ALONE)
-#define MAY_FORCE(c) (records[v].keeper == r[c].id && (MEMBERS(c) & ~retired & ~r[c].id) == 0)
-#elif defined(MISTAKE_FORCE_NEEDS_BOTH_HALVES)
-#define MAY_FORCE(c)                                                                               \
-    (SURVIVORS_VOTE(c) && KEEPER_VOTES && (r[c].voters & ids) != 0 && (r[c].old_voters & ids) != 0)
-#else
-#define MAY_FORCE(c) (SURVIVORS_VOTE(c) && KEEPER_VOTES)
-#endif
-
-#ifdef MISTAKE_SOLE_VOTER_GRANTS
-#define GRANTS(n, c) (r[n].rank <= r[c].rank)
-#else
-#define GRANTS(n, c) (r[n].rank <= r[c].rank && (n == c || MEMBERS(n) != r[n].id))
-#endif
-
-/* Decide whether the votes of the identities in ids elect candidate c, which knows record v. */
-inline count_votes(c) {
-    retired = 0;
-    for (k : 0 .. N - 1) {
-        retired = retired | (SEEMS_RETIRED(c, k) -> MEMBERS(c) & OF_NODE(k) : 0)
-    }
-    is_ordinary = r[c].rank > 0 && IS_ELECTION_QUORUM(r[c].voters) &&
-                  IS_ELECTION_QUORUM(r[c].old_voters);
-    is_forced = r[c].rank > 0 && !is_ordinary && records[v].phase == SHRINKING && MAY_FORCE(c)
-}
 
 /* -- The partition's log -- */
 
+/* Outside a joint configuration, any replica with a log campaigns until it learns that its
+ * configuration is committed (peers_can_campaign). */
+#define CAMPAIGNS(n) (r[n].rank > 0 && ((VOTERS(n) & r[n].id) != 0 || !IS_JOINT(n)))
+
+/* Whether replica n handles a request that is sent to the identities in set. */
+#ifdef FIX_RECIPIENT
+#define REACHES(set, n)                                                                            \
+    (HAS_NODE(set, n) && !r[n].is_checking && (r[n].promise > 0 || ((set) & r[n].id) != 0))
+#else
+#define REACHES(set, n) (HAS_NODE(set, n) && !r[n].is_checking)
+#endif
+
+#ifdef FIX_SOLE_VOTE
+#define MAY_VOTE(n) (MEMBERS(n) != r[n].id)
+#else
+#define MAY_VOTE(n) true
+#endif
+#define GRANTS(n, c) (n != c && REACHES(VOTERS(c), n) && MAY_VOTE(n) && r[n].rank <= r[c].rank)
+#define MAY_APPEND(n)                                                                              \
+    (REACHES(r[i].probed, n) && r[n].promise <= r[i].promise && r[n].rank != r[i].rank)
+
+inline sync(n) {
+    r[n].is_unsynced = false;
+    r[n].synced_voters = 0;
+    r[n].synced_old_voters = 0;
+    r[n].synced_learners = 0
+}
+
 /* Making a promise durable also syncs the log. */
 inline follow(n, epoch_) {
+    sync(n);
     r[n].promise = epoch_;
+    r[n].probed = 0;
     r[n].leads = false;
-    r[n].is_unsynced = false;
     r[n].is_settled = false;
-    r[n].has_begun = false;
-    r[n].excluded = 0
+    r[n].has_begun = false
 }
 
 /* Candidate i wins epoch e with the votes of the identities in ids. */
@@ -193,52 +213,61 @@ inline elect() {
         :: else
         fi
     }
-    used_epochs = used_epochs | (1 << e);
     r[i].leads = true;
     r[i].rank = FIRST_RANK(e);
-    assert(!committed || r[i].has_entry); /* MODEL-11 */
-    if
-    :: is_forced ->
-        printf("replica %d has forced that election under record %d\n", i, v);
-        r[i].known = v;
-#ifdef MISTAKE_FORCE_PAST_SURVIVOR
-        retired = MEMBERS(i) & ~ids;
-#endif
-        r[i].excluded = retired;
 #ifdef REACH_FORCED
-        assert(!committed || COUNT(retired) < N - 1);
+    assert(!committed || COUNT(r[i].excluded) < N - 1);
 #endif
-    :: else
-    fi
+    assert(!committed || r[i].has_entry) /* MODEL-11 */
 }
 
-inline append() {
-    printf("replica %d copies the log of %d\n", peer, i);
-    follow(peer, r[i].promise);
-    r[peer].rank = r[i].rank;
-    r[peer].history = r[i].history;
-    r[peer].has_entry = r[i].has_entry;
-    r[peer].voters = r[i].voters;
-    r[peer].old_voters = r[i].old_voters
+inline append(n) {
+    printf("replica %d copies the log of %d\n", n, i);
+    follow(n, r[i].promise);
+    r[n].rank = r[i].rank;
+    r[n].history = r[i].history;
+    r[n].has_entry = r[i].has_entry;
+    r[n].voters = r[i].voters;
+    r[n].old_voters = r[i].old_voters;
+    r[n].learners = r[i].learners
 }
 
-inline change(new_set) {
-    printf("replica %d changes the voters from %o to %o (octal)\n", i, r[i].voters, new_set);
+inline change(voters_, learners_) {
+    printf("replica %d changes the voters from %o to %o, with the learners %o (octal)\n", i,
+           r[i].voters, voters_, learners_);
+    r[i].synced_voters = r[i].voters;
+    r[i].synced_old_voters = r[i].old_voters;
+    r[i].synced_learners = r[i].learners;
+    r[i].learners = learners_;
     r[i].old_voters = r[i].voters;
-    r[i].voters = new_set;
+    r[i].voters = voters_;
+    r[i].excluded = r[i].excluded & VOTERS(i);
+    r[i].probed = r[i].probed & MEMBERS(i);
     r[i].rank++;
     r[i].is_settled = false
 }
+
+inline crash() {
+    printf("replica %d crashes, and loses what it has not synced\n", i);
+    if
+    :: HAS_UNSYNCED_CONFIG(i) ->
+        r[i].voters = r[i].synced_voters;
+        r[i].old_voters = r[i].synced_old_voters;
+        r[i].learners = r[i].synced_learners
+    :: else -> r[i].has_entry = false
+    fi;
+    r[i].rank--;
+    r[i].excluded = 0;
+    follow(i, r[i].promise)
+}
+
+#define FOLLOWS(n) (r[n].promise == r[i].promise && r[n].rank >= FIRST_RANK(r[i].promise))
 
 /* Set ids to the replicas that acknowledge leader i's epoch, and meet a condition on replica j. */
 inline collect(condition) {
     ids = 0;
     for (j : 0 .. N - 1) {
-        if
-        :: r[j].promise == r[i].promise && r[j].rank >= FIRST_RANK(r[i].promise) &&
-           !r[j].is_unsynced && condition -> ids = ids | r[j].id
-        :: else
-        fi
+        ids = ids | (FOLLOWS(j) && IS_SYNCED(j) && condition -> r[j].id : 0)
     }
 }
 
@@ -247,7 +276,7 @@ inline commit() {
     if
     :: r[i].leads && r[i].has_entry && !committed && COMMITS ->
         printf("replica %d commits the entry\n", i);
-        assert(r[i].history == last_history); /* MODEL-12 */
+        assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
         committed = true
     :: else
     fi;
@@ -255,105 +284,170 @@ inline commit() {
     if
     :: r[i].leads && !r[i].is_settled && COMMITS ->
         printf("replica %d commits its configuration\n", i);
-        assert(r[i].history == last_history); /* MODEL-12 */
+        assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
         assert(!committed || r[i].has_entry); /* MODEL-11 */
 #ifdef REACH_REGROWTH
-        assert(!committed || last_history == 0 || IS_JOINT(i) || COUNT(ids) < N);
+        assert(!committed || last_history == 0 || IS_JOINT(i) || COUNT(r[i].voters) < N);
 #endif
         r[i].is_settled = true
     :: else
     fi
 }
 
-/* -- The controller -- */
+/* A peer ignores a replica if its configuration has another identity on that node (peers.c). */
+#define ANSWERS_CHECK(n) (n != j && r[n].rank > 0 && !HAS_NODE(MEMBERS(n) & ~r[j].id, j))
 
-#ifdef MISTAKE_BEGIN_LOWER_EPOCH
-#define ACCEPTS_EPOCH(epoch_) true
-#else
-#define ACCEPTS_EPOCH(epoch_) (epoch_ >= records[latest].epoch)
-#endif
+#define ANSWERS_PROBE(n) (n != j && r[n].promise <= r[j].promise -> r[n].id & MEMBERS(j) : 0)
 
-#ifdef MISTAKE_REPLACED_LEADER_BEGINS
-#define ACCEPTS_KEEPER(keeper_) true
-#else
-#define ACCEPTS_KEEPER(keeper_) ((records[latest].targets & keeper_) != 0)
-#endif
-
-#define ACCEPTS_BEGIN(keeper_, epoch_)                                                             \
-    (latest < RECORDS &&                                                                           \
-     (records[latest].phase == SHRINKING -> ACCEPTS_EPOCH(epoch_) : ACCEPTS_KEEPER(keeper_)))
-
-inline begin(keeper_, epoch_) {
-    latest++;
-    records[latest].phase = SHRINKING;
-    records[latest].epoch = epoch_;
-    records[latest].keeper = keeper_;
+/* Checks and probes succeed as early as they can, because any later message may still be lost. */
+inline answer_queries() {
     for (j : 0 .. N - 1) {
-        ids = ids | (OF_NODE(j) & (HAS_NODE(keeper_, j) -> keeper_ : CREATED_BY(latest)))
+        r[j].is_checking = r[j].is_checking && !ANY_NODE(ANSWERS_CHECK);
+        if
+        :: r[j].leads ->
+            r[j].probed = r[j].probed | ANSWERS_PROBE(0) | ANSWERS_PROBE(1) | ANSWERS_PROBE(2)
+        :: else
+        fi
     }
-    records[latest].targets = ids
+}
+
+/* -- The controller (metadata/salvage.c) -- */
+
+#define IS_LATER(version) (r[i].promise > records[version].epoch)
+
+#define ACCEPTS_BEGIN                                                                              \
+    (records[v].moves == records[latest].moves &&                                                  \
+     (records[latest].phase == SHRINKING -> IS_LATER(latest)                                       \
+                                          : (records[latest].targets & r[i].id) != 0))
+
+inline begin(node, id_, epoch_) {
+    printf("replica %d is the keeper of record %d, in epoch %d\n", node, latest + 1, epoch_);
+    records[latest + 1].phase = SHRINKING;
+    records[latest + 1].epoch = epoch_;
+    records[latest + 1].moves = records[latest].moves + 1;
+    records[latest + 1].keeper = node;
+    records[latest + 1].targets = (CREATED_BY(records[latest].moves + 1) & ~OF_NODE(node)) | id_;
+    latest++;
+    delayed_epoch = 0
 }
 
 inline finish() {
-    latest++;
-    records[latest].phase = GROWING;
-#ifdef MISTAKE_GROW_OLD_IDENTITY
-    records[latest].targets = records[0].targets;
-#else
-    records[latest].targets = records[latest - 1].targets;
-#endif
-    grown = records[latest].targets
+    printf("replicas get the GROWING record %d\n", latest + 1);
+    records[latest + 1].phase = GROWING;
+    records[latest + 1].moves = records[latest].moves;
+    records[latest + 1].keeper = records[latest].keeper;
+    records[latest + 1].targets = records[latest].targets;
+    latest++
 }
 
-/* -- The nodes -- */
+/* -- The nodes (node/replica/salvage.c) -- */
 
+/* A node that applies record v retires its replica at once, or spares it (prepare_assignment). */
 #ifdef MISTAKE_RETIRE_ANY_EPOCH
-#define MAY_RETIRE true
+#define IS_SPARED false
 #else
-#define MAY_RETIRE (records[v].phase != SHRINKING || r[i].promise <= records[v].epoch)
+#define IS_SPARED (IS_SHRINKING && r[i].promise > records[v].epoch)
+#endif
+#define MUST_RETIRE ((records[v].targets & OF_NODE(i)) > r[i].id && !IS_SPARED)
+
+/* replica_poll_successors() */
+#define HAS_SUCCESSOR(n) HAS_NODE(records[v].targets & started & ~VOTERS(i), n)
+#define IS_GONE(n) (n == i || !HAS_NODE(VOTERS(i), n) || HAS_SUCCESSOR(n))
+#ifdef MISTAKE_FORCE_PAST_SURVIVOR
+#define MAY_SHRINK (IS_KEEPER && (EACH_NODE(IS_GONE) || ANY_NODE(HAS_SUCCESSOR)))
+#else
+#define MAY_SHRINK (IS_KEEPER && EACH_NODE(IS_GONE))
 #endif
 
-#define IS_TARGET ((records[v].targets & r[i].id) != 0)
-#if defined(MISTAKE_ADD_WHILE_SHRINKING)
-#define MAY_ADD (IS_TARGET && r[i].rank < FIRST_RANK(r[i].promise) + 6) /* Bounds the log. */
-#elif defined(MISTAKE_REPLACED_LEADER_ADDS)
-#define MAY_ADD (records[v].phase != SHRINKING)
+/* replica_prepare_to_shrink() */
+#ifdef MISTAKE_BEGIN_UNSYNCED
+#define HAS_SYNCED_COMMITS true
 #else
-#define MAY_ADD (records[v].phase != SHRINKING && IS_TARGET)
+#define HAS_SYNCED_COMMITS (IS_SYNCED(i) || !(r[i].is_unsynced -> committed : r[i].is_settled))
+#endif
+#ifdef MISTAKE_BEGIN_WITHOUT_VOTE
+#define VOTES_IN_EACH_HALF true
+#else
+#define VOTES_IN_EACH_HALF ((r[i].voters & r[i].old_voters & r[i].id) != 0)
+#endif
+#ifdef FIX_DURABLE_CONFIG
+#define MAY_USE_CONFIG (!HAS_UNSYNCED_CONFIG(i))
+#else
+#define MAY_USE_CONFIG true
+#endif
+#define IS_PREPARED (r[i].leads && HAS_SYNCED_COMMITS && MAY_USE_CONFIG && VOTES_IN_EACH_HALF)
+
+/* salvage_step() */
+#if defined(MISTAKE_NO_TAKEOVER)
+#define MUST_BEGIN_AGAIN (IS_KEEPER && !MAY_SHRINK && IS_LATER(v))
+#elif defined(MISTAKE_KEEPER_BEGINS_ONCE)
+#define MUST_BEGIN_AGAIN (IS_SHRINKING && !IS_KEEPER && IS_LATER(v))
+#else
+#define MUST_BEGIN_AGAIN (IS_SHRINKING && !MAY_SHRINK && IS_LATER(v))
 #endif
 
-#define NEEDS_RECORD (!IS_KEEPER || records[v].epoch < r[i].promise)
-#ifdef MISTAKE_UNSYNCED_KEEPER
-#define MAY_BEGIN (r[i].leads && NEEDS_RECORD)
-#else
-#define MAY_BEGIN (r[i].leads && NEEDS_RECORD && !r[i].is_unsynced)
-#endif
+#define MAY_CHANGE (r[i].is_settled && IS_SYNCED(i))
+#define MAY_START_CHANGE (MAY_CHANGE && !IS_JOINT(i))
+#define MAY_REMOVE (MAY_SHRINK && MAY_START_CHANGE && MEMBERS(i) != r[i].id)
+#define OTHER_VOTERS (VOTERS(i) & ~r[i].id)
+#define MAY_EXCLUDE (MAY_SHRINK && (VOTERS(i) & r[i].id) != 0 && r[i].excluded != OTHER_VOTERS)
 
-#define MAY_CHANGE (r[i].is_settled && !r[i].is_unsynced)
-
-#ifdef MISTAKE_SALVAGE_EARLY
-#define IS_ALONE (r[i].leads && r[i].voters == r[i].id)
+/* replica_is_sole(). A replica that does not lead may know that its configuration is committed. */
+#define IS_CONFIG_COMMITTED (r[i].is_settled || !r[i].leads)
+#if defined(MISTAKE_SALVAGE_EARLY)
+#define IS_SOLE r[i].leads
+#elif defined(MISTAKE_SALVAGE_WITH_LEARNERS)
+#define IS_SOLE (IS_CONFIG_COMMITTED && VOTERS(i) == r[i].id)
 #else
-#define IS_ALONE (r[i].is_settled && MEMBERS(i) == r[i].id)
+#define IS_SOLE (IS_CONFIG_COMMITTED && MEMBERS(i) == r[i].id)
 #endif
+#define MAY_SALVAGE (IS_KEEPER && IS_SOLE && r[i].history < v)
+#define MAY_FINISH (IS_KEEPER && IS_SOLE && r[i].history == v && v == latest)
+
+/* change_step() adds the new voters as learners, and promotes them when they have caught up. */
+#ifdef MISTAKE_ADD_WHILE_SHRINKING
+#define MAY_GROW (MAY_START_CHANGE && r[i].rank < FIRST_RANK(r[i].promise) + 6) /* A bound. */
+#else
+#define MAY_GROW (MAY_START_CHANGE && !IS_SHRINKING)
+#endif
+#define NEW_VOTERS (records[v].targets & ~r[i].voters)
+#define HAS_CAUGHT_UP(n) (!HAS_NODE(NEW_VOTERS, n) || ((NEW_VOTERS & r[n].id) != 0 && FOLLOWS(n)))
+#define MAY_ADD (MAY_GROW && r[i].learners != NEW_VOTERS)
+#define MAY_PROMOTE                                                                                \
+    (MAY_GROW && NEW_VOTERS != 0 && r[i].learners == NEW_VOTERS && EACH_NODE(HAS_CAUGHT_UP))
 
 inline retire() {
     printf("replica %d retires under record %d\n", i, v);
     follow(i, 0);
     r[i].id = records[v].targets & OF_NODE(i);
+    r[i].excluded = 0;
+    r[i].voters = 0;
+    r[i].old_voters = 0;
+    r[i].learners = 0;
     r[i].rank = 0;
     r[i].history = 0;
     r[i].has_entry = false;
-    r[i].voters = 0;
-    r[i].old_voters = 0;
+#ifndef MISTAKE_SUCCESSOR_UNCHECKED
+    r[i].is_checking = IS_SHRINKING; /* In phase GROWING, the new replicas answer each other. */
+#endif
     started = started | r[i].id
+}
+
+/* If the keeper still leads, it first steps down for lack of a write quorum. */
+inline exclude() {
+    printf("replica %d excludes the other voters under record %d\n", i, v);
+    follow(i, r[i].promise);
+    r[i].excluded = OTHER_VOTERS
 }
 
 inline salvage() {
     printf("replica %d salvages its log under record %d\n", i, v);
-    assert(r[i].history == last_history); /* MODEL-12 */
+    assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
 #ifdef REACH_TAKEOVER
-    assert(!committed || records[v - 1].phase != SHRINKING || records[v - 1].keeper == r[i].id);
+    assert(!committed || records[v - 1].phase != SHRINKING || records[v - 1].keeper == i);
+#endif
+#ifdef REACH_SECOND_SALVAGE
+    assert(last_history == 0 || records[last_history].keeper == i);
 #endif
     r[i].history = v;
     last_history = v
@@ -362,45 +456,71 @@ inline salvage() {
 /* -- Invariants -- */
 
 #define HOLDS(n) (r[n].has_entry && !r[n].is_unsynced)
-#define IS_STALE_MEMBER(n, of)                                                                     \
-    ((MEMBERS(of) & r[n].id) != 0 && r[n].rank > 0 && r[n].history < r[of].history)
-#define IS_REPLACED(n, set) (((set) & OF_NODE(n)) > r[n].id)
-#define WILL_RETIRE(n)                                                                             \
-    (IS_REPLACED(n, grown) || (IS_REPLACED(n, records[latest].targets) && r[n].rank == 0))
-#define VOTE(n, c) (GRANTS(n, c) -> r[n].id : 0)
+#define IS_STALE_MEMBER(n)                                                                         \
+    ((MEMBERS(j) & r[n].id) != 0 && r[n].rank > 0 && r[n].history < r[j].history)
 
 inline check() {
-    assert(!committed || HOLDS(0) || HOLDS(1) || HOLDS(2)); /* MODEL-13 */
-    v = latest;
+    assert(!committed || ANY_NODE(HOLDS)); /* MODEL-13 */
     for (j : 0 .. N - 1) {
-        /* MODEL-12 */
-        assert(!IS_STALE_MEMBER(0, j) && !IS_STALE_MEMBER(1, j) && !IS_STALE_MEMBER(2, j));
-        ids = VOTE(0, j) | VOTE(1, j) | VOTE(2, j);
-        count_votes(j);
-        is_electable = is_electable || is_ordinary || is_forced || WILL_RETIRE(j)
+        assert(SKIP_HISTORY || !ANY_NODE(IS_STALE_MEMBER)) /* MODEL-12 */
     }
-#ifdef PROGRESS
-    assert(records[latest].phase != SHRINKING || is_electable); /* MODEL-14 */
-#endif
     skip
+}
+
+/* -- After the last fault (MODEL-14) -- */
+
+#define LEADS(n) r[n].leads
+#define RUNNING(n) ((MEMBERS(i) & r[n].id) != 0 -> r[n].id : 0)
+#define VOTE(n) (n == i || GRANTS(n, i) -> r[n].id : 0)
+#define DEPOSES(n) ((MEMBERS(i) & r[n].id) != 0 && r[n].promise > r[i].promise)
+#define IS_REMOVED (r[i].is_settled && !IS_JOINT(i) && (r[i].voters & r[i].id) == 0)
+#define HAS_FINISHED(n)                                                                            \
+    (records[latest].phase == GROWING && r[n].is_settled && !IS_JOINT(n) &&                        \
+     r[n].voters == records[latest].targets)
+#define ASKS_J(c) (CAMPAIGNS(c) && (c == j || GRANTS(j, c)))
+
+/* Replica i takes its next step, with the latest record. A d_step takes the first option that is
+ * enabled. A leader steps down only when the code makes it, so a useless leader stays. */
+inline take_turn() {
+    v = latest;
+    ids = RUNNING(0) | RUNNING(1) | RUNNING(2);
+    if
+    :: MUST_RETIRE -> retire()
+    :: r[i].leads && (ANY_NODE(DEPOSES) || !IS_WRITE_QUORUM || IS_REMOVED) ->
+        printf("replica %d steps down\n", i);
+        follow(i, r[i].promise)
+    :: r[i].leads && ANY_NODE(MAY_APPEND) ->
+        peer = (MAY_APPEND(0) -> 0 : (MAY_APPEND(1) -> 1 : 2));
+        append(peer)
+    :: MAY_CHANGE && IS_JOINT(i) -> change(r[i].voters, 0)
+    :: MAY_REMOVE -> change(r[i].id, 0)
+    :: MAY_SALVAGE -> salvage()
+    :: MAY_FINISH -> finish()
+    :: MAY_ADD -> change(r[i].voters, NEW_VOTERS)
+    :: MAY_PROMOTE -> change(records[v].targets, 0)
+    :: !r[i].leads && MAY_EXCLUDE -> exclude()
+    :: IS_PREPARED && MUST_BEGIN_AGAIN -> begin(i, r[i].id, r[i].promise)
+    :: !ANY_NODE(LEADS) && CAMPAIGNS(i) && IS_WRITE_QUORUM -> /* The pre-vote needs W responses. */
+        ids = VOTE(0) | VOTE(1) | VOTE(2);
+        if
+        :: IS_ELECTION_QUORUM -> e++; elect()
+        :: else
+        fi
+    :: else
+    fi
 }
 
 /* -- Steps -- */
 
 /* A step that does not depend on the record is taken with only one choice of v. */
 #define STEP(guard, action) :: d_step { v == r[i].known && (guard) -> action; skip }
-#define RECORD_STEP(guard, action) :: d_step { (guard) -> r[i].known = v; action; skip }
+#define RECORD_STEP(guard, action)                                                                 \
+    :: d_step { !MUST_RETIRE && (guard) -> r[i].known = v; action; skip }
 
-#define IS_ASKED(n) (((MEMBERS(i) | records[v].keeper) & r[n].id) != 0)
-#define IS_LEARNER ((records[v].targets & ~MEMBERS(i) & r[peer].id) != 0)
-#define MAY_APPEND                                                                                 \
-    (peer != i && r[peer].promise <= r[i].promise && r[peer].rank != r[i].rank)
-
-/* IN_TURN fixes the leader of each epoch, which makes a search with larger bounds affordable. */
-#ifdef IN_TURN
-#define MAY_LEAD (i == (e - 1) % N && HAS_BIT(used_epochs, e - 1))
+#ifdef ONCE
+#define HAS_FREE_RECORD (latest < RECORDS && (latest == 0 || records[latest].phase == SHRINKING))
 #else
-#define MAY_LEAD true
+#define HAS_FREE_RECORD (latest < RECORDS)
 #endif
 
 active proctype cluster() {
@@ -415,6 +535,7 @@ active proctype cluster() {
         j = 0;
         r[0].leads = true;
         r[0].is_settled = true;
+        r[0].probed = CREATED_BY(0) & ~r[0].id;
         records[0].targets = CREATED_BY(0);
         started = CREATED_BY(0);
         used_epochs = 3
@@ -429,83 +550,110 @@ end:
         :: break
         od;
         if
-        RECORD_STEP(MAY_BEGIN && v == latest && ACCEPTS_BEGIN(r[i].id, r[i].promise),
-                    printf("replica %d is the keeper of record %d\n", i, latest + 1);
-                    r[i].has_begun = true; begin(r[i].id, r[i].promise))
-        RECORD_STEP(IS_REPLACED(i, records[v].targets) && MAY_RETIRE, retire())
-        RECORD_STEP(MAY_CHANGE && !IS_JOINT(i) && IS_KEEPER && r[i].voters != r[i].id,
-                    change(r[i].id))
-        RECORD_STEP(IS_KEEPER && IS_ALONE && r[i].history < v, salvage())
-        RECORD_STEP(IS_KEEPER && IS_ALONE && r[i].history == v && v == latest && latest < RECORDS,
-                    printf("replica %d gets the GROWING record %d\n", i, latest + 1); finish())
-        RECORD_STEP(MAY_CHANGE && !IS_JOINT(i) && MAY_ADD && r[i].voters != records[v].targets,
-                    change(records[v].targets))
-        STEP(MAY_CHANGE && IS_JOINT(i), change(r[i].voters))
-        STEP(r[i].leads && written < ENTRIES,
+        :: d_step { MUST_RETIRE -> r[i].known = v; retire() }
+        RECORD_STEP(IS_PREPARED && (!IS_SHRINKING || MUST_BEGIN_AGAIN) && ACCEPTS_BEGIN &&
+                        HAS_FREE_RECORD,
+                    r[i].has_begun = true; begin(i, r[i].id, r[i].promise))
+        RECORD_STEP(MAY_EXCLUDE, exclude())
+        RECORD_STEP(MAY_REMOVE, change(r[i].id, 0))
+        RECORD_STEP(MAY_SALVAGE, salvage())
+        RECORD_STEP(MAY_FINISH && latest < RECORDS, finish())
+        RECORD_STEP(MAY_ADD, change(r[i].voters, NEW_VOTERS))
+        RECORD_STEP(MAY_PROMOTE, change(records[v].targets, 0))
+        STEP(MAY_CHANGE && IS_JOINT(i), change(r[i].voters, 0))
+        STEP(r[i].leads && IS_SYNCED(i) && written < ENTRIES,
              printf("replica %d writes the entry\n", i); written++; r[i].rank++;
              r[i].has_entry = true; r[i].is_unsynced = true)
-        STEP(r[i].is_unsynced, printf("replica %d syncs\n", i); r[i].is_unsynced = false)
-        STEP(r[i].is_unsynced,
-             printf("replica %d crashes, and loses the entry\n", i); r[i].rank--;
-             r[i].has_entry = false; follow(i, r[i].promise))
+        STEP(!IS_SYNCED(i), printf("replica %d syncs\n", i); sync(i))
+        STEP(!IS_SYNCED(i), crash())
+
+        /* A repeated BEGIN of the keeper that arrives after its END. */
+        RECORD_STEP(IS_PREPARED && IS_KEEPER && MUST_BEGIN_AGAIN && v == latest &&
+                        latest + 2 <= RECORDS,
+                    printf("replica %d sends a BEGIN that is delayed\n", i);
+                    r[i].has_begun = true; delayed_epoch = r[i].promise)
+        STEP(delayed_epoch > 0 && records[latest].phase == GROWING && records[latest].keeper == i &&
+                 HAS_FREE_RECORD,
+             begin(i, (records[latest].targets & OF_NODE(i)), delayed_epoch))
+
 #ifdef MISTAKE_FORGET_RECORD
-        STEP(r[i].known > 0 && !r[i].is_unsynced,
+        STEP(r[i].known > 0 && IS_SYNCED(i),
              printf("replica %d restarts with an older record\n", i); r[i].known--;
              follow(i, r[i].promise))
 #endif
-
-        /* Requests that succeed although the record has changed. */
-#ifdef NO_BEGIN_VERSION
-        RECORD_STEP(MAY_BEGIN && v < latest && ACCEPTS_BEGIN(r[i].id, r[i].promise),
-                    printf("replica %d is the keeper of record %d\n", i, latest + 1);
-                    r[i].has_begun = true; begin(r[i].id, r[i].promise))
-        :: d_step {
-            records[v].phase == SHRINKING && ACCEPTS_BEGIN(records[v].keeper, records[v].epoch) ->
-            printf("replicas repeat the BEGIN of record %d\n", v);
-            begin(records[v].keeper, records[v].epoch)
-        }
-#endif
 #ifdef MISTAKE_END_WITHOUT_VERSION
-        :: d_step {
-            grown != 0 && records[latest].phase == SHRINKING && latest < RECORDS ->
-            printf("replicas get record %d from a repeated END\n", latest + 1); finish()
-        }
+        STEP(last_history > 0 && records[latest].phase == SHRINKING && latest < RECORDS, finish())
 #endif
 
-        :: r[i].leads ->
+        :: r[i].leads && v == r[i].known ->
             select(peer : 0 .. 2);
             if
-            STEP(MAY_APPEND && (MEMBERS(i) & r[peer].id) != 0, append())
-            RECORD_STEP(MAY_APPEND && MAY_ADD && IS_LEARNER, append())
+            :: d_step { MAY_APPEND(peer) -> append(peer) }
+            :: d_step {
+                REACHES(MEMBERS(i), peer) && (MEMBERS(i) & r[peer].id) == 0 &&
+                    r[peer].promise < r[i].promise ->
+                printf("replica %d gets a probe of %d for another identity\n", peer, i);
+                follow(peer, r[i].promise)
+            }
             :: else -> goto done
             fi
-        :: r[i].rank > 0 && used_epochs + 1 < (2 << EPOCHS) &&
-           (v == r[i].known || records[v].phase == SHRINKING) ->
+        :: CAMPAIGNS(i) && v == r[i].known && used_epochs + 1 < (2 << EPOCHS) ->
             select(e : 2 .. EPOCHS);
             if
-            :: e > r[i].promise && !HAS_BIT(used_epochs, e) && MAY_LEAD -> ids = r[i].id
+            :: e > r[i].promise && !HAS_BIT(used_epochs, e) -> ids = r[i].id
             :: else -> goto done
             fi;
             for (j : 0 .. N - 1) {
                 if
-                :: j != i && IS_ASKED(j) && r[j].promise < e && GRANTS(j, i) -> ids = ids | r[j].id
+                :: GRANTS(j, i) && r[j].promise < e -> ids = ids | r[j].id
                 :: skip
                 fi
             }
-            skip; /* A loop cannot end at a d_step. */
-            d_step { count_votes(i); skip }
             if
-            :: d_step { is_forced || (is_ordinary && v == r[i].known) -> elect() }
+            :: d_step { IS_ELECTION_QUORUM -> used_epochs = used_epochs | (1 << e); elect() }
             :: else -> goto done
             fi
         :: else -> goto done
         fi;
-        d_step { commit(); check() }
+        d_step { commit(); answer_queries(); check() }
 done:   skip;
-        d_step {
-            i = 0; v = 0; e = 0; peer = 0; j = 0; k = 0; ids = 0; retired = 0;
-            is_ordinary = false; is_forced = false; is_electable = false
-        }
+        d_step { i = 0; v = 0; e = 0; peer = 0; j = 0; ids = 0 }
     }
+#ifdef PROGRESS
+    /* The faults stop. A failed election only disables steps, so all of them can be put here. */
+    :: atomic {
+        latest > 0;
+        for (j : 0 .. N - 1) {
+            if
+            :: ANY_NODE(ASKS_J) ->
+                printf("replica %d promises the epoch of a failed election\n", j);
+                follow(j, EPOCHS + 1)
+            :: skip
+            fi
+        }
+        skip; /* A loop cannot end at a d_step. */
+        d_step { /* Forget what no longer matters, so that many states share the rest. */
+            printf("replicas have no more faults\n");
+            for (j : 0 .. N - 1) {
+                r[j].known = 0; r[j].has_entry = false; sync(j);
+                r[j].has_begun = false; r[j].excluded = (r[j].leads -> r[j].excluded : 0)
+            }
+            j = 0; written = 0; committed = false; used_epochs = 0; delayed_epoch = 0
+        }
+        break
+    }
+    od;
+    atomic {
+        e = EPOCHS + 1;
+        do
+        :: ANY_NODE(HAS_FINISHED) -> break
+        :: else ->
+            assert(turns < TURNS_MAX && latest < RECORDS + EXTRA_RECORDS); /* MODEL-14 */
+            d_step { take_turn(); sync(i) }
+            d_step { commit(); answer_queries(); check(); i = (i + 1) % N; turns++ }
+        od
+    }
+#else
     od
+#endif
 }
