@@ -336,7 +336,8 @@ def entries_of(match):
 def trace(case):
     """Print the shortest counterexample, using a breadth-first search without symmetry reduction."""
     with tempfile.TemporaryDirectory() as scratch:
-        problem = compile_search(case, Path(scratch), True)
+        # The counterexamples of salvage.pml are too long for a breadth-first search, so any one has to do.
+        problem = compile_search(case, Path(scratch), case.model != SALVAGE_MODEL)
         output = "" if problem else run_search(Path(scratch), SECONDS_MAX)
         problem = problem or parse_result(case, output)[0]
         if problem:
