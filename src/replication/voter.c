@@ -54,6 +54,10 @@ static bool would_grant(const struct consensus *consensus,
     if (request->log.end < 0) {
         return false; /* Untrusted input. */
     }
+    /* Any other candidate is a former member, which may have the log from before a salvage. */
+    if (consensus->peer_count == 1 && consensus->number == 0) {
+        return false;
+    }
     bool is_up_to_date =
         quorum_candidate_is_up_to_date(request->log, epochs_position(&consensus->epochs)) ||
         MUTANT(vote_without_log);

@@ -48,8 +48,11 @@ bool replica_prepare_to_shrink(struct replica *replica)
     consensus_commit_only_own(consensus);
     /* The batches of earlier epochs may be committed although this leader does not know it yet. */
     int64_t epoch_start = consensus->leadership.epoch_start;
-    return epoch_start >= 0 && consensus->durable > epoch_start &&
-           consensus->durable >= consensus->committed && votes_in_each_half(consensus); /* SLV-2 */
+    bool has_committed = epoch_start >= 0 && consensus->durable > epoch_start &&
+                         consensus->durable >= consensus->committed; /* SLV-2 */
+    /* After a crash, it must not be back in a configuration in which it cannot be elected alone. */
+    return has_committed && consensus->durable >= consensus->config_end &&
+           votes_in_each_half(consensus);
 }
 
 void shrink_on_presence(struct replica *replica, const struct peer_msg *msg)

@@ -12,7 +12,7 @@ bool replica_is_sole(const struct replica *replica);
 
 /** Have @replica, a leader, commit only what it has stored itself, for the rest of its epoch.
  * Return whether it can become the sole replica: it votes in each half of its configuration, and
- * has stored all that is committed. */
+ * has stored that and all that is committed. */
 bool replica_prepare_to_shrink(struct replica *replica);
 
 /** Return whether the node of each other voter has answered as one of the @count @successors, and

@@ -69,6 +69,24 @@ static bool is_granted(const struct voter_case *voter)
     return false;
 }
 
+/* SLV-3: a learner that the sole voter has forgotten in a crash can have a longer log. */
+TEST(voter, grants_nothing_while_it_is_the_only_member)
+{
+    static struct voter_case voter;
+    const struct request request = {CONSENSUS_PREVOTE,    1,          epoch_at(2, 2),
+                                    {epoch_at(1, 1), 11}, EPOCH_NONE, 3 * TIMEOUT_NS};
+
+    for (int32_t count = 1; count <= 3; count += 2) {
+        struct consensus_start start = voter_case_prepare(&voter, 0, epoch_at(1, 1), 10);
+        consensus_init(&voter.consensus, &start);
+        voter.consensus.peer_count = count;
+
+        request_vote(&voter, request);
+
+        CHECK_INT(is_granted(&voter), count > 1);
+    }
+}
+
 TEST(voter, grants_only_when_its_promised_epoch_is_durable)
 {
     static struct voter_case voter;

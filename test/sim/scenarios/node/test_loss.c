@@ -663,7 +663,9 @@ TEST(loss, a_deleted_directory_gets_back_what_the_wal_has)
         }
         resume_and_crash(&fixture);
 
-        check_loss(&fixture, old_count);
+        CHECK_INT(survey(&fixture).failed_count, old_count);
+        CHECK_INT(fixture_accept_loss(&fixture), old_count);
+        fixture_produce(&fixture, 1);
         cluster_sim_destroy(fixture.cluster);
     }
 }

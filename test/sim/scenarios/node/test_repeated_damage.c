@@ -299,7 +299,7 @@ TEST(repeated_damage, a_directory_that_was_moved_away_can_be_put_back)
 
     for (size_t index = 0; index < sim_disk_file_count(complete); index++) {
         (void)sim_disk_file(complete, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, ASK_TOPIC "-0/0")) {
+        if (strstr(path, "left-0/0")) {
             fixture_put_back(&fixture, path, sim_damage_read(complete, path));
         }
     }
