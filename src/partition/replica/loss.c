@@ -318,7 +318,8 @@ static void evict_step(struct replica *replica)
         return;
     }
     const struct record_offset uploaded_end = replica_uploaded_end(replica);
-    bool can_trim = !replica_loss_holds_transactions(replica); /* Trimming needs a snapshot. */
+    /* Only the leader trims, and that needs a snapshot. A follower goes back to its repairs. */
+    bool can_trim = replica_may_drop_loss(replica) && !replica_loss_holds_transactions(replica);
     if (found->record_count > 0 && uploaded_end.value > found->first.value && can_trim) {
         replica_tier_evict(replica,
                            (struct record_offset){MIN(uploaded_end.value, found->end.value)});
