@@ -78,8 +78,10 @@ TEST(voter, grants_nothing_while_it_is_the_only_member)
 
     for (int32_t count = 1; count <= 3; count += 2) {
         struct consensus_start start = voter_case_prepare(&voter, 0, epoch_at(1, 1), 10);
+        struct quorum_config config = voter.config;
+        config.rules = (struct quorum_rules){count, count, 1, false};
+        start.config = &config;
         consensus_init(&voter.consensus, &start);
-        voter.consensus.peer_count = count;
 
         request_vote(&voter, request);
 
