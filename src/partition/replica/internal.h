@@ -914,7 +914,7 @@ void replica_state_cancel_build(struct replica *replica);
 /** Return whether damage keeps @replica from building its state. */
 bool replica_state_is_blocked(const struct replica *replica);
 
-/** Return PYR_OK if @replica has its state, or else why not. PYR_ERR_BUSY means that it soon will. */
+/** Return PYR_OK if @replica has its state, or else why not. PYR_ERR_BUSY: it soon will. */
 enum pyr_err replica_check_state(const struct replica *replica, struct pyr_error *reterr);
 
 /** Start the build of the state over now, because the damage that has blocked it is gone. */

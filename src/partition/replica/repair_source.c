@@ -120,7 +120,7 @@ static bool lacks_batch(const struct replica *replica, const struct peer_msg *re
 static void serve_snapshot(struct replica *replica, const struct peer_msg *request)
 {
     bool is_committed = request->message.as.repair.offset < replica->partition->offset_committed;
-    /* A requester without its configuration does not vote, so it could wait in vain for a commit. */
+    /* A requester without its configuration does not vote, so a commit may never come. */
     bool may_commit =
         request->message.config_end != QUORUM_END_UNKNOWN && !lacks_batch(replica, request);
 
