@@ -527,7 +527,8 @@ bool replica_state_build(struct replica *replica)
     if (replica->snapshot_awaited.end > 0) {
         return true;
     }
-    const char *reason = err == PYR_OK ? nullptr : err_text(err);
+    /* The repair of damage has a report of its own, with better advice. */
+    const char *reason = err == PYR_OK || replica->state_damage >= 0 ? nullptr : err_text(err);
     shard_report_job(partition->shard, partition, "loading the producer state", reason);
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
