@@ -233,6 +233,7 @@ static void wound_segment(struct run *run, struct wound *wound)
 {
     wound->log = copies_log_of(wound->path);
     wound->raw = wound->near_raw = INT64_MAX;
+    wound->raw_end = wound->near_raw_end = 0;
     widen_wound(run, wound);
 
     struct wound index = *wound;
@@ -247,13 +248,14 @@ static void wound_segment(struct run *run, struct wound *wound)
          scan_next(run, &scan);) {
         if (is_touched(&scan, &near)) {
             wound->near_raw = MIN(wound->near_raw, scan.header.base_offset);
-            wound->near_raw_end = batch_offset_end(&scan.header);
+            wound->near_raw_end = MAX(wound->near_raw_end, batch_offset_end(&scan.header));
         }
         if (!is_touched(&scan, wound)) {
             continue;
         }
         wound->raw = MIN(wound->raw, scan.header.base_offset);
-        wound->raw_end = batch_offset_end(&scan.header);
+        /* Earlier damage may have lowered the offset of a batch, which no CRC covers. */
+        wound->raw_end = MAX(wound->raw_end, batch_offset_end(&scan.header));
     }
     /* That includes the records which compaction has removed from this file, but not from a
      * peer's. */
