@@ -565,7 +565,7 @@ class Backup(unittest.TestCase):
         self.create("tiered")
         done = self.target.type("backup", "restore", self.directory)
         self.assertEqual((done.returncode, "without tiered storage" in done.stderr), (0, True), done.stderr)
-        self.assertEqual(done.stderr.count("topic 'tiered'"), 1, done.stderr)
+        self.assertEqual(done.stderr.count("without tiered storage: topic 'tiered'"), 1, done.stderr)
         run(self.target, "backup", "restore", "--resume", self.directory)
         run(self.source, "topic", "create", "unrelated")
         self.write("unrelated", [b"x", b"y", b"z"])
