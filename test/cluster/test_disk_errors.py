@@ -375,12 +375,12 @@ class DiskErrors(unittest.TestCase):
             for path in directory.parent.glob("wal/*/*.wal"):
                 path.unlink()
             cluster.start()
-            self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
             advice = harness.wait_for(
                 "a finding",
                 lambda lost=lost: re.search(lost + r".*`pyralog (topic accept-loss \S+)`", " ".join(cluster.type("why").stdout.split())),
             )
             cluster.type(*advice[1].split()).check_returncode()
+            self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
             self.assertEqual(cluster.type("consume", "sole").stdout, left + "new\n")
             harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
