@@ -57,6 +57,24 @@ static enum pyr_err mirror_restore_digest(struct mirror_startup *startup,
     return PYR_OK;
 }
 
+/* If the .digest that @info describes is from before a rewrite, and its copy is not, restore it. */
+static enum pyr_err mirror_update_digest(struct mirror_startup *startup,
+                                         struct segment_info *info,
+                                         struct pyr_error *reterr)
+{
+    struct segment_info copy = {.identity = info->identity};
+    const struct mirror_file digest = {startup->io, startup->dir, &copy, SEGMENT_KIND_DIGEST};
+
+    enum pyr_err err = mirror_file_describe(&digest, SEGMENT_SUFFIX_COPY, false, &copy, reterr);
+    if (err == PYR_OK && copy.generation > info->generation) {
+        err = mirror_restore_digest(startup, &copy, reterr);
+        if (err == PYR_OK) {
+            *info = copy;
+        }
+    }
+    return err == PYR_ERR_CORRUPT ? PYR_OK : err;
+}
+
 /* Handle a segment without a usable .digest. If its @log is damaged too, and the second copy has
  * more intact batches, the second copies become the first (SEG-20). */
 static enum pyr_err mirror_promote_copies(struct mirror_startup *startup,
@@ -107,6 +125,7 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
         return err == PYR_ERR_CORRUPT ? mirror_promote_copies(startup, &log, reterr) : err;
     }
     TRY(err);
+    TRY(mirror_update_digest(startup, &info, reterr));
     bool is_active = is_last && !info.is_cleaned;
     if (is_active) {
         info.end.position = startup->end.bytes;

@@ -98,6 +98,34 @@ TEST(mirror, never_restores_an_outdated_copy)
     damage_fixture_stop(&fixture);
 }
 
+TEST(mirror, restores_an_index_from_before_a_compaction_from_its_copy)
+{
+    damage_fixture_start(&fixture, 1);
+    struct sim_disk *old = sim_disk_copy(cluster_sim_disk(fixture.cluster, 0));
+    write_rounds(20);
+    cluster_sim_run(fixture.cluster, 10 * NS_PER_S);
+    damage_fixture_shut_down(&fixture, 0);
+    put_back(old, SCHEMAS_SEGMENT ".digest");
+    struct sim *sim =
+        sim_create(&(struct sim_options){.disk = cluster_sim_disk(fixture.cluster, 0)});
+    struct mirror_startup startup = {.io = sim_io(sim),
+                                     .dir = "/data/__schemas-0",
+                                     .end.segment = 1};
+    struct segment_metadata metadata;
+    CHECK_INT(segment_log_identify(startup.io, startup.dir, &metadata, nullptr), PYR_OK);
+    startup.log = metadata.log;
+
+    CHECK_INT(segment_mirror_restore(&startup, nullptr), PYR_OK);
+
+    CHECK(startup.has_repaired);
+    sim_destroy(sim);
+    cluster_sim_start(fixture.cluster, 0);
+    cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
+    CHECK(!damage_fixture_check(&fixture, false));
+    sim_disk_destroy(old);
+    damage_fixture_stop(&fixture);
+}
+
 /* Both copies must be current at every point of a flush, a checkpoint and a compaction. */
 TEST(mirror, survives_a_crash_at_every_point_and_a_lost_file)
 {
