@@ -90,8 +90,8 @@ static inline void list_remove(struct list_node *node)
 /** Return the first node of @list, NULL if it is empty. */
 static inline struct list_node *list_first(const struct list *list)
 {
-    /* The analyzer does not see that removing a node also changes the sentinel. */
-    return list_is_empty(list) ? nullptr : list->sentinel.next; /* NOLINT(*-unix.Malloc) */
+    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): removing a node also changes the sentinel. */
+    return list_is_empty(list) ? nullptr : list->sentinel.next;
 }
 
 /** Return the last node of @list, NULL if it is empty. */
