@@ -320,7 +320,9 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
         group->offset = batch.offset_end;
         int64_t internal_before = run->internal_count;
         run->internal_count += batch_internal_count(one.data);
-        if (run->internal_count > internal_before && !compact->drop.keeps_gaps) {
+        /* A placeholder is never kept: the padding in an earlier gap may have used a part of it. */
+        bool keeps_internal = compact->drop.keeps_gaps && batch.record_count > 0;
+        if (run->internal_count > internal_before && !keeps_internal) {
             continue;
         }
         enum pyr_err err = filter_batch(compact, one, &kept);
