@@ -144,8 +144,7 @@ static enum task_result respond_to_duplicate(struct task *task)
 
     comparison->produce = nullptr;
     if (comparison->error.code != PYR_OK) {
-        err_wrap(&comparison->error,
-                 "cannot compare the batch with an earlier one that has its sequence number");
+        err_wrap(&comparison->error, "cannot check whether the batch is a duplicate");
         op_fail_as(task->broker, &produce->op, STATUS_TIMEOUT, comparison->error.message);
     } else if (comparison->is_different && !MUTANT(duplicate_not_compared)) { /* DUP-1 */
         op_complete(task->broker, &produce->op, STATUS_SEQUENCE_REUSED);

@@ -52,11 +52,16 @@ static enum pyr_err check_copies(const struct hosted_partition *hosted,
                                  struct pyr_error *reterr)
 {
     if (hosted_awaits_new_disks(hosted)) {
+        if (hosted->salvage.target) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "log '%s' has dropped damaged records and takes no writes until the "
+                           "other nodes have copied it again; retry",
+                           hosted->name);
+        }
         return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s' has no write quorum until it has been copied to %s; retry",
-                       hosted->name,
-                       hosted->salvage.target ? "its new replicas, after giving up damaged records"
-                                              : "a replaced disk");
+                       "log '%s' has no write quorum until it has been copied to a replaced disk; "
+                       "retry",
+                       hosted->name);
     }
     return needs_extra_copies(hosted, produce) ? check_in_sync(hosted, reterr) : PYR_OK;
 }

@@ -163,7 +163,9 @@ static double read_fact(const struct places *places, const struct fact *fact)
     for (int field = 0; field <= fact->field; field++) {
         const char *start = end;
         value = strtod(start, &end);
-        value = end == start ? -1 : value;
+        if (end == start) {
+            value = -1;
+        }
     }
     return value * fact->scale;
 }
