@@ -208,6 +208,18 @@ static bool is_forged(const struct consensus_message *message, const struct repl
             !node_id_equal(epoch_node(message->epoch), from->node));
 }
 
+/* Return whether @message would change the log, but is meant for an earlier replica on this node.
+ * Its sender may be a deposed leader that has the log from before a salvage (SLV-3). */
+static bool is_misaddressed(const struct consensus *consensus,
+                            const struct consensus_message *message)
+{
+    bool changes_log =
+        message->kind == CONSENSUS_APPEND || message->kind == CONSENSUS_INSTALL_SNAPSHOT;
+
+    return changes_log && message->recipient != 0 &&
+           message->recipient != consensus_tag_of(&consensus->self.from);
+}
+
 static void on_timeout_now(struct consensus *consensus,
                            const struct consensus_event *event,
                            int32_t member)
@@ -247,7 +259,7 @@ static void on_message(struct consensus *consensus, const struct consensus_event
     int32_t member = is_our_log ? peers_sender(consensus, event) : QUORUM_NO_MEMBER;
     bool is_ours = member != QUORUM_NO_MEMBER && member != consensus->peer;
     if (!is_ours || !has_plausible_epochs(consensus, message) ||
-        is_forged(message, &event->from->from)) {
+        is_forged(message, &event->from->from) || is_misaddressed(consensus, message)) {
         return;
     }
     consensus->epoch_seen = MAX(message->promised_epoch, consensus->epoch_seen);

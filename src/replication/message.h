@@ -216,8 +216,9 @@ struct consensus_message {
     /* The highest pair of promised epoch and durable offset that the recipient has reported to the
      * sender (rollback_check.c). Zero in an APPEND with batches, and in REPAIR messages. */
     struct quorum_position reported;
-    /* The replica that `reported` and `divergence` are about, as consensus_tag_of() gives it. A
-     * message to a lost disk reaches its replacement. */
+    /* The replica that the message is meant for, as consensus_tag_of() gives it, because a message
+     * to a lost or retired replica reaches its successor. Zero if the sender names none, as
+     * version 0.5.0 does in an APPEND with batches. */
     uint32_t recipient;
 
     union {

@@ -123,7 +123,7 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t of
     effect->message.promised_epoch = consensus->promised_epoch_durable;
     effect->message.config_end = consensus->config_end;
     effect->message.reported = (struct quorum_position){0};
-    effect->message.recipient = 0;
+    effect->message.recipient = 0; /* The driver names each recipient. */
     describe_batches(consensus, next, offset_end, &effect->message);
 }
 

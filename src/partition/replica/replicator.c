@@ -412,6 +412,8 @@ void replicator_queue(struct replica *replica, const struct replica_effect *effe
         if ((effect->members >> number & 1) > 0) {
             ASSERT(!replica->streams[number].is_sent);
             replica->streams[number].next = effect->message;
+            replica->streams[number].next.recipient =
+                consensus_tag_of(consensus_peer(&replica->consensus, number));
         }
     }
     replica->streams_busy |= effect->members;

@@ -35,6 +35,26 @@ static bool is_followed(struct consensus_message message)
     return voter.consensus.effect_count > 0 || voter.consensus.promised_epoch != FIRST;
 }
 
+/* SLV-3 */
+TEST(follower, ignores_batches_and_snapshots_for_an_earlier_replica_on_its_node)
+{
+    const struct replica_id self = {.node = {2}, .storage = {{2}}};
+    const struct replica_id retired = {.node = {2}, .storage = {{9}}};
+    struct consensus_message messages[] = {
+        {.kind = CONSENSUS_APPEND,
+         .as.batches = {.before = {FIRST, END}, .epoch = SECOND, .offset_end = END + 1}},
+        {.kind = CONSENSUS_INSTALL_SNAPSHOT, .as.install_snapshot.position = {SECOND, 2 * END}},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(messages); index++) {
+        messages[index].recipient = consensus_tag_of(&self);
+        CHECK(is_followed(messages[index]));
+
+        messages[index].recipient = consensus_tag_of(&retired);
+        CHECK(!is_followed(messages[index]));
+    }
+}
+
 TEST(follower, ignores_an_impossible_append)
 {
     static const struct consensus_batches rows[] = {
