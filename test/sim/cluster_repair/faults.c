@@ -203,7 +203,7 @@ void faults_inject(struct run *run)
         toggle_full_disk(run, number);
     } else {
         for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
-            (void)operator_accept_loss(run, log);
+            (void)operator_accept_loss(run, log, true);
         }
     }
     if (run_chance(run, 25)) {

@@ -253,8 +253,9 @@ void oracle_on_accept(struct run *run, enum sim_txn_log log, int64_t first, int6
 
 /* -- operator.c -- */
 
-/** Run `pyralog topic accept-loss` once for @log. Return whether it finds no damage. */
-bool operator_accept_loss(struct run *run, enum sim_txn_log log);
+/** Run `pyralog topic accept-loss` once for @log. Return whether it finds no damage.
+ * As in the CLI, the request that @is_first has the leader check its log again. */
+bool operator_accept_loss(struct run *run, enum sim_txn_log log, bool is_first);
 
 /** End the faults, and follow the guide until the cluster is healthy. */
 void operator_recover(struct run *run);

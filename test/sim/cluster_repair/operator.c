@@ -13,10 +13,10 @@
 
 enum { RECOVERY_SECONDS_MAX = 180, ACCEPT_ATTEMPTS_MAX = 20 };
 
-bool operator_accept_loss(struct run *run, enum sim_txn_log log)
+bool operator_accept_loss(struct run *run, enum sim_txn_log log, bool is_first)
 {
     struct wire_message response = {0};
-    struct wire_message request = {.kind = WIRE_ACCEPT_LOSS};
+    struct wire_message request = {.kind = WIRE_ACCEPT_LOSS, .as.accept_loss.checks_log = is_first};
     const struct wire_accept_loss_response *loss = &response.as.accept_loss_response;
 
     if (run->accepts_losses) {
@@ -180,7 +180,10 @@ static bool check_service(struct run *run, struct pyr_error *reterr)
     bool has_aborted = clients_abort_all(run);
     cluster_sim_run(run->cluster, 2 * NS_PER_S);
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
-        for (int turn = 0; turn < ACCEPT_ATTEMPTS_MAX && !operator_accept_loss(run, log); turn++) {
+        for (int turn = 0; turn < ACCEPT_ATTEMPTS_MAX; turn++) {
+            if (operator_accept_loss(run, log, turn == 0)) {
+                break;
+            }
             cluster_sim_run(run->cluster, 200 * NS_PER_MS);
         }
     }
