@@ -6,6 +6,7 @@
 #define PYRALOG_CLIENT_H
 
 #include <pyralog/base.h>
+#include <pyralog/table.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -150,15 +151,6 @@ PYR_API void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *
  *         puts("deleted");
  *     }
  */
-
-/* How a table maps keys to partitions. Producers that write to the table must do the same. */
-enum pyr_table_partitioner {
-    /* Like PYR_TABLE_MURMUR2, but if a key contains a {tag}, only the tag is hashed. Keys with the
-     * same tag therefore share a partition, and can be written atomically. */
-    PYR_TABLE_TAGGED = 0,
-    PYR_TABLE_MURMUR2 = 1, /* The murmur2 hash of the key, as in Kafka's Java producer. */
-    PYR_TABLE_CRC32 = 2,   /* The CRC-32 of the key, as in librdkafka and kcat. */
-};
 
 /* The size of a table's list of indexes, including the terminating NUL. */
 #define PYR_TABLE_INDEXES_BYTES 256

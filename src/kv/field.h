@@ -28,7 +28,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/limits.h"
-#include "pyralog/kv.h"
+#include "pyralog/table.h"
 
 struct kv_field {
     enum pyr_kv_index_kind kind;

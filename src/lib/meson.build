@@ -47,7 +47,7 @@ install_headers('../../include/pyralog.h')
 public_headers = files('../../include/pyralog/arrow.h', '../../include/pyralog/base.h', '../../include/pyralog/client.h',
   '../../include/pyralog/consumer.h', '../../include/pyralog/group.h', '../../include/pyralog/kv.h',
   '../../include/pyralog/log.h', '../../include/pyralog/producer.h', '../../include/pyralog/profile.h',
-  '../../include/pyralog/sql.h')
+  '../../include/pyralog/sql.h', '../../include/pyralog/table.h')
 install_headers(public_headers, subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
   description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',

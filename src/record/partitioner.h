@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "pyralog/client.h"
+#include "pyralog/table.h"
 
 /** Return the 32-bit murmur2 hash of @key, with Kafka's seed. */
 uint32_t partitioner_murmur2(struct bytes key);

@@ -13,7 +13,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/limits.h"
-#include "pyralog/kv.h"
+#include "pyralog/table.h"
 
 /* The maximum length of all definitions of a table. */
 #define TABLE_INDEXES_BYTES_MAX 255
