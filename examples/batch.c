@@ -21,7 +21,7 @@ enum { BATCH_RECORDS = 10 };
 /* Append @count records, in batches, and wait for all of them at the end. */
 static enum pyr_err append_all(struct pyr_log *log, long count, struct pyr_error *error)
 {
-    struct pyr_receipt receipt = {0, 0, 0, 0, 0, 0};
+    struct pyr_receipt receipt = {0};
     for (long done = 0; done < count; done += BATCH_RECORDS) {
         char texts[BATCH_RECORDS][32];
         struct pyr_record records[BATCH_RECORDS];
@@ -55,7 +55,7 @@ int main(int argument_count, char **arguments)
     }
     enum pyr_err err = append_all(log, count, &error);
     if (err == PYR_OK) {
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         printf("durable up to offset %" PRId64 "\n", stat.offset_durable);
     } else {

@@ -56,7 +56,7 @@ static enum pyr_err load(struct pyr_kv *kv,
     puts("loading"); /* A real program would start with an empty copy. */
     enum pyr_err err = pyr_kv_reader_open(kv, &reader, error);
     for (uint32_t partition = 0; err == PYR_OK && partition < info.partitions; partition++) {
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         err = pyr_kv_partition_stat(kv, partition, &stat, error);
         ret_versions[partition] = err == PYR_OK ? stat.version_end : 0;
     }

@@ -40,11 +40,11 @@ static enum pyr_err acquire(struct pyr_kv *kv,
                             int64_t *ret_token,
                             struct pyr_error *error)
 {
-    struct pyr_kv_write write = {.key = "report",
-                                 .key_bytes = 6,
-                                 .value = "",
-                                 .ttl_ms = ttl_ms,
-                                 .condition = PYR_KV_IF_ABSENT};
+    struct pyr_kv_change write = {.key = "report",
+                                  .key_bytes = 6,
+                                  .value = "",
+                                  .ttl_ms = ttl_ms,
+                                  .condition = PYR_KV_IF_ABSENT};
     struct pyr_receipt receipt;
     enum pyr_err err;
     while ((err = pyr_kv_write(kv, &write, 1, &receipt, error)) == PYR_ERR_CONDITION) {
@@ -59,10 +59,10 @@ static enum pyr_err acquire(struct pyr_kv *kv,
 /* Delete the lock, unless it has expired: it may then belong to another program. */
 static enum pyr_err release(struct pyr_kv *kv, int64_t token, struct pyr_error *error)
 {
-    struct pyr_kv_write write = {.key = "report",
-                                 .key_bytes = 6,
-                                 .condition = PYR_KV_IF_VERSION,
-                                 .version = token};
+    struct pyr_kv_change write = {.key = "report",
+                                  .key_bytes = 6,
+                                  .condition = PYR_KV_IF_VERSION,
+                                  .version = token};
     enum pyr_err err = pyr_kv_write(kv, &write, 1, NULL, error);
     return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }

@@ -16,8 +16,8 @@
 #include <string.h>
 
 static const struct pyr_kv_index indexes[] = {
-    {"city", PYR_KV_INDEX_TEXT, "address.city", 0, 0},
-    {"age", PYR_KV_INDEX_NUMBER, "age", 0, 0},
+    {.name = "city", .kind = PYR_KV_INDEX_TEXT, .field = "address.city"},
+    {.name = "age", .kind = PYR_KV_INDEX_NUMBER, .field = "age"},
 };
 
 /* Print, in @index order, the people whose city starts with @bound or whose age is at least

@@ -41,7 +41,7 @@ static void on_log(void *ctx, enum pyr_severity severity, const char *line)
 /* Commit and go on, or leave, if the service is draining and no output is pending. */
 static void finish_drain(struct service *service)
 {
-    struct pyr_producer_stat stat;
+    struct pyr_producer_stats stat;
     struct pyr_error error;
 
     pyr_producer_stat(service->producer, &stat);
@@ -241,7 +241,7 @@ static enum pyr_err service_open(struct service *service,
 
 static void service_close(struct service *service)
 {
-    struct pyr_consumer_stat stat;
+    struct pyr_consumer_stats stat;
     struct pyr_error error;
 
     uv_close((uv_handle_t *)&service->producer_poll, NULL);

@@ -178,16 +178,16 @@ static void ours_put_batch(void *store,
                            size_t value_bytes)
 {
     const struct pyralog_table *pyralog_table = store;
-    struct pyr_kv_write *writes = calloc(count, sizeof *writes);
+    struct pyr_kv_change *writes = calloc(count, sizeof *writes);
     struct pyr_error error;
     if (!writes) {
         bench_fail("no memory");
     }
     for (size_t index = 0; index < count; index++) {
-        writes[index] = (struct pyr_kv_write){.key = keys + index * CONTENDER_KEY_BYTES,
-                                              .key_bytes = CONTENDER_KEY_BYTES,
-                                              .value = value,
-                                              .value_bytes = value_bytes};
+        writes[index] = (struct pyr_kv_change){.key = keys + index * CONTENDER_KEY_BYTES,
+                                               .key_bytes = CONTENDER_KEY_BYTES,
+                                               .value = value,
+                                               .value_bytes = value_bytes};
     }
     bench_must(pyr_kv_write(pyralog_table->kv, writes, count, nullptr, &error), &error, "write");
     free(writes);

@@ -29,9 +29,8 @@ extern "C" {
 /*
  * -- Errors --
  *
- * The numeric values are stable and never reused, because they appear in the wire protocol and in
- * files. src/base/err.def lists each code's description, its exit status and whether it is
- * retriable. The compiler warns about a call whose error is ignored.
+ * Each code has one meaning, whichever call returns it. The numeric values never change. The
+ * compiler warns about a call whose error is ignored.
  *
  *     struct pyr_error error;
  *     struct pyr_log *log;
@@ -49,25 +48,29 @@ __extension__ enum PYR_NODISCARD pyr_err {
     PYR_ERR_IO = 3,           /* The operating system reported an error. */
     PYR_ERR_DISK_FULL = 4,    /* The disk is full. Appends resume once space is available. */
     PYR_ERR_FAILED = 5,       /* An earlier fsync or durable write failed; appends are rejected. */
-    PYR_ERR_BUSY = 6,         /* A bounded queue is full; retry later. */
+    PYR_ERR_BUSY = 6,         /* A bounded resource is in use; retry later. */
     PYR_ERR_NO_MEMORY = 7,    /* An allocation failed. */
     PYR_ERR_NOT_FOUND = 8,    /* The requested item does not exist. */
-    PYR_ERR_OUT_OF_RANGE = 9, /* The offset is before the log start or past the log end. */
-    PYR_ERR_LOCKED = 10,      /* Another process or handle has the directory open. */
+    PYR_ERR_OUT_OF_RANGE = 9, /* An offset or a number is outside the range that exists. */
+    PYR_ERR_LOCKED = 10,      /* Another process or handle has it open. */
     PYR_ERR_VERSION = 11,     /* The data format is newer than this library supports. */
-    PYR_ERR_FOREIGN = 12,     /* The directory, file or log belongs to another store or cluster. */
+    PYR_ERR_FOREIGN = 12,     /* The directory, file or log belongs to something else. */
     PYR_ERR_TOO_LARGE = 13,   /* A record or batch exceeds its size limit. */
-    PYR_ERR_CLOSED = 14,      /* The handle is closing. */
-    PYR_ERR_TIMEOUT = 15,     /* The operation timed out. */
+    PYR_ERR_CLOSED = 14,      /* What the handle refers to was closed or deleted. Close it. */
+    PYR_ERR_TIMEOUT = 15,     /* The time ran out, and the call has changed nothing. */
     PYR_ERR_UNSUPPORTED = 16, /* Not supported by this build or this host. */
     PYR_ERR_FORKED = 17,      /* The handle was opened before fork() and is used in the child. */
     PYR_ERR_CONDITION = 18,   /* The condition of a conditional request was not met. */
     PYR_ERR_EXISTS = 19,      /* The item to be created already exists. */
-    PYR_ERR_NOT_LEADER = 20,  /* This replica is not the leader of the log. */
+    PYR_ERR_NOT_LEADER = 20,  /* The partition has no leader that the request could reach. */
     PYR_ERR_FENCED = 21,      /* This writer was fenced by a newer one. */
     PYR_ERR_UNAUTHENTICATED = 22, /* The client has not logged in, or its login has failed. */
     PYR_ERR_DENIED = 23,          /* The user lacks the permission for the request. */
     PYR_ERR_NO_FILES = 24,        /* No file descriptor was free; retry later. */
+    PYR_ERR_OUTCOME_UNKNOWN = 25, /* A change was sent, and may or may not have been made. */
+    PYR_ERR_UNREACHABLE = 26,     /* No node could be reached, so nothing was changed. */
+    PYR_ERR_CANCELED = 27,        /* The caller ended the wait, and nothing was changed. */
+    PYR_ERR_TABLE_FULL = 28,      /* The table has reached its memory limit. Deletes still work. */
 };
 
 /* Maximum size of an error message, including the terminating NUL. */
@@ -85,12 +88,25 @@ PYR_API const char *pyr_err_name(enum pyr_err err);
 /** Return a one-line description of @err. Never NULL. */
 PYR_API const char *pyr_err_text(enum pyr_err err);
 
+/** Return whether a call that has failed with @err has changed nothing, and may succeed if it is
+ * repeated later. This is false for PYR_ERR_OUTCOME_UNKNOWN: find out what happened first. */
+PYR_API bool pyr_err_is_retryable(enum pyr_err err);
+
 /* -- Version --
  *
  *     printf("%s: %s\n", pyr_version(), pyr_version_details());
  */
 
-/** Return this library's version, such as "0.5.0". */
+/* The version of these headers. */
+#define PYR_VERSION_MAJOR 0
+#define PYR_VERSION_MINOR 5
+#define PYR_VERSION_PATCH 0
+
+/* The same as one number for #if, such as 10203 for version 1.2.3. */
+#define PYR_VERSION_NUMBER \
+    ((PYR_VERSION_MAJOR * 10000) + (PYR_VERSION_MINOR * 100) + PYR_VERSION_PATCH)
+
+/** Return the version of the library that the program runs with, such as "0.5.0". */
 PYR_API const char *pyr_version(void);
 
 /** Return one line with the version, the git commit, the linked libraries and the built-in
@@ -142,6 +158,8 @@ struct pyr_receipt {
     uint32_t replicas_in_memory; /* At least this many replicas hold the records in memory. */
     uint32_t replicas_durable;   /* Replicas known to have the records on stable storage. */
     uint32_t partition;          /* Partition that the records were appended to. */
+    /* Space for future fields. */
+    uint64_t reserved[2];
 };
 
 /* Sync policy: how durable an append is when it is acknowledged. See docs/guides/durability.md. */
@@ -152,8 +170,10 @@ enum pyr_sync {
     PYR_SYNC_DEFAULT = 3, /* For a new topic: the cluster's default, or else PYR_SYNC_ALWAYS. */
 };
 
-/* Retention value for a new topic: unlimited, regardless of the cluster's default. */
+/* In every struct of options, 0 selects a field's default. These two values are for the fields
+ * whose comments name them: no limit, and a feature or a delay that is turned off. */
 #define PYR_FOREVER UINT64_MAX
+#define PYR_OFF     (-1)
 
 /* How a topic discards old records; Kafka's cleanup.policy. */
 enum pyr_cleanup {
@@ -173,6 +193,8 @@ struct pyr_compaction {
     /* Compact once this fraction of the log is new. It is rounded to a whole percentage, and is at
      * least 0.01. Default: 0.5. */
     double min_cleanable_dirty_ratio;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[4];
 };
 
 /* Compression codec for the batches that a handle writes. */

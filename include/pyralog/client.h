@@ -88,7 +88,7 @@ struct pyr_client_options {
 
 /* Statistics of a client, including its producers and consumers. The first three fields are current
  * values, and the others count since the client was opened. */
-struct pyr_client_stat {
+struct pyr_client_stats {
     uint64_t connections;        /* Open connections to nodes. */
     uint64_t requests_pending;   /* Requests that wait for a connection, a response or a retry. */
     uint64_t memory_bytes;       /* Memory for requests and responses, including free buffers. */
@@ -129,7 +129,7 @@ PYR_API void pyr_client_close(struct pyr_client *client);
 
 /** Fill @ret_stat with the statistics of @client, or with zeros in a forked child. Thread-safe.
  * Does not block. */
-PYR_API void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *ret_stat);
+PYR_API void pyr_client_stat(struct pyr_client *client, struct pyr_client_stats *ret_stat);
 
 /*
  * -- Topics --

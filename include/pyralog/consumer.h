@@ -114,7 +114,7 @@ struct pyr_progress {
 };
 
 /* A consumer's counters since it was opened. */
-struct pyr_consumer_stat {
+struct pyr_consumer_stats {
     uint64_t records;          /* Records that polls have returned. */
     uint64_t bytes;            /* Size of their keys and values. */
     uint64_t gaps;             /* Gaps that polls have reported. */
@@ -219,7 +219,7 @@ PYR_API size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
 
 /** Store the counters of @consumer in @ret_stat. */
 PYR_API void pyr_consumer_stat(const struct pyr_consumer *consumer,
-                               struct pyr_consumer_stat *ret_stat);
+                               struct pyr_consumer_stats *ret_stat);
 
 /*
  * -- Group --

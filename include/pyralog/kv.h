@@ -112,7 +112,7 @@ enum pyr_kv_condition {
 #define PYR_KV_KEEP_TTL INT64_MIN
 
 /* One put, delete or event for pyr_kv_write. */
-struct pyr_kv_write {
+struct pyr_kv_change {
     const void *key;
     size_t key_bytes;
     const void *value; /* NULL deletes the key. */
@@ -167,7 +167,7 @@ struct pyr_kv_info {
 };
 
 /* Statistics of a table. */
-struct pyr_kv_stat {
+struct pyr_kv_stats {
     uint64_t keys;  /* Includes deleted and expired keys that have not been removed yet. */
     uint64_t bytes; /* Memory in use. */
     uint64_t bytes_max;
@@ -200,7 +200,7 @@ struct pyr_kv_stat {
 };
 
 /* The tables of a store. */
-struct pyr_kv_list {
+struct pyr_kv_names {
     const char *const *names; /* Sorted. */
     size_t count;
     /* Space for future fields. */
@@ -232,11 +232,11 @@ PYR_API enum pyr_err pyr_kv_open(struct pyr_store *store,
 /** List the tables of the store in the directory @path, which any process may have open. The caller
  * must free the list with pyr_kv_list_free. Errors: PYR_ERR_NOT_FOUND if @path is not a store. */
 PYR_API enum pyr_err pyr_kv_list(const char *path,
-                                 struct pyr_kv_list **ret_list,
+                                 struct pyr_kv_names **ret_list,
                                  struct pyr_error *reterr);
 
 /** Free @list. Does nothing if @list is NULL. */
-PYR_API void pyr_kv_list_free(struct pyr_kv_list *list);
+PYR_API void pyr_kv_list_free(struct pyr_kv_names *list);
 
 /**
  * Load a read-only view of the table @name from the store in the directory @path, which another
@@ -347,7 +347,7 @@ PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
  * already accepted waits for space, and only later writes are rejected.
  */
 PYR_API enum pyr_err pyr_kv_write(struct pyr_kv *kv,
-                                  const struct pyr_kv_write *writes,
+                                  const struct pyr_kv_change *writes,
                                   size_t count,
                                   struct pyr_receipt *ret_receipt,
                                   struct pyr_error *reterr);
@@ -404,7 +404,7 @@ PYR_API enum pyr_err pyr_kv_add(struct pyr_kv *kv,
 /** Like pyr_kv_add, with the key and condition of @write, which must have no value. Its TTL applies
  * only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
 PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
-                                      const struct pyr_kv_write *write,
+                                      const struct pyr_kv_change *write,
                                       int64_t amount,
                                       int64_t *ret_sum,
                                       struct pyr_receipt *ret_receipt,
@@ -426,13 +426,13 @@ PYR_API enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr
 
 /** Fill @ret_stat with the statistics of the embedded table @kv, or with zeros if @kv is served.
  * Thread-safe. */
-PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat);
+PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stats *ret_stat);
 
 /** Fill @ret_stat with the statistics of @partition of @kv; for a served table, as its leader
  * reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such partition. */
 PYR_API enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
                                            uint32_t partition,
-                                           struct pyr_kv_stat *ret_stat,
+                                           struct pyr_kv_stats *ret_stat,
                                            struct pyr_error *reterr);
 
 /** Open a reader of @kv. The caller must close it with pyr_kv_reader_close. A reader is not
@@ -780,7 +780,7 @@ PYR_API void pyr_kv_txn_put(struct pyr_kv_txn *txn,
                             const void *value,
                             size_t value_bytes);
 
-/** Like pyr_kv_txn_put, with @ttl_ms as in struct pyr_kv_write. The TTL counts from the commit. */
+/** Like pyr_kv_txn_put, with @ttl_ms as in struct pyr_kv_change. The TTL counts from the commit. */
 PYR_API void pyr_kv_txn_put_ttl(struct pyr_kv_txn *txn,
                                 const void *key,
                                 size_t key_bytes,

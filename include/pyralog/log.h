@@ -118,7 +118,7 @@ struct pyr_recovery {
 };
 
 /* Statistics of a log. */
-struct pyr_log_stat {
+struct pyr_log_stats {
     int64_t offset_first;     /* Log start offset. */
     int64_t offset_end;       /* Log end offset: the last appended offset plus one. */
     int64_t offset_committed; /* Records below this offset are visible to readers. */
@@ -145,7 +145,7 @@ struct pyr_log_stat {
 };
 
 /* Statistics of a store, since it was opened. */
-struct pyr_store_stat {
+struct pyr_store_stats {
     uint64_t logs;
     uint32_t shards;
     uint64_t logs_deleted; /* Deleted logs that can still be restored. */
@@ -234,7 +234,7 @@ PYR_API const char *pyr_store_describe(struct pyr_store *store);
  * does not modify any file. A reader that reaches corrupt data gets PYR_ERR_CORRUPT. The scrub
  * starts or resumes a minute after the store is opened, and pauses while appends wait for the disk.
  */
-PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat);
+PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stats *ret_stat);
 
 /**
  * Write the metrics of @store to @out in the Prometheus text format, and flush @out. Thread-safe.
@@ -387,7 +387,7 @@ PYR_API enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr)
 
 /** Fill @ret_stat with the statistics of @log. In a forked child, has_failed is set and all other
  * fields are zero. Thread-safe. */
-PYR_API void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat);
+PYR_API void pyr_log_stat(struct pyr_log *log, struct pyr_log_stats *ret_stat);
 
 /** Advance the log start offset to @offset, and delete the segments that are entirely below it.
  * Takes effect immediately and is crash-safe. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the

@@ -96,7 +96,7 @@ struct pyr_producer_options {
 
 /* Statistics of a producer. The first two fields are current values, and the others count since the
  * producer was opened. A record is pending until its result has been reported. */
-struct pyr_producer_stat {
+struct pyr_producer_stats {
     uint64_t records_pending;
     uint64_t memory_bytes;    /* The part of `memory_bytes_max` that pending records occupy. */
     uint64_t records_started; /* Records that the producer has accepted. */
@@ -153,7 +153,7 @@ PYR_API uint32_t pyr_producer_partitions(const struct pyr_producer *producer);
 
 /** Fill @ret_stat with the statistics of @producer, or with zeros in a forked child. Thread-safe.
  * Does not block. */
-PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stat *ret_stat);
+PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stats *ret_stat);
 
 /**
  * Append @record to @partition, or PYR_PARTITION_ANY, and wait for the acknowledgement that `acks`

@@ -22,6 +22,8 @@ struct pyr_kv_index {
     const char *field; /* JSON field, such as "city", or "address.city" for a nested one. */
     size_t first;      /* PYR_KV_INDEX_BYTES: offset of the indexed bytes within the value. */
     size_t bytes;      /* PYR_KV_INDEX_BYTES: number of indexed bytes, 1 to 1024. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[2];
 };
 
 /* How a table maps keys to partitions. Producers that write to the table must do the same. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/acl_rule.h"
 
+#include <stdio.h>
+
 #include "base/parse.h"
 
 #define BIT(operation) (1U << (operation))

@@ -137,9 +137,9 @@ void pyr_client_close(struct pyr_client *client)
     }
 }
 
-void pyr_client_stat(struct pyr_client *client, struct pyr_client_stat *ret_stat)
+void pyr_client_stat(struct pyr_client *client, struct pyr_client_stats *ret_stat)
 {
-    *ret_stat = (struct pyr_client_stat){0};
+    *ret_stat = (struct pyr_client_stats){0};
     if (api_check_fork(client, nullptr) == PYR_OK) {
         *ret_stat = client_stat(client->client);
     }

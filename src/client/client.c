@@ -265,12 +265,12 @@ struct tls_context *client_tls(const struct client *client)
     return client->tls;
 }
 
-struct pyr_client_stat client_stat(struct client *client)
+struct pyr_client_stats client_stat(struct client *client)
 {
     const struct transport_counters transport = transport_read_counters(client->transport);
 
     client_lock(client);
-    struct pyr_client_stat stat = client->counters;
+    struct pyr_client_stats stat = client->counters;
     stat.requests_pending = client->slots_used - client->free_count;
     client_unlock(client);
     stat.connections = stat.connections_opened - stat.connections_lost;

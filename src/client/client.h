@@ -120,7 +120,7 @@ void client_log(struct client *client, enum pyr_severity severity, const char *f
     ERR_PRINTF(3, 4);
 
 /** Return the statistics of @client. */
-struct pyr_client_stat client_stat(struct client *client);
+struct pyr_client_stats client_stat(struct client *client);
 
 enum client_refusal {
     CLIENT_NOT_REFUSED,

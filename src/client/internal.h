@@ -156,7 +156,7 @@ struct client {
     uint64_t refused_ns;
     struct client_call refresh;
 
-    struct pyr_client_stat counters; /* The fields that client_stat does not compute. */
+    struct pyr_client_stats counters; /* The fields that client_stat does not compute. */
     pyr_logger *logger;
     void *logger_ctx;
     struct list log_lines; /* The lines that wait for the logger, oldest first. */

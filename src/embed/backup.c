@@ -111,7 +111,7 @@ static enum pyr_err copy_batches(struct pyr_log *log,
 {
     const void *data = nullptr;
     size_t bytes = 0;
-    struct pyr_log_stat source;
+    struct pyr_log_stats source;
     enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
     int64_t next = pyr_reader_position(reader).offset;
     if (err != PYR_ERR_TIMEOUT) { /* A timeout means that compaction removed the last batches. */
@@ -137,8 +137,8 @@ static enum pyr_err copy_batches(struct pyr_log *log,
 
 static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct pyr_error *reterr)
 {
-    struct pyr_log_stat source;
-    struct pyr_log_stat found;
+    struct pyr_log_stats source;
+    struct pyr_log_stats found;
     struct pyr_reader *reader = nullptr;
 
     pyr_log_stat(copy, &found);

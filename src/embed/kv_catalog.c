@@ -254,17 +254,17 @@ static int compare_names(const void *left, const void *right)
 }
 
 /* Return the tables among the @entries of the store at @path in one allocation, or NULL. */
-static struct pyr_kv_list *collect_tables(struct io *io,
-                                          const char *path,
-                                          const struct io_entries *entries)
+static struct pyr_kv_names *collect_tables(struct io *io,
+                                           const char *path,
+                                           const struct io_entries *entries)
 {
-    size_t bytes = sizeof(struct pyr_kv_list) + entries->count * sizeof(char *);
+    size_t bytes = sizeof(struct pyr_kv_names) + entries->count * sizeof(char *);
     size_t text_bytes = 0;
 
     for (size_t index = 0; index < entries->count; index++) {
         text_bytes += strlen(entries->rows[index].name);
     }
-    struct pyr_kv_list *list = calloc(1, bytes + text_bytes);
+    struct pyr_kv_names *list = calloc(1, bytes + text_bytes);
     if (!list) {
         return nullptr;
     }
@@ -285,7 +285,7 @@ static struct pyr_kv_list *collect_tables(struct io *io,
 
 static enum pyr_err list_tables(struct io *io,
                                 const char *path,
-                                struct pyr_kv_list **ret_list,
+                                struct pyr_kv_names **ret_list,
                                 struct pyr_error *reterr)
 {
     struct io_entries entries;
@@ -300,7 +300,7 @@ static enum pyr_err list_tables(struct io *io,
     return PYR_OK;
 }
 
-enum pyr_err pyr_kv_list(const char *path, struct pyr_kv_list **ret_list, struct pyr_error *reterr)
+enum pyr_err pyr_kv_list(const char *path, struct pyr_kv_names **ret_list, struct pyr_error *reterr)
 {
     struct io *io = nullptr;
 
@@ -313,7 +313,7 @@ enum pyr_err pyr_kv_list(const char *path, struct pyr_kv_list **ret_list, struct
     return err;
 }
 
-void pyr_kv_list_free(struct pyr_kv_list *list)
+void pyr_kv_list_free(struct pyr_kv_names *list)
 {
     free(list);
 }

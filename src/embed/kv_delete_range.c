@@ -13,8 +13,8 @@ enum { CHUNK_KEYS_MAX = 1000, CHUNK_BYTES_MAX = 1 << 16 };
 /* Keys that the scan has returned, and that have yet to be deleted. */
 struct chunk {
     size_t count;
-    struct pyr_kv_write deletions[CHUNK_KEYS_MAX];
-    struct pyr_kv_write selected[CHUNK_KEYS_MAX]; /* The deletions of one partition. */
+    struct pyr_kv_change deletions[CHUNK_KEYS_MAX];
+    struct pyr_kv_change selected[CHUNK_KEYS_MAX]; /* The deletions of one partition. */
     uint8_t keys[CHUNK_BYTES_MAX + KV_KEY_BYTES_MAX];
 };
 
@@ -30,7 +30,7 @@ static bool fill_chunk(struct chunk *chunk, struct pyr_kv_reader *reader)
         ASSERT(entry.key_bytes <= KV_KEY_BYTES_MAX);
         memcpy(chunk->keys + bytes, entry.key, entry.key_bytes);
         chunk->deletions[chunk->count++] =
-            (struct pyr_kv_write){.key = chunk->keys + bytes, .key_bytes = entry.key_bytes};
+            (struct pyr_kv_change){.key = chunk->keys + bytes, .key_bytes = entry.key_bytes};
     }
     return true;
 }
@@ -42,7 +42,7 @@ static size_t select_partition(struct chunk *chunk, const struct pyr_kv *kv)
     uint32_t wanted = pyr_kv_partition(kv, chunk->deletions[0].key, chunk->deletions[0].key_bytes);
     size_t selected = 0;
     for (size_t index = 0; index < chunk->count; index++) {
-        const struct pyr_kv_write deletion = chunk->deletions[index];
+        const struct pyr_kv_change deletion = chunk->deletions[index];
         if (pyr_kv_partition(kv, deletion.key, deletion.key_bytes) == wanted) {
             chunk->selected[selected++] = deletion;
         } else {
@@ -57,7 +57,7 @@ static size_t select_partition(struct chunk *chunk, const struct pyr_kv *kv)
  * has space for only so many tombstones, and a cache or a topic limits the size of a write, so a
  * rejected write is retried in smaller parts. */
 static enum pyr_err write_deletions(struct pyr_kv *kv,
-                                    const struct pyr_kv_write *deletions,
+                                    const struct pyr_kv_change *deletions,
                                     size_t count,
                                     uint64_t *deleted,
                                     struct pyr_error *reterr)

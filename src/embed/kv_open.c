@@ -109,7 +109,7 @@ static enum pyr_err load_newest_keys(struct pyr_kv *kv,
                                      const struct pyr_kv_options *effective,
                                      struct pyr_error *reterr)
 {
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(kv->log, &stat);
     kv->snapshot_version = 0;
     kv->snapshot_bytes = 0;
@@ -340,7 +340,7 @@ enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
 
 enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
                                    uint32_t partition,
-                                   struct pyr_kv_stat *ret_stat,
+                                   struct pyr_kv_stats *ret_stat,
                                    struct pyr_error *reterr)
 {
     TRY(kv_check_partition(kv, partition, reterr));
@@ -350,33 +350,33 @@ enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
     }
     struct wire_table_stat_response stat;
     TRY(served_stat(kv->served, partition, kv->served->level, &stat, reterr));
-    *ret_stat = (struct pyr_kv_stat){.keys = stat.keys,
-                                     .bytes = stat.bytes,
-                                     .bytes_max = stat.bytes_max,
-                                     .bytes_target = stat.bytes_max,
-                                     .version_end = stat.version_end,
-                                     .snapshot_version = stat.snapshot_version,
-                                     .hits = stat.hits,
-                                     .misses = stat.misses,
-                                     .changes_accepted = stat.changes_accepted,
-                                     .changes_rejected = stat.changes_rejected,
-                                     .values_on_disk = stat.values_on_disk,
-                                     .values_evicted = stat.values_evicted,
-                                     .values_admitted = stat.values_admitted};
+    *ret_stat = (struct pyr_kv_stats){.keys = stat.keys,
+                                      .bytes = stat.bytes,
+                                      .bytes_max = stat.bytes_max,
+                                      .bytes_target = stat.bytes_max,
+                                      .version_end = stat.version_end,
+                                      .snapshot_version = stat.snapshot_version,
+                                      .hits = stat.hits,
+                                      .misses = stat.misses,
+                                      .changes_accepted = stat.changes_accepted,
+                                      .changes_rejected = stat.changes_rejected,
+                                      .values_on_disk = stat.values_on_disk,
+                                      .values_evicted = stat.values_evicted,
+                                      .values_admitted = stat.values_admitted};
     return PYR_OK;
 }
 
-void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
+void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stats *ret_stat)
 {
     if (kv->served) {
-        *ret_stat = (struct pyr_kv_stat){0};
+        *ret_stat = (struct pyr_kv_stats){0};
         return;
     }
     struct kv_table_stat stat;
     kv_lock(kv);
     kv_engine_prune(&kv->engine);
     kv_table_stat(kv->table, &stat);
-    *ret_stat = (struct pyr_kv_stat){
+    *ret_stat = (struct pyr_kv_stats){
         .keys = stat.keys,
         .bytes = stat.bytes,
         .bytes_max = stat.bytes_max,

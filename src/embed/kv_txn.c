@@ -143,14 +143,14 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
 
 /* Fill @writes with the buffered puts and deletes of @txn in key order, followed by its events
  * (records without a key). */
-static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *writes)
+static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_change *writes)
 {
     struct kv_view view;
     size_t count = 0;
     bool is_found = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
     for (; is_found; is_found = kv_map_next(&txn->writes, &view)) {
         const struct kv_txn_write *buffered = kv_txn_write_of(&view);
-        writes[count++] = (struct pyr_kv_write){
+        writes[count++] = (struct pyr_kv_change){
             .key = view.key.data,
             .key_bytes = view.key.count,
             .value = buffered->is_deletion ? nullptr : buffered->value,
@@ -160,9 +160,9 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *wr
     }
     ASSERT(count == txn->writes.count);
     for (const struct kv_txn_write *event = txn->events; event; event = event->next) {
-        writes[count++] = (struct pyr_kv_write){.value = event->value,
-                                                .value_bytes = event->bytes,
-                                                .is_event = true};
+        writes[count++] = (struct pyr_kv_change){.value = event->value,
+                                                 .value_bytes = event->bytes,
+                                                 .is_event = true};
     }
 }
 
@@ -177,7 +177,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
     struct kv_write_call call = {
         .reads = &reads,
         .count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0};
-    struct pyr_kv_write *writes =
+    struct pyr_kv_change *writes =
         call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : nullptr;
     if (writes) {
         collect_writes(txn, writes);

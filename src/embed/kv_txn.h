@@ -37,7 +37,7 @@ struct kv_txn_write {
     /* Links the lists `events` and `kept`. Unused for puts and deletes. */
     struct kv_txn_write *next;
     bool is_deletion;
-    int64_t ttl_ms; /* As in struct pyr_kv_write. */
+    int64_t ttl_ms; /* As in struct pyr_kv_change. */
     size_t bytes;
     alignas(void *) uint8_t value[];
 };

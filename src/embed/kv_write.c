@@ -76,7 +76,7 @@ static inline void prefetch_key(const struct pyr_kv *kv,
                                 const struct kv_write_call *call,
                                 size_t index)
 {
-    const struct pyr_kv_write *write = index < call->count ? &call->writes[index] : nullptr;
+    const struct pyr_kv_change *write = index < call->count ? &call->writes[index] : nullptr;
     if (write && write->key && write->key_bytes <= KV_KEY_BYTES_MAX) {
         kv_table_prefetch(kv->table, (struct bytes){write->key, write->key_bytes});
     }
@@ -93,7 +93,7 @@ static enum pyr_err stage_writes(struct pyr_kv *kv,
     }
     for (size_t index = 0; index < call->count; index++) {
         prefetch_key(kv, call, index + PREFETCH_DISTANCE);
-        const struct pyr_kv_write *write = &call->writes[index];
+        const struct pyr_kv_change *write = &call->writes[index];
         if (call->sum) {
             TRY(kv_engine_stage_add(engine, write, call->amount, call->sum, reterr));
         } else {
@@ -239,7 +239,7 @@ static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 
 /* Reject a write so large that it would evict a substantial part of the cache. */
 static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
-                                            const struct pyr_kv_write *writes,
+                                            const struct pyr_kv_change *writes,
                                             size_t count,
                                             struct pyr_error *reterr)
 {
@@ -297,7 +297,7 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
 /* -- Public API -- */
 
 enum pyr_err pyr_kv_write(struct pyr_kv *kv,
-                          const struct pyr_kv_write *writes,
+                          const struct pyr_kv_change *writes,
                           size_t count,
                           struct pyr_receipt *ret_receipt,
                           struct pyr_error *reterr)
@@ -313,10 +313,10 @@ enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                         size_t value_bytes,
                         struct pyr_error *reterr)
 {
-    const struct pyr_kv_write write = {.key = key,
-                                       .key_bytes = key_bytes,
-                                       .value = value || value_bytes > 0 ? value : "",
-                                       .value_bytes = value_bytes};
+    const struct pyr_kv_change write = {.key = key,
+                                        .key_bytes = key_bytes,
+                                        .value = value || value_bytes > 0 ? value : "",
+                                        .value_bytes = value_bytes};
     return pyr_kv_write(kv, &write, 1, nullptr, reterr);
 }
 
@@ -325,9 +325,9 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
                            size_t key_bytes,
                            struct pyr_error *reterr)
 {
-    const struct pyr_kv_write write = {.key = key,
-                                       .key_bytes = key_bytes,
-                                       .condition = PYR_KV_IF_PRESENT};
+    const struct pyr_kv_change write = {.key = key,
+                                        .key_bytes = key_bytes,
+                                        .condition = PYR_KV_IF_PRESENT};
     enum pyr_err err = pyr_kv_write(kv, &write, 1, nullptr, reterr);
     return err == PYR_ERR_CONDITION ? err_recode(reterr, PYR_ERR_NOT_FOUND) : err;
 }
@@ -339,12 +339,12 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                         int64_t *ret_sum,
                         struct pyr_error *reterr)
 {
-    const struct pyr_kv_write write = {.key = key, .key_bytes = key_bytes};
+    const struct pyr_kv_change write = {.key = key, .key_bytes = key_bytes};
     return pyr_kv_increment(kv, &write, amount, ret_sum, nullptr, reterr);
 }
 
 enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
-                              const struct pyr_kv_write *write,
+                              const struct pyr_kv_change *write,
                               int64_t amount,
                               int64_t *ret_sum,
                               struct pyr_receipt *ret_receipt,

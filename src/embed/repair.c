@@ -124,7 +124,7 @@ static enum pyr_err copy_range(struct repair *repair,
                                struct segment_loss_range range,
                                struct pyr_error *reterr)
 {
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     struct pyr_reader *reader = nullptr;
 
     pyr_log_stat(repair->backup, &stat);
@@ -249,7 +249,7 @@ static enum pyr_err repair_segment(struct repair *repair, struct pyr_error *rete
 
 static enum pyr_err repair_segments(struct repair *repair, struct pyr_error *reterr)
 {
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
 
     pyr_log_stat(repair->log, &stat);
     for (int64_t offset = stat.offset_first; offset < stat.offset_committed;) {

@@ -13,7 +13,7 @@
 #include "stats/report.h"
 
 /* Add the statistics of @shard to @stat. scrub_passes is the minimum over all shards. */
-static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, bool is_first)
+static void stat_add(struct pyr_store_stats *stat, const struct shard *shard, bool is_first)
 {
     struct shard_scrub_report report;
     shard_scrub_report(shard, &report);
@@ -33,14 +33,14 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
     }
 }
 
-void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
+void pyr_store_stat(struct pyr_store *store, struct pyr_store_stats *ret_stat)
 {
     if (store_check_fork(store, nullptr) != PYR_OK) {
         /* In a forked child, the lock may be held forever. */
-        *ret_stat = (struct pyr_store_stat){0};
+        *ret_stat = (struct pyr_store_stats){0};
         return;
     }
-    struct pyr_store_stat stat = {.shards = store->shard_count};
+    struct pyr_store_stats stat = {.shards = store->shard_count};
     store_lock(store);
     for (uint32_t index = 0; index < store->shard_count; index++) {
         stat_add(&stat, store->shards[index], index == 0);
@@ -104,17 +104,17 @@ enum pyr_err pyr_store_write_slow_log(struct pyr_store *store, FILE *out, struct
     return PYR_OK;
 }
 
-void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
+void pyr_log_stat(struct pyr_log *log, struct pyr_log_stats *ret_stat)
 {
     if (store_check_fork(log->store, nullptr) != PYR_OK) {
         /* In a forked child, the lock may be held forever. */
-        *ret_stat = (struct pyr_log_stat){.has_failed = true};
+        *ret_stat = (struct pyr_log_stats){.has_failed = true};
         return;
     }
     store_lock(log->store);
     const struct partition *partition = log->partition;
     struct segment_end end = segment_log_end(partition->segments);
-    *ret_stat = (struct pyr_log_stat){
+    *ret_stat = (struct pyr_log_stats){
         .offset_first = partition->offset_start,
         .offset_end = log_offset_next(log),
         .offset_committed = partition->offset_committed,

@@ -30,3 +30,8 @@ const char *pyr_err_text(enum pyr_err err)
 {
     return err_text(err);
 }
+
+bool pyr_err_is_retryable(enum pyr_err err)
+{
+    return err_can_retry(err);
+}

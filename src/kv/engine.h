@@ -135,18 +135,18 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
                                    struct pyr_error *reterr);
 
 /** Check that @change is well formed. Errors: PYR_ERR_INVALID, PYR_ERR_TOO_LARGE. */
-enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_error *reterr);
+enum pyr_err kv_change_validate(const struct pyr_kv_change *change, struct pyr_error *reterr);
 
 /** Validate @change, check its condition, and stage it. Errors: PYR_ERR_INVALID; PYR_ERR_TOO_LARGE;
  * PYR_ERR_CONDITION; PYR_ERR_NO_MEMORY if the table is full. */
 enum pyr_err kv_engine_stage(struct kv_engine *engine,
-                             const struct pyr_kv_write *change,
+                             const struct pyr_kv_change *change,
                              struct pyr_error *reterr);
 
 /** Like kv_engine_stage, but deleting a missing key has a record too, so the offsets of the write
  * do not show whether the key existed. */
 enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
-                                   const struct pyr_kv_write *change,
+                                   const struct pyr_kv_change *change,
                                    struct pyr_error *reterr);
 
 /**
@@ -157,7 +157,7 @@ enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
  * PYR_ERR_OUT_OF_RANGE if the sum would overflow.
  */
 enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
-                                 const struct pyr_kv_write *change,
+                                 const struct pyr_kv_change *change,
                                  int64_t amount,
                                  int64_t *ret_sum,
                                  struct pyr_error *reterr);

@@ -265,7 +265,7 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
     return PYR_OK;
 }
 
-enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_error *reterr)
+enum pyr_err kv_change_validate(const struct pyr_kv_change *change, struct pyr_error *reterr)
 {
     if ((!change->key && change->key_bytes > 0) || (!change->value && change->value_bytes > 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "a key or value is NULL, but its length is not 0");
@@ -292,7 +292,7 @@ enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_er
 
 /* Evaluate the condition of @change. @entry is the key's newest entry, or NULL if the key does not
  * exist. */
-static bool condition_holds(const struct pyr_kv_write *change, const struct kv_entry *entry)
+static bool condition_holds(const struct pyr_kv_change *change, const struct kv_entry *entry)
 {
     switch (change->condition) {
     case PYR_KV_ALWAYS:
@@ -310,7 +310,7 @@ static bool condition_holds(const struct pyr_kv_write *change, const struct kv_e
 /* Validate @change and check its condition. Store the newest entry of its key, or NULL, in
  * @ret_newest, and the same in @ret_live if that entry is live. */
 static enum pyr_err check_condition(struct kv_engine *engine,
-                                    const struct pyr_kv_write *change,
+                                    const struct pyr_kv_change *change,
                                     const struct kv_entry **ret_newest,
                                     const struct kv_entry **ret_live,
                                     struct pyr_error *reterr)
@@ -348,7 +348,7 @@ static struct kv_staged *next_staged(const struct kv_engine *engine)
 
 /* Add the record of @change, without headers, to @write. */
 static struct pyr_record *append_record(struct kv_engine_write *write,
-                                        const struct pyr_kv_write *change)
+                                        const struct pyr_kv_change *change)
 {
     struct pyr_record *record = &write->records[write->record_count++];
     *record = (struct pyr_record){.timestamp_ms = write->now_ms,
@@ -390,7 +390,7 @@ static void set_record_ttl(struct kv_engine *engine,
 
 /* Stage the valid @change regardless of its condition, and add its record to the write. */
 static enum pyr_err stage_record(struct kv_engine *engine,
-                                 const struct pyr_kv_write *change,
+                                 const struct pyr_kv_change *change,
                                  struct pyr_error *reterr)
 {
     struct kv_engine_write *write = &engine->write;
@@ -412,7 +412,7 @@ static enum pyr_err stage_record(struct kv_engine *engine,
 }
 
 enum pyr_err kv_engine_stage(struct kv_engine *engine,
-                             const struct pyr_kv_write *change,
+                             const struct pyr_kv_change *change,
                              struct pyr_error *reterr)
 {
     const struct kv_entry *newest = nullptr;
@@ -422,7 +422,7 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
         return PYR_OK;
     }
     if (change->ttl_ms == PYR_KV_KEEP_TTL) {
-        struct pyr_kv_write put = *change;
+        struct pyr_kv_change put = *change;
         put.ttl_ms = ttl_left_ms(engine, live);
         return stage_record(engine, &put, reterr);
     }
@@ -430,7 +430,7 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
 }
 
 enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
-                                   const struct pyr_kv_write *change,
+                                   const struct pyr_kv_change *change,
                                    struct pyr_error *reterr)
 {
     struct kv_engine_write *write = &engine->write;
@@ -445,12 +445,12 @@ enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
 }
 
 enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
-                                 const struct pyr_kv_write *change,
+                                 const struct pyr_kv_change *change,
                                  int64_t amount,
                                  int64_t *ret_sum,
                                  struct pyr_error *reterr)
 {
-    struct pyr_kv_write put = *change;
+    struct pyr_kv_change put = *change;
     put.value = ""; /* The sum is not known yet. */
     put.value_bytes = 0;
     const struct kv_entry *newest = nullptr;
@@ -490,7 +490,7 @@ static bool begin_deletions(struct kv_engine *engine, const struct kv_entry **en
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         const struct kv_entry *entry = entries[index];
-        const struct pyr_kv_write deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
+        const struct pyr_kv_change deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
         /* A tombstone would also delete the value that an open transaction has written. */
         if (!kv_pending_has_key(engine, kv_entry_key(entry))) {
             err = stage_record(engine, &deletion, nullptr);

@@ -44,15 +44,15 @@ struct kv_workload {
 };
 
 /* Return a write that stores a random value under @key. */
-static struct pyr_kv_write write_of(const struct kv_workload *workload,
-                                    struct prng *prng,
-                                    const char key[LOAD_KEY_BYTES])
+static struct pyr_kv_change write_of(const struct kv_workload *workload,
+                                     struct prng *prng,
+                                     const char key[LOAD_KEY_BYTES])
 {
     const struct load_sizes *sizes = &workload->options->sizes;
-    return (struct pyr_kv_write){.key = key,
-                                 .key_bytes = LOAD_KEY_BYTES,
-                                 .value = workload->filler + prng_below(prng, 256),
-                                 .value_bytes = (size_t)load_sizes_sample(sizes, prng)};
+    return (struct pyr_kv_change){.key = key,
+                                  .key_bytes = LOAD_KEY_BYTES,
+                                  .value = workload->filler + prng_below(prng, 256),
+                                  .value_bytes = (size_t)load_sizes_sample(sizes, prng)};
 }
 
 /* -- Filling -- */
@@ -60,7 +60,7 @@ static struct pyr_kv_write write_of(const struct kv_workload *workload,
 /* One batch of the initial fill. */
 struct fill_batch {
     char keys[FILL_BATCH][LOAD_KEY_BYTES];
-    struct pyr_kv_write writes[FILL_BATCH];
+    struct pyr_kv_change writes[FILL_BATCH];
 };
 
 static enum pyr_err write_fill_batch(const struct kv_workload *workload,
@@ -107,7 +107,7 @@ enum pyr_err kv_workload_fill(struct kv_workload *workload, int signal_fd, struc
     uint64_t keys = 0;
     pyr_kv_describe(workload->kv, &workload->info);
     for (uint32_t partition = 0; partition < workload->info.partitions; partition++) {
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         TRY(pyr_kv_partition_stat(workload->kv, partition, &stat, reterr));
         keys += stat.keys;
     }
@@ -170,7 +170,7 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
             return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* Its insert may still be running. */
         }
     }
-    struct pyr_kv_write write = write_of(workload, &worker->draw.prng, key);
+    struct pyr_kv_change write = write_of(workload, &worker->draw.prng, key);
     return pyr_kv_write(workload->kv, &write, 1, nullptr, &worker->error);
 }
 

@@ -19,7 +19,7 @@ struct kv_result {
     struct histogram latencies[LOAD_OP_COUNT];
     uint64_t keys;
     bool is_cache;
-    struct pyr_kv_stat stat; /* Set only for a cache. */
+    struct pyr_kv_stats stat; /* Set only for a cache. */
 };
 
 /** Open or create the table of @options, which must outlive the workload. The caller must call

@@ -88,7 +88,7 @@ static enum pyr_err store_bounds(struct load_target *target,
                                  struct target_bounds *ret_bounds,
                                  struct pyr_error *)
 {
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     /* It cannot fail. */
     pyr_log_stat(store_of(target)->logs[partition], &stat);
     ASSERT(stat.offset_first <= stat.offset_committed);
@@ -133,7 +133,7 @@ static void store_memory(struct load_target *target, int32_t *, uint64_t *bytes)
 {
     *bytes = host_anonymous_bytes();
     for (int64_t index = 0; index < store_of(target)->options->partitions; index++) {
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(store_of(target)->logs[index], &stat);
         *bytes = *bytes > stat.cache_bytes ? *bytes - stat.cache_bytes : 1;
     }

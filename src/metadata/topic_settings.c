@@ -240,10 +240,14 @@ uint64_t topic_tiered_segment_bytes(uint64_t local_bytes, uint64_t disk_bytes)
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
 {
     return (struct pyr_compaction){
-        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
-        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
-        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
-        (double)topic_config_number(topic, TOPIC_CONFIG_DIRTY_RATIO) / 100};
+        .min_compaction_lag_ms =
+            (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
+        .max_compaction_lag_ms =
+            (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
+        .delete_retention_ms =
+            (uint64_t)topic_config_number(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
+        .min_cleanable_dirty_ratio =
+            (double)topic_config_number(topic, TOPIC_CONFIG_DIRTY_RATIO) / 100};
 }
 
 /* -- Defaults -- */

@@ -37,8 +37,10 @@ static enum pyr_err parse_definition(char *name,
         TRY(parse_number(field, (struct parse_range){0, BATCH_BYTES_MAX}, &first, reterr));
         TRY(parse_number(count, (struct parse_range){1, KV_TEXT_BYTES_MAX}, &bytes, reterr));
     }
-    *index = (struct pyr_kv_index){name, (enum pyr_kv_index_kind)choice, nullptr, (size_t)first,
-                                   (size_t)bytes};
+    *index = (struct pyr_kv_index){.name = name,
+                                   .kind = (enum pyr_kv_index_kind)choice,
+                                   .first = (size_t)first,
+                                   .bytes = (size_t)bytes};
     if (choice != PYR_KV_INDEX_BYTES) {
         index->field = field[0] ? field : name;
     }

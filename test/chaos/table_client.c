@@ -162,10 +162,10 @@ static enum pyr_err write_batch(struct worker *worker,
                                 struct pyr_receipt *ret_receipt)
 {
     uint8_t memory[HISTORY_KEYS][WORKLOAD_VALUE_BYTES_MAX];
-    struct pyr_kv_write writes[HISTORY_KEYS] = {0};
+    struct pyr_kv_change writes[HISTORY_KEYS] = {0};
     size_t count = 0;
     for (const struct history_step *step = op->steps; step < op->steps + op->step_count; step++) {
-        struct pyr_kv_write *change = &writes[count];
+        struct pyr_kv_change *change = &writes[count];
         if (step->action == HISTORY_WRITE) {
             const struct bytes value = workload_value(op->group, step, memory[count++]);
             change->key = key_of(op->group, step->key).data;
@@ -217,7 +217,7 @@ static enum pyr_err transact(struct worker *worker,
 static void run_write(struct worker *worker, enum workload_task task, struct history_op *op)
 {
     const struct pyr_kv_key counter = key_of(op->group, WORKLOAD_COUNTER);
-    const struct pyr_kv_write increment = {.key = counter.data, .key_bytes = counter.bytes};
+    const struct pyr_kv_change increment = {.key = counter.data, .key_bytes = counter.bytes};
     struct pyr_receipt receipt = {0};
     enum pyr_err err = PYR_OK;
     if (task == WORKLOAD_ADD) {

@@ -406,7 +406,7 @@ int main(int argc, char **argv)
     struct pyr_client_options options;
     struct pyr_client *watching = nullptr;
     struct pyr_kv *kv = nullptr;
-    struct pyr_consumer_stat stat;
+    struct pyr_consumer_stats stat;
     REQUIRE(argc == 4);
 
     /* Opening a watch blocks. The other client has yet to connect when the resolver slows down. */

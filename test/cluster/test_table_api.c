@@ -50,17 +50,17 @@ static struct pyr_kv_key key_of(const char *text)
     return (struct pyr_kv_key){text, strlen(text)};
 }
 
-static struct pyr_kv_write write_of(const char *key, const char *value)
+static struct pyr_kv_change write_of(const char *key, const char *value)
 {
-    return (struct pyr_kv_write){.key = key,
-                                 .key_bytes = strlen(key),
-                                 .value = value,
-                                 .value_bytes = value ? strlen(value) : 0};
+    return (struct pyr_kv_change){.key = key,
+                                  .key_bytes = strlen(key),
+                                  .value = value,
+                                  .value_bytes = value ? strlen(value) : 0};
 }
 
 static struct pyr_receipt put(struct fixture *fixture, const char *key, const char *value)
 {
-    const struct pyr_kv_write write = write_of(key, value);
+    const struct pyr_kv_change write = write_of(key, value);
     struct pyr_receipt receipt;
     OK(pyr_kv_write(fixture->kv, &write, 1, &receipt, &fixture->error));
     return receipt;
@@ -87,7 +87,7 @@ static void check_conditions(struct fixture *fixture)
     struct pyr_receipt receipt = put(fixture, "{c}a", "1");
     CHECK_INT(receipt.partition, pyr_kv_partition(fixture->kv, "{c}other", 8));
     CHECK_INT(expect(fixture, "{c}a", "1"), receipt.offset);
-    struct pyr_kv_write writes[] = {write_of("{c}b", ""), write_of("{c}a", "2")};
+    struct pyr_kv_change writes[] = {write_of("{c}b", ""), write_of("{c}a", "2")};
     writes[1].condition = PYR_KV_IF_ABSENT;
     CHECK_INT(pyr_kv_write(fixture->kv, writes, 2, nullptr, &fixture->error), PYR_ERR_CONDITION);
     CHECK(strstr(fixture->error.message, "{c}a"));
@@ -117,7 +117,7 @@ static void check_conditions(struct fixture *fixture)
 static void fill_rows(struct fixture *fixture, struct pyr_kv_key *ret_keys)
 {
     static char texts[ROWS][2][TEXT_BYTES];
-    static struct pyr_kv_write writes[PARTITIONS][ROWS];
+    static struct pyr_kv_change writes[PARTITIONS][ROWS];
     size_t counts[PARTITIONS] = {0};
     for (int row = 0; row < ROWS; row++) {
         (void)snprintf(texts[row][0], TEXT_BYTES, "row/%04d", row);
@@ -287,7 +287,7 @@ static void check_watches(struct fixture *fixture)
                            &fixture->error));
     CHECK(!expect_change(fixture, watch, "w/a"));
     CHECK_INT(pyr_kv_watch_next(watch, 10, &change, nullptr), PYR_ERR_TIMEOUT);
-    struct pyr_kv_write brief = write_of("w/brief", "1");
+    struct pyr_kv_change brief = write_of("w/brief", "1");
     brief.ttl_ms = 1;
     OK(pyr_kv_write(fixture->kv, &brief, 1, nullptr, &fixture->error));
     CHECK(expect_change(fixture, watch, "w/brief"));
@@ -342,7 +342,7 @@ static void check_pins(struct fixture *fixture)
     put(fixture, "{p}1b", "new");
     put(fixture, "{p}2b", nullptr);
     put(fixture, "{p}5a", "new");
-    struct pyr_kv_write brief = write_of("{p}4a", "new");
+    struct pyr_kv_change brief = write_of("{p}4a", "new");
     brief.ttl_ms = 1;
     OK(pyr_kv_write(fixture->kv, &brief, 1, nullptr, &fixture->error));
     (void)usleep(2000); /* The result is the same whether or not the key has expired. */
@@ -366,7 +366,7 @@ static void check_pins(struct fixture *fixture)
                        "!abcabaa");
 
     /* More deletions than a node remembers must not hide the first one. */
-    static struct pyr_kv_write churn[ROWS];
+    static struct pyr_kv_change churn[ROWS];
     for (size_t index = 0; index < ROWS; index++) {
         churn[index] = write_of("{p}6", index % 2 ? nullptr : "");
     }
@@ -381,7 +381,7 @@ static void check_pins(struct fixture *fixture)
 static bool read_pair(struct pyr_kv_txn *txn, void *arg)
 {
     struct fixture *fixture = arg;
-    const struct pyr_kv_write writes[] = {write_of("{s}a", "2"), write_of("{s}b", "2")};
+    const struct pyr_kv_change writes[] = {write_of("{s}a", "2"), write_of("{s}b", "2")};
     struct pyr_kv_entry first;
     struct pyr_kv_entry second;
     CHECK(pyr_kv_txn_get(txn, "{s}a", 4, &first));
@@ -482,7 +482,7 @@ static void churn_log(struct fixture *fixture, int step)
 /* Run on an empty table of one partition with small segments. */
 static void check_compaction(struct fixture *fixture)
 {
-    const struct pyr_kv_write event = {.value = "e", .value_bytes = 1, .is_event = true};
+    const struct pyr_kv_change event = {.value = "e", .value_bytes = 1, .is_event = true};
     struct pyr_receipt done;
     struct pyr_kv *view = nullptr;
     int events = 0;
@@ -540,7 +540,7 @@ static void check_ttls(struct fixture *fixture)
     static const int64_t hours[] = {1, 2, 0, 3, 0, 0};
     struct pyr_kv_txn *txn = nullptr;
     for (size_t index = 0; index < 5; index++) {
-        struct pyr_kv_write write = write_of(keys[index], "old");
+        struct pyr_kv_change write = write_of(keys[index], "old");
         write.ttl_ms = HOUR_MS;
         OK(pyr_kv_write(fixture->kv, &write, 1, nullptr, &fixture->error));
     }
@@ -603,7 +603,7 @@ static void check_scenarios(struct fixture *fixture)
     put(fixture, "{p}4a", nullptr);
     check_transaction_snapshots(fixture);
     check_views(fixture);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     OK(pyr_kv_partition_stat(fixture->kv, 0, &stat, &fixture->error));
     CHECK(stat.keys > ROWS / (2 * PARTITIONS));
     CHECK_INT(pyr_kv_partition_stat(fixture->kv, PARTITIONS, &stat, nullptr), PYR_ERR_INVALID);
@@ -638,8 +638,8 @@ TEST(table_api, works_on_an_embedded_table)
 
 static void check_partition_errors(struct fixture *fixture)
 {
-    const struct pyr_kv_write writes[] = {write_of("row/0000", "x"), write_of("{t}a", "x"),
-                                          write_of("{c}a", "x"), write_of("w/a", "x")};
+    const struct pyr_kv_change writes[] = {write_of("row/0000", "x"), write_of("{t}a", "x"),
+                                           write_of("{c}a", "x"), write_of("w/a", "x")};
     CHECK_INT(pyr_kv_write(fixture->kv, writes, 4, nullptr, &fixture->error), PYR_ERR_INVALID);
     CHECK(strstr(fixture->error.message, "key 'row/0000' is in partition"));
 
@@ -690,7 +690,7 @@ static struct client_partition *prefer_follower(struct fixture *fixture, uint32_
 
 static uint64_t leader_lookups(struct fixture *fixture, uint32_t partition)
 {
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     OK(pyr_kv_partition_stat(fixture->kv, partition, &stat, &fixture->error));
     return stat.hits + stat.misses;
 }
@@ -864,9 +864,9 @@ static void check_forgotten_producer(struct fixture *fixture)
 static void check_oversized_write(struct fixture *fixture)
 {
     static const char key[KV_KEY_BYTES_MAX] = "{big}";
-    static struct pyr_kv_write writes[ROWS];
+    static struct pyr_kv_change writes[ROWS];
     for (size_t index = 0; index < ROWS; index++) {
-        writes[index] = (struct pyr_kv_write){.key = key, .key_bytes = sizeof key};
+        writes[index] = (struct pyr_kv_change){.key = key, .key_bytes = sizeof key};
     }
     CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, nullptr, nullptr), PYR_ERR_TOO_LARGE);
 }

@@ -150,7 +150,7 @@ static void table_check_and_extend(struct pyr_store *store, int64_t end)
 {
     struct pyr_kv *table = table_open(store);
     struct pyr_kv_reader *reader = nullptr;
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
 
     pyr_kv_stat(table, &stat);
     assert_true(stat.snapshot_version >= TABLE_SNAPSHOT_END);

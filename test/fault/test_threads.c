@@ -123,7 +123,7 @@ static void *admin_body(void *arg)
     struct shared *shared = worker->shared;
     for (uint64_t turn = 0; !atomic_load(&shared->is_over); turn++) {
         struct pyr_log *log = shared->logs[turn % LOGS];
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         struct pyr_position position;
         expect(shared, pyr_log_sync(log, nullptr) == PYR_OK);
         pyr_log_stat(log, &stat);
@@ -191,7 +191,7 @@ TEST(threads, of_all_kinds_share_one_store)
     CHECK_INT(atomic_load(&shared.wrong), 0);
     CHECK(atomic_load(&shared.appended) > 0);
     for (int index = 0; index < LOGS; index++) {
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(shared.logs[index], &stat);
         assert_int_equal(pyr_log_wait(shared.logs[index], stat.offset_end, DRAINED_MS, nullptr),
                          PYR_OK);

@@ -48,7 +48,7 @@ static void use_log(struct pyr_store *store)
     const struct pyr_repair_options repair_options = {.accept_loss = true};
     struct pyr_log *log = NULL;
     GUARDED(pyr_log_options, log_options);
-    GUARDED(pyr_log_stat, log_stat);
+    GUARDED(pyr_log_stats, log_stat);
     GUARDED(pyr_repair, repair);
 
     pyr_log_options_init(&log_options.value);
@@ -73,7 +73,7 @@ static void use_table(struct pyr_store *store)
     struct pyr_kv_entry entry;
     GUARDED(pyr_kv_options, kv_options);
     GUARDED(pyr_kv_info, kv_info);
-    GUARDED(pyr_kv_stat, kv_stat);
+    GUARDED(pyr_kv_stats, kv_stat);
 
     pyr_kv_options_init(&kv_options.value);
     kv_options.value.is_ordered = true;
@@ -100,7 +100,7 @@ static void use_store(const char *path)
     struct pyr_store *store = NULL;
     GUARDED(pyr_store_options, store_options);
     GUARDED(pyr_recovery, recovery);
-    GUARDED(pyr_store_stat, store_stat);
+    GUARDED(pyr_store_stats, store_stat);
 
     pyr_store_options_init(&store_options.value);
     store_options.value.shards = 2;
@@ -131,7 +131,7 @@ static void use_producer(struct pyr_client *client)
     struct pyr_producer *producer = NULL;
     GUARDED(pyr_producer_options, producer_options);
     GUARDED(pyr_delivery, delivery);
-    GUARDED(pyr_producer_stat, producer_stat);
+    GUARDED(pyr_producer_stats, producer_stat);
 
     pyr_producer_options_init(&producer_options.value);
     REPORT(producer_options);
@@ -154,7 +154,7 @@ static void use_consumer(struct pyr_client *client)
     GUARDED(pyr_group_options, group_options);
     GUARDED(pyr_batch, batch);
     GUARDED(pyr_progress, progress);
-    GUARDED(pyr_consumer_stat, consumer_stat);
+    GUARDED(pyr_consumer_stats, consumer_stat);
 
     pyr_consumer_options_init(&consumer_options.value);
     REPORT(consumer_options);
@@ -182,7 +182,7 @@ int main(int argc, char **argv)
 {
     struct pyr_client *client = NULL;
     GUARDED(pyr_client_options, client_options);
-    GUARDED(pyr_client_stat, client_stat);
+    GUARDED(pyr_client_stats, client_stat);
 
     CHECK(setvbuf(stdout, NULL, _IOLBF, 0) == 0);
     CHECK(argc == 3);

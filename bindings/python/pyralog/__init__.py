@@ -10,6 +10,7 @@ from ._store import Store, list_tables, read_table
 from ._table import Entry, Scan, Table, Transaction
 from .errors import (
     BusyError,
+    CanceledError,
     ClosedError,
     ConditionError,
     CorruptError,
@@ -28,9 +29,12 @@ from .errors import (
     NoMemoryError,
     NotFoundError,
     NotLeaderError,
+    OutcomeUnknownError,
     OutOfRangeError,
+    TableFullError,
     TimedOutError,
     TooLargeError,
+    UnreachableError,
     UnsupportedError,
     VersionError,
 )
@@ -69,6 +73,10 @@ __all__ = [
     "InvalidError",
     "LockedError",
     "NoFilesError",
+    "OutcomeUnknownError",
+    "UnreachableError",
+    "CanceledError",
+    "TableFullError",
     "NoMemoryError",
     "NotFoundError",
     "NotLeaderError",

@@ -75,7 +75,7 @@ class Log(Resource):
         """The offsets from the log start to the log end."""
 
         def read(log: Any) -> range:
-            stat = ffi.new("struct pyr_log_stat *")
+            stat = ffi.new("struct pyr_log_stats *")
             lib.pyr_log_stat(log, stat)
             return range(stat.offset_first, stat.offset_end)
 

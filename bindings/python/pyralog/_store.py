@@ -43,7 +43,7 @@ class Store(Resource):
 
 def list_tables(path: str | os.PathLike[str]) -> list[str]:
     """Return the sorted names of the tables in the store at `path`, which another process may have open."""
-    slot = ffi.new("struct pyr_kv_list **")
+    slot = ffi.new("struct pyr_kv_names **")
     call(lib.pyr_kv_list, encode_name(path), slot)
     with ffi.gc(slot[0], lib.pyr_kv_list_free) as tables:
         return [ffi.string(name).decode() for name in tables.names[0 : tables.count]]

@@ -277,7 +277,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
     def _write(self, changes: Mapping[Any, Data | None], **fields: int) -> Receipt:
         keep: list[object] = []
         pairs = list(changes.items())
-        writes, receipt = ffi.new("struct pyr_kv_write[]", [fields] * len(pairs)), ffi.new("struct pyr_receipt *")
+        writes, receipt = ffi.new("struct pyr_kv_change[]", [fields] * len(pairs)), ffi.new("struct pyr_receipt *")
         for (key, value), write in zip(pairs, writes):
             write.key, write.key_bytes = _key_to_c(key, keep)
             write.value, write.value_bytes = to_c(value, keep)

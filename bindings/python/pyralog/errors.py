@@ -152,6 +152,30 @@ class NoFilesError(Error):
     code = "PYR_ERR_NO_FILES"
 
 
+class OutcomeUnknownError(Error):
+    """A change was sent, and may or may not have been made."""
+
+    code = "PYR_ERR_OUTCOME_UNKNOWN"
+
+
+class UnreachableError(Error):
+    """No node could be reached, so nothing was changed."""
+
+    code = "PYR_ERR_UNREACHABLE"
+
+
+class CanceledError(Error):
+    """The caller ended the wait, and nothing was changed."""
+
+    code = "PYR_ERR_CANCELED"
+
+
+class TableFullError(Error):
+    """The table has reached its memory limit. Deletes still work."""
+
+    code = "PYR_ERR_TABLE_FULL"
+
+
 class GapError(OutOfRangeError):
     """A consumer reached records that no longer exist. Its next poll continues at `offset_next`.
 

@@ -29,7 +29,7 @@ struct merge_attempt {
     bool is_following; /* The target registry's global mode already equals `import_mode`. */
 
     struct pyr_kv *kv;
-    struct outbuf writes; /* An array of struct pyr_kv_write, which point into the maps. */
+    struct outbuf writes; /* An array of struct pyr_kv_change, which point into the maps. */
     size_t write_bytes;
     int64_t guard_version; /* The version of the key NEXT_ID_KEY, or -1 if it is missing. */
     int32_t next_id;
@@ -361,18 +361,18 @@ static enum pyr_err check_conflicts(const struct merge_attempt *attempt, struct 
 
 /* -- Writing -- */
 
-static void append_write(struct merge_attempt *attempt, struct pyr_kv_write write)
+static void append_write(struct merge_attempt *attempt, struct pyr_kv_change write)
 {
     outbuf_put(&attempt->writes, (struct bytes){(const uint8_t *)&write, sizeof write});
     ASSERT(!attempt->writes.has_failed);
 }
 
-static struct pyr_kv_write write_of(struct bytes key, struct bytes value)
+static struct pyr_kv_change write_of(struct bytes key, struct bytes value)
 {
-    return (struct pyr_kv_write){.key = key.data,
-                                 .key_bytes = key.count,
-                                 .value = value.data,
-                                 .value_bytes = value.count};
+    return (struct pyr_kv_change){.key = key.data,
+                                  .key_bytes = key.count,
+                                  .value = value.data,
+                                  .value_bytes = value.count};
 }
 
 /* Send the collected writes to the schema registry's table, together with its updated next id and
@@ -390,7 +390,7 @@ static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error
         TRY(pyr_kv_connect(attempt->api, REGISTRY_TOPIC, nullptr, &attempt->kv, reterr));
     }
     (void)snprintf(number, sizeof number, "%010" PRId32, attempt->next_id);
-    struct pyr_kv_write guard = write_of(bytes_of_text(NEXT_ID_KEY), bytes_of_text(number));
+    struct pyr_kv_change guard = write_of(bytes_of_text(NEXT_ID_KEY), bytes_of_text(number));
     guard.condition = attempt->guard_version < 0 ? PYR_KV_IF_ABSENT : PYR_KV_IF_VERSION;
     guard.version = MAX(attempt->guard_version, 0);
     size_t count = attempt->writes.count / sizeof guard;

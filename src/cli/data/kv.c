@@ -154,7 +154,7 @@ static enum pyr_err describe_kv_table(struct kv_cli *cli, struct pyr_error *rete
     }
     const struct listing listing = listing_begin(stdout, json, "partitions", columns);
     for (uint32_t number = 0; number < topic->partition_count; number++) {
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         TRY(pyr_kv_partition_stat(cli->kv, number, &stat, reterr));
         LISTING_ROW(&listing, {.number = number}, {.number = (int64_t)stat.keys},
                     {.number = (int64_t)stat.bytes}, {.number = (int64_t)stat.bytes_max},
@@ -200,7 +200,7 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
 
 /* Write the @count changes in @writes atomically, with the condition and the TTL of @cli. */
 static enum pyr_err write_changes(struct kv_cli *cli,
-                                  struct pyr_kv_write *writes,
+                                  struct pyr_kv_change *writes,
                                   size_t count,
                                   struct pyr_error *reterr)
 {
@@ -236,7 +236,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
 /* Set the key in the first operand to @value, or to the standard input if @value is NULL. */
 static enum pyr_err put_one(struct kv_cli *cli, const char *value, struct pyr_error *reterr)
 {
-    struct pyr_kv_write write = {.key = cli->operands[0], .value = value};
+    struct pyr_kv_change write = {.key = cli->operands[0], .value = value};
     enum pyr_err err;
     if (value) {
         write.value_bytes = strlen(value);
@@ -268,15 +268,15 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
         return err_set(reterr, PYR_ERR_INVALID, "missing VALUE after key '%s'",
                        cli->operands[count * step]);
     }
-    struct pyr_kv_write *writes = calloc(ARGS_OPERANDS_MAX, sizeof *writes);
+    struct pyr_kv_change *writes = calloc(ARGS_OPERANDS_MAX, sizeof *writes);
     if (!writes) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the keys to write");
     }
     for (size_t index = 0; index < count; index++) {
         const char *value = step > 1 ? cli->operands[index * step + 1] : nullptr;
-        writes[index] = (struct pyr_kv_write){.key = cli->operands[index * step],
-                                              .value = value,
-                                              .value_bytes = value ? strlen(value) : 0};
+        writes[index] = (struct pyr_kv_change){.key = cli->operands[index * step],
+                                               .value = value,
+                                               .value_bytes = value ? strlen(value) : 0};
     }
     enum pyr_err err = write_changes(cli, writes, count, reterr);
     free(writes);

@@ -11,7 +11,7 @@
 
 struct sql_store {
     const char *path;
-    struct pyr_kv_list *list;
+    struct pyr_kv_names *list;
     struct pyr_kv **views; /* For each name of `list`; NULL until the table is needed. */
 };
 

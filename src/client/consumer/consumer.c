@@ -378,7 +378,7 @@ size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
     return consumer->source_count;
 }
 
-void pyr_consumer_stat(const struct pyr_consumer *consumer, struct pyr_consumer_stat *ret_stat)
+void pyr_consumer_stat(const struct pyr_consumer *consumer, struct pyr_consumer_stats *ret_stat)
 {
     *ret_stat = consumer->stat;
 }

@@ -86,7 +86,7 @@ struct pyr_consumer {
     struct pyr_header *headers;
     size_t header_capacity;
 
-    struct pyr_consumer_stat stat;
+    struct pyr_consumer_stats stat;
 
     pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t wakeup;

@@ -57,7 +57,7 @@ static void batch_report(struct producer_batch *pending)
 
 static void batch_count(const struct producer_batch *pending)
 {
-    struct pyr_producer_stat *counters = &pending->partition_queue->producer->counters;
+    struct pyr_producer_stats *counters = &pending->partition_queue->producer->counters;
     const struct builder *builder = &pending->batch.builder;
 
     if (pending->append.error.code == PYR_OK) {

@@ -124,7 +124,7 @@ struct pyr_producer {
     uint32_t next_partition;         /* Partition for the next record without a key. */
     uint32_t senders;                /* Threads that are currently sending. */
     struct opening opening;
-    struct pyr_producer_stat counters; /* The fields that pyr_producer_stat does not compute. */
+    struct pyr_producer_stats counters; /* The fields that pyr_producer_stat does not compute. */
     uint64_t batches_created;
     uint64_t bytes;               /* Total capacity of all pending batches. */
     struct producer_batch *first; /* Oldest pending batch. */

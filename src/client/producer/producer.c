@@ -183,9 +183,9 @@ uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
     return producer->partition_count;
 }
 
-void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stat *ret_stat)
+void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stats *ret_stat)
 {
-    struct pyr_producer_stat stat = {0};
+    struct pyr_producer_stats stat = {0};
 
     if (api_check_fork(producer->client, nullptr) == PYR_OK) {
         (void)pthread_mutex_lock(&producer->lock);

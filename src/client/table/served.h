@@ -96,7 +96,7 @@ struct kv_read_set {
 /* The arguments of one atomic write, to a served or an embedded table. */
 struct kv_write_call {
     const struct kv_read_set *reads; /* What a transaction has read, or NULL. */
-    const struct pyr_kv_write *writes;
+    const struct pyr_kv_change *writes;
     size_t count;
     /* If not NULL, this write is an increment: it adds `amount` to the counter stored under its
      * only key, and *sum receives the counter's new value. */

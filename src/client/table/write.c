@@ -105,7 +105,7 @@ static enum pyr_err encode_changes(struct placement *placement,
 {
     uint64_t bytes = 0;
     for (size_t index = 0; index < call->count; index++) {
-        const struct pyr_kv_write *write = &call->writes[index];
+        const struct pyr_kv_change *write = &call->writes[index];
         TRY(kv_change_validate(write, reterr));
         if (write->value_bytes > BATCH_BYTES_MAX - bytes) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,

@@ -149,7 +149,7 @@ static cJSON *take_list(cJSON *body, const char *name, struct pyr_error *error)
 static enum pyr_err get_table(struct http_request *request, struct pyr_error *reterr)
 {
     const struct table_request *table = request->state;
-    struct pyr_kv_stat sum = {0};
+    struct pyr_kv_stats sum = {0};
     enum pyr_err err = PYR_OK;
     struct json json = json_start(request->out);
     json_put_text(&json, "table", request->args[0]);
@@ -261,10 +261,10 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
 /* -- Writing -- */
 
 /* Read a put or a delete of @key from the fields of @object. @decoder may be NULL. */
-static struct pyr_kv_write change_take(cJSON *object,
-                                       struct decoder *decoder,
-                                       struct bytes key,
-                                       struct pyr_error *error)
+static struct pyr_kv_change change_take(cJSON *object,
+                                        struct decoder *decoder,
+                                        struct bytes key,
+                                        struct pyr_error *error)
 {
     static const char *const conditions[] = {"absent", "present"};
     struct bytes value = body_take_bytes(object, "value", error);
@@ -282,7 +282,7 @@ static struct pyr_kv_write change_take(cJSON *object,
     if (decoder && error->code == PYR_OK) {
         error->code = decoder_encode(decoder, FIELD_VALUE, &value, error);
     }
-    return (struct pyr_kv_write){
+    return (struct pyr_kv_change){
         .key = key.data,
         .key_bytes = key.count,
         .value = value.data,
@@ -295,7 +295,7 @@ static struct pyr_kv_write change_take(cJSON *object,
 
 /* Unless @reterr already has an error, write the @count @changes and respond with the receipt. */
 static enum pyr_err changes_write(struct http_request *request,
-                                  const struct pyr_kv_write *changes,
+                                  const struct pyr_kv_change *changes,
                                   size_t count,
                                   struct pyr_error *reterr)
 {
@@ -313,7 +313,7 @@ static enum pyr_err put_key(struct http_request *request, struct pyr_error *rete
     struct table_request *table = request->state;
     struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
     struct decoder *decoder = http_take_schemas(request, table->body, false, reterr);
-    struct pyr_kv_write change =
+    struct pyr_kv_change change =
         change_take(table->body, decoder, (struct bytes){key.data, key.bytes}, reterr);
     return changes_write(request, &change, 1, reterr);
 }
@@ -322,7 +322,7 @@ static enum pyr_err delete_key(struct http_request *request, struct pyr_error *r
 {
     struct table_request *table = request->state;
     struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
-    struct pyr_kv_write change = {.key = key.data, .key_bytes = key.bytes, .version = -1};
+    struct pyr_kv_change change = {.key = key.data, .key_bytes = key.bytes, .version = -1};
     if (request->body.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID, "a DELETE has no body; give if_version in the URL");
     }
@@ -334,7 +334,7 @@ static enum pyr_err delete_key(struct http_request *request, struct pyr_error *r
 static enum pyr_err write_batch(struct http_request *request, struct pyr_error *reterr)
 {
     const struct table_request *table = request->state;
-    struct pyr_kv_write *changes = calloc(ENTRIES_MAX, sizeof *changes);
+    struct pyr_kv_change *changes = calloc(ENTRIES_MAX, sizeof *changes);
     size_t count = 0;
     if (!changes) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch of table changes");
@@ -362,7 +362,7 @@ static enum pyr_err increment_key(struct http_request *request, struct pyr_error
         return err_set(reterr, PYR_ERR_INVALID, "field 'key': a string is required");
     }
     amount = has_amount ? amount : 1;
-    const struct pyr_kv_write write = {.key = key.data, .key_bytes = key.count};
+    const struct pyr_kv_change write = {.key = key.data, .key_bytes = key.count};
     struct pyr_receipt receipt = {.offset = 0};
     TRY(pyr_kv_increment(table->kv, &write, amount, &sum, &receipt, reterr));
     struct json json = json_start(request->out);

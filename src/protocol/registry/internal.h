@@ -67,7 +67,7 @@ struct registry_call {
     /* For a change. */
     struct http_ticket commit_ticket;
     int32_t next_id;
-    struct outbuf writes;   /* An array of struct pyr_kv_write. */
+    struct outbuf writes;   /* An array of struct pyr_kv_change. */
     struct outbuf response; /* Sent if the writes succeed. */
 
     /* The worker's last job and its result, which another attempt need not compute again. */

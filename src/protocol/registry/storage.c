@@ -127,7 +127,7 @@ enum pyr_err storage_scan_error(struct registry_call *call, struct pyr_error *re
 static void add_write(struct registry_call *call,
                       const char *key,
                       struct bytes value,
-                      struct pyr_kv_write write)
+                      struct pyr_kv_change write)
 {
     const struct bytes name = region_copy(&call->region, bytes_of_text(key));
 
@@ -140,18 +140,18 @@ static void add_write(struct registry_call *call,
 
 void storage_put(struct registry_call *call, struct registry_key key, struct bytes value)
 {
-    add_write(call, key.text, value, (struct pyr_kv_write){.condition = PYR_KV_ALWAYS});
+    add_write(call, key.text, value, (struct pyr_kv_change){.condition = PYR_KV_ALWAYS});
 }
 
 bool storage_take_write(struct registry_call *call,
                         struct registry_key key,
                         struct bytes *ret_value)
 {
-    struct pyr_kv_write *writes = (void *)call->writes.data;
+    struct pyr_kv_change *writes = (void *)call->writes.data;
     size_t count = call->writes.count / sizeof *writes;
 
     for (size_t end = count; end > 0; end--) {
-        struct pyr_kv_write *write = &writes[end - 1];
+        struct pyr_kv_change *write = &writes[end - 1];
         if (bytes_equal((struct bytes){write->key, write->key_bytes}, bytes_of_text(key.text))) {
             *ret_value = (struct bytes){write->value, write->value_bytes};
             memmove(write, write + 1, (count - end) * sizeof *write);
@@ -219,9 +219,9 @@ static enum pyr_err commit_writes(struct registry_call *call,
                                   const struct pyr_kv_entry *seen,
                                   struct pyr_error *reterr)
 {
-    const struct pyr_kv_write guard = {.condition =
-                                           seen->value ? PYR_KV_IF_VERSION : PYR_KV_IF_ABSENT,
-                                       .version = seen->version};
+    const struct pyr_kv_change guard = {.condition =
+                                            seen->value ? PYR_KV_IF_VERSION : PYR_KV_IF_ABSENT,
+                                        .version = seen->version};
     char number[16];
 
     if (!call->commit_ticket.is_admitted &&

@@ -87,14 +87,14 @@ static enum pyr_err stage_change(struct table_host *table,
 {
     bool is_event = row->kind == WIRE_CHANGE_EVENT;
     bool has_value = is_event || row->kind == WIRE_CHANGE_PUT;
-    const struct pyr_kv_write change = {.key = is_event ? nullptr : data_of(row->key),
-                                        .key_bytes = is_event ? 0 : row->key.count,
-                                        .value = has_value ? data_of(row->value) : nullptr,
-                                        .value_bytes = has_value ? row->value.count : 0,
-                                        .ttl_ms = row->ttl_ms,
-                                        .condition = (enum pyr_kv_condition)row->condition,
-                                        .version = row->version,
-                                        .is_event = is_event};
+    const struct pyr_kv_change change = {.key = is_event ? nullptr : data_of(row->key),
+                                         .key_bytes = is_event ? 0 : row->key.count,
+                                         .value = has_value ? data_of(row->value) : nullptr,
+                                         .value_bytes = has_value ? row->value.count : 0,
+                                         .ttl_ms = row->ttl_ms,
+                                         .condition = (enum pyr_kv_condition)row->condition,
+                                         .version = row->version,
+                                         .is_event = is_event};
 
     if (row->kind > WIRE_CHANGE_EVENT || row->condition > PYR_KV_IF_VERSION) {
         return err_set(reterr, PYR_ERR_INVALID,

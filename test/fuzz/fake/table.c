@@ -50,7 +50,7 @@ static void remove_row(size_t index)
     memmove(row, row + 1, (table.count - index) * sizeof *row);
 }
 
-static void apply_write(const struct pyr_kv_write *write)
+static void apply_write(const struct pyr_kv_change *write)
 {
     const struct bytes key = {write->key, write->key_bytes};
     const struct bytes value = {write->value, write->value_bytes};
@@ -166,7 +166,7 @@ enum pyr_err fake_pyr_kv_scan_error(const struct pyr_kv_reader *, struct pyr_err
 }
 
 enum pyr_err fake_pyr_kv_write(struct pyr_kv *,
-                               const struct pyr_kv_write *writes,
+                               const struct pyr_kv_change *writes,
                                size_t count,
                                struct pyr_receipt *,
                                struct pyr_error *reterr)

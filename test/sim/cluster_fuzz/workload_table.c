@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "partition/datadir/datadir.h"
+#include "pyralog/kv.h"
 #include "record/partitioner.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 

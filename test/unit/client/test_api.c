@@ -358,7 +358,7 @@ TEST(producer, is_bounded_and_never_hangs)
 
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && taken < 3 * RECORDS_EACH) { /* Several times what fits. */
-        struct pyr_producer_stat stat;
+        struct pyr_producer_stats stat;
         err = start(producer, 0, taken, writer_on_delivered, &writer);
         pyr_producer_stat(producer, &stat);
         CHECK(stat.memory_bytes <= options.memory_bytes_max);

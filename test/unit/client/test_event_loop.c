@@ -38,7 +38,7 @@ struct service {
 static void service_on_log(void *ctx, enum pyr_severity severity, const char *line)
 {
     struct service *service = ctx;
-    struct pyr_client_stat stat;
+    struct pyr_client_stats stat;
 
     pyr_client_stat(service->client, &stat); /* The client's lock is free. */
     (void)pthread_mutex_lock(&service->lock);
@@ -176,7 +176,7 @@ TEST(event_loop, descriptor_drives_a_producer)
 {
     enum { RECORDS = 200 };
     struct service *service = service_open();
-    struct pyr_producer_stat stat;
+    struct pyr_producer_stats stat;
     uint64_t refused = 0;
     service_produce(service, true, 0);
     service_await_open(service);
@@ -271,7 +271,7 @@ TEST(event_loop, cancel_fails_what_a_flush_has_left)
 TEST(event_loop, client_reports_a_failover)
 {
     struct service *service = service_open();
-    struct pyr_client_stat stat;
+    struct pyr_client_stats stat;
     service_produce(service, false, 0);
     CHECK_INT(service_start(service), PYR_OK);
     CHECK_INT(pyr_producer_flush(service->producer, nullptr), PYR_OK);
@@ -294,7 +294,7 @@ TEST(event_loop, client_reports_a_failover)
 TEST(event_loop, client_reports_an_expired_request)
 {
     struct service *service = service_open();
-    struct pyr_client_stat stat;
+    struct pyr_client_stats stat;
     service_produce(service, false, 20);
     fake_set_leader(service->cluster, 0, true);
 
@@ -360,7 +360,7 @@ TEST(event_loop, client_waits_for_a_slow_resolver)
 {
     slow_resolver_set("localhost", FOREVER_MS);
     struct service *service = service_open_by_name(false);
-    struct pyr_client_stat stat;
+    struct pyr_client_stats stat;
     service_produce(service, true, 0);
 
     service_await_log(service, "still waiting; is name resolution slow?");

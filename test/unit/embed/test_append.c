@@ -206,7 +206,7 @@ TEST(append, rejects_invalid_records)
     CHECK_ERR(pyr_log_append_start(log, nullptr, 3, &receipt, &error), PYR_ERR_INVALID, error);
 
     CHECK_BYTES(&receipt, &untouched, sizeof receipt);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, 0);
     pyr_log_close(log);
@@ -310,7 +310,7 @@ TEST(append_start, is_durable_after_the_wait)
 
     CHECK_OK(pyr_log_wait(log, receipt.offset_end, -1, &error), error);
 
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK(stat.offset_durable >= COUNT);
     CHECK_INT(stat.offset_committed, COUNT);
@@ -325,7 +325,7 @@ TEST(append_start, becomes_durable_without_a_waiter)
     struct pyr_error error;
     CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
 
-    struct pyr_log_stat stat = {0};
+    struct pyr_log_stats stat = {0};
     for (int64_t waited_ms = 0; stat.offset_durable < 1 && waited_ms < HANG_TIMEOUT_MS;
          waited_ms++) {
         (void)usleep(1000);
@@ -417,7 +417,7 @@ TEST(append_sync, covers_batches_not_yet_in_the_wal)
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, nullptr, flood, log), 0);
 
-    struct pyr_log_stat stat = {0};
+    struct pyr_log_stats stat = {0};
     while (stat.offset_durable < FLOOD_RECORDS) {
         int64_t before = stat.offset_end;
         CHECK_OK(pyr_log_sync(log, &error), error);
@@ -448,7 +448,7 @@ TEST(append_start, blocks_while_the_cache_is_full)
     }
     CHECK_OK(pyr_log_sync(log, &error), error);
 
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, COUNT);
     CHECK_INT(stat.offset_durable, COUNT);
@@ -473,7 +473,7 @@ TEST(receipt, reports_durable_with_sync_always)
     CHECK_INT(receipt.replicas_in_memory, 1);
     CHECK_INT(receipt.replicas_durable, 1);
     CHECK(receipt.epoch >= 0);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_durable, 1);
     pyr_log_close(log);
@@ -492,7 +492,7 @@ TEST(receipt, reports_in_memory_with_sync_batch)
     CHECK_INT(receipt.replicas_in_memory, 1);
     CHECK_INT(receipt.replicas_durable, 0);
     embed_expect_numbered(log, 0, 1); /* Readable before it is durable. */
-    struct pyr_log_stat stat = {0};
+    struct pyr_log_stats stat = {0};
     int64_t waited_ms = 0;
     for (; stat.offset_durable < 1 && waited_ms < HANG_TIMEOUT_MS; waited_ms++) {
         (void)usleep(1000);
@@ -517,7 +517,7 @@ TEST(receipt, reports_in_memory_with_sync_os)
         struct pyr_error error;
         CHECK_OK(pyr_log_sync(log, &error), error);
 
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_durable, 1);
         pyr_log_close(log);
@@ -534,7 +534,7 @@ TEST(write_through, works_with_retention_by_time)
     options.retention_ms = 100;
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
-    struct pyr_log_stat stat = {0};
+    struct pyr_log_stats stat = {0};
     for (int64_t waited_ms = 0; stat.offset_first == 0; waited_ms += 10) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)embed_append(log, "record");
@@ -606,7 +606,7 @@ static int64_t count_records_after_kill(struct killed *killed)
     (void)embed_reap(child);
     (void)fclose(stream);
     struct pyr_log *log = embed_open(killed->dir, nullptr);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     embed_expect_numbered(log, 0, stat.offset_end);
     pyr_log_close(log);
@@ -661,7 +661,7 @@ TEST(cache_off, appends_and_reads)
         embed_append_numbered(log, 0, 20);
 
         embed_expect_numbered(log, 0, 20);
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes > 0);
         pyr_log_close(log);

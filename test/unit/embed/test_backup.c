@@ -20,7 +20,7 @@ static struct pyr_log *open_small(const char *dir)
 
 static void expect_copy(const char *dir, int64_t first, int64_t end)
 {
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     struct pyr_log *copy = embed_open(dir, nullptr);
     pyr_log_stat(copy, &stat);
     CHECK_INT(stat.offset_first, first);

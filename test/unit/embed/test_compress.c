@@ -49,7 +49,7 @@ static uint64_t bytes_of_appends(const char *dir, enum pyr_compression compressi
     }
     CHECK_BYTES(record.value, values[BATCH_RECORDS - 1], sizeof values[0]);
     pyr_reader_close(reader);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     pyr_log_close(log);
     bool is_tried = compression != PYR_COMPRESSION_NONE;

@@ -20,13 +20,13 @@ TEST(delete_before, moves_the_start_and_frees_segments)
     CHECK_OK(pyr_log_sync(log, &error), error);
     pyr_log_close(log);
     log = embed_open_numbered(dir, 0);
-    struct pyr_log_stat before;
+    struct pyr_log_stats before;
     pyr_log_stat(log, &before);
 
     CHECK_OK(pyr_log_delete_before(log, 57, &error), error);
 
     for (int start = 0; start < 2; start++) {
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 57);
         CHECK_INT(stat.offset_end, 100);
@@ -83,7 +83,7 @@ TEST(delete_before, may_empty_the_log)
 
     pyr_log_close(log);
     log = embed_open_numbered(dir, 0);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 10);
     CHECK_INT(stat.offset_end, 10);
@@ -170,7 +170,7 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_store_delete_log(store, "orders", 0, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_OK(pyr_log_sync(log, &error), error); /* Succeeds, because no record was lost. */
-    struct pyr_store_stat stat;
+    struct pyr_store_stats stat;
     pyr_store_stat(store, &stat);
     CHECK_INT(stat.logs, 0);
     CHECK_INT(stat.logs_deleted, 1);
@@ -234,7 +234,7 @@ TEST(delete_log, removes_the_dir_after_the_grace_period)
 
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
 
-    struct pyr_store_stat stat = {.logs_deleted = 1};
+    struct pyr_store_stats stat = {.logs_deleted = 1};
     for (int64_t waited_ms = 0; stat.logs_deleted > 0; waited_ms++) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(1000);

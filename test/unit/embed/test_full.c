@@ -107,7 +107,7 @@ static void fill_and_free(void *ctx)
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     int64_t appended = full_fill(log, &record);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, appended); /* The rejected append used no offset. */
     CHECK(!stat.has_failed);
@@ -163,7 +163,7 @@ static void fill_and_close(void *ctx)
     int64_t appended = full_fill(log, &record);
     fill_remaining_space(full->dir);
     enum pyr_err err = pyr_log_sync(log, &error);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     int64_t durable = stat.offset_durable;
     CHECK_INT(stat.offset_end, appended);
@@ -254,7 +254,7 @@ static void fill_table(void *ctx)
     }
     uint64_t count = atomic_load(&putters[0].count) + atomic_load(&putters[1].count);
     for (int start = 0; start < 2; start++) {
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         pyr_kv_stat(kv, &stat);
         CHECK_INT(stat.keys, count);
         pyr_kv_close(kv);

@@ -31,7 +31,7 @@ static void exercise_store(const char *dir)
     pyr_log_options_init(&options);
     options.segment_bytes = 64 << 10;
     struct pyr_log *log = embed_open(dir, &options);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     embed_append_numbered(log, stat.offset_end, 50);
     static char data[8000];
@@ -335,7 +335,7 @@ static void try_all(void *ctx)
     struct pyr_log *log = nullptr;
     struct pyr_reader *reader = nullptr;
     struct pyr_position position;
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     const void *data = nullptr;
     size_t count = 0;
 
@@ -419,7 +419,7 @@ static void call_in_child(void *ctx)
 {
     const struct pyr_record record = {.value = "c", .value_bytes = 1};
     struct hammer *hammer = ctx;
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     enum pyr_err err = pyr_log_append(hammer->log, &record, nullptr, nullptr);
     pyr_log_stat(hammer->log, &stat);
     pyr_log_close(hammer->log);
@@ -507,7 +507,7 @@ static void fill_up(void *ctx)
         (void)usleep(10000);
     }
     CHECK_OK(err, error);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, appended + 1);
     pyr_log_close(log);

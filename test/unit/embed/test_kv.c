@@ -97,12 +97,12 @@ static struct pyr_kv_key key_of(const char *text)
     return (struct pyr_kv_key){.data = text, .bytes = strlen(text)};
 }
 
-static struct pyr_kv_write write_of(const char *key, const char *value)
+static struct pyr_kv_change write_of(const char *key, const char *value)
 {
-    return (struct pyr_kv_write){.key = key,
-                                 .key_bytes = strlen(key),
-                                 .value = value,
-                                 .value_bytes = value ? strlen(value) : 0};
+    return (struct pyr_kv_change){.key = key,
+                                  .key_bytes = strlen(key),
+                                  .value = value,
+                                  .value_bytes = value ? strlen(value) : 0};
 }
 
 /* -- Writes -- */
@@ -125,7 +125,7 @@ TEST(kv, persists_puts_and_deletes)
         close_table(&fixture);
         open_table(&fixture, PYR_SYNC_ALWAYS);
     }
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(pyr_kv_log(fixture.kv), &stat);
     CHECK_INT(stat.offset_end, 5); /* No-op deletes are not logged. */
     close_table(&fixture);
@@ -135,7 +135,7 @@ TEST(kv, writes_only_if_the_condition_holds)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     struct pyr_receipt receipt;
-    struct pyr_kv_write write = write_of("key", "first");
+    struct pyr_kv_change write = write_of("key", "first");
     write.condition = PYR_KV_IF_ABSENT;
     CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, &receipt, &fixture.error), fixture.error);
     CHECK_INT(receipt.replicas_durable, 1);
@@ -162,8 +162,8 @@ TEST(kv, writes_multiple_changes_atomically)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     put(&fixture, "from", "10");
-    struct pyr_kv_write writes[4] = {write_of("from", nullptr), write_of("to", "10"),
-                                     write_of("from", "0"), write_of("to", "11")};
+    struct pyr_kv_change writes[4] = {write_of("from", nullptr), write_of("to", "10"),
+                                      write_of("from", "0"), write_of("to", "11")};
     writes[2].condition = PYR_KV_IF_ABSENT;
     CHECK_OK(pyr_kv_write(fixture.kv, writes, 4, nullptr, &fixture.error), fixture.error);
     expect(&fixture, "from", "0");
@@ -183,7 +183,7 @@ TEST(kv, writes_multiple_changes_atomically)
 TEST(kv, rejects_invalid_writes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_kv_write write = write_of("key", "value");
+    struct pyr_kv_change write = write_of("key", "value");
     CHECK_ERR(pyr_kv_write(fixture.kv, &write, 0, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     write.ttl_ms = -1;
@@ -216,11 +216,11 @@ TEST(kv, keeps_the_expiry_time_of_a_counter)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     const int64_t zero = 0;
-    const struct pyr_kv_write write = {.key = "n",
-                                       .key_bytes = 1,
-                                       .value = &zero,
-                                       .value_bytes = sizeof zero,
-                                       .ttl_ms = 3600000};
+    const struct pyr_kv_change write = {.key = "n",
+                                        .key_bytes = 1,
+                                        .value = &zero,
+                                        .value_bytes = sizeof zero,
+                                        .ttl_ms = 3600000};
     CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     int64_t expiry_ms = kv_entry_expiry_ms(kv_table_newest(fixture.kv->table, bytes_of_text("n")));
     for (int start = 0; start < 2; start++) {
@@ -239,7 +239,7 @@ TEST(kv, keeps_the_expiry_time_of_a_counter)
 TEST(kv, hides_expired_values)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_kv_write writes[2] = {write_of("short", "1"), write_of("long", "2")};
+    struct pyr_kv_change writes[2] = {write_of("short", "1"), write_of("long", "2")};
     writes[0].ttl_ms = 1;
     writes[1].ttl_ms = 3600000;
     CHECK_OK(pyr_kv_write(fixture.kv, writes, 2, nullptr, &fixture.error), fixture.error);
@@ -266,11 +266,11 @@ TEST(kv, deletes_expired_keys)
     for (int number = 0; number < KEYS; number++) {
         char key[TEXT_BYTES];
         (void)snprintf(key, sizeof key, "key %d", number);
-        struct pyr_kv_write write = write_of(key, "value");
+        struct pyr_kv_change write = write_of(key, "value");
         write.ttl_ms = number % 100 == 0 ? 3600000 : 1;
         CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     }
-    struct pyr_kv_stat stat = {.keys = KEYS};
+    struct pyr_kv_stats stat = {.keys = KEYS};
     for (int turn = 0; turn < TURNS_MAX && stat.keys > KEYS / 100 + 1; turn++) {
         put(&fixture, "other", "1");
         pyr_kv_stat(fixture.kv, &stat);
@@ -295,11 +295,11 @@ TEST(kv, reclaims_expired_values_when_full)
     enum pyr_err err = PYR_OK;
     int count = 0;
     for (; err == PYR_OK; count++) {
-        const struct pyr_kv_write write = {.key = &count,
-                                           .key_bytes = sizeof count,
-                                           .value = value,
-                                           .value_bytes = VALUE_BYTES,
-                                           .ttl_ms = 1200000};
+        const struct pyr_kv_change write = {.key = &count,
+                                            .key_bytes = sizeof count,
+                                            .value = value,
+                                            .value_bytes = VALUE_BYTES,
+                                            .ttl_ms = 1200000};
         err = pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error);
     }
     CHECK_INT(err, PYR_ERR_NO_MEMORY);
@@ -316,7 +316,7 @@ TEST(kv, reclaims_expired_values_when_full)
 TEST(kv, accepts_the_maximum_ttl)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_kv_write write = write_of("long", "1");
+    struct pyr_kv_change write = write_of("long", "1");
     write.ttl_ms = INT64_MAX;
     CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), fixture.error);
     expect(&fixture, "long", "1");
@@ -347,7 +347,7 @@ TEST(kv, reopens_within_the_same_memory_limit)
     free(value);
     pyr_kv_close(kv);
     CHECK_OK(pyr_kv_open(fixture.store, "packed", &options, &kv, &fixture.error), fixture.error);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(kv, &stat);
     CHECK_INT(stat.keys, 1);
     CHECK_INT(stat.version_end, ROUNDS);
@@ -565,7 +565,7 @@ TEST(kv, opens_as_of_each_version)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
-    const struct pyr_kv_write both[2] = {write_of("b", "2"), write_of("c", "2")};
+    const struct pyr_kv_change both[2] = {write_of("b", "2"), write_of("c", "2")};
     CHECK_OK(pyr_kv_write(fixture.kv, both, 2, nullptr, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_delete(fixture.kv, "a", 1, &fixture.error), fixture.error);
     expect_as_of(&fixture, 0, "");
@@ -684,7 +684,7 @@ static void transfer_forever(void *ctx)
         int accounts[2] = {move % ACCOUNTS, (move * 7 + 3) % ACCOUNTS};
         char keys[2][TEXT_BYTES];
         char values[2][TEXT_BYTES];
-        struct pyr_kv_write writes[2];
+        struct pyr_kv_change writes[2];
         for (int side = 0; side < 2; side++) {
             struct pyr_kv_entry entry = {.value = nullptr};
             account_key(accounts[side], keys[side]);
@@ -750,7 +750,7 @@ static void fail_twice(void *ctx)
     (void)signal(SIGXFSZ, SIG_IGN);
     const struct rlimit limit = {.rlim_cur = 0, .rlim_max = 0};
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &limit), 0);
-    struct pyr_kv_write write = write_of("key", "1");
+    struct pyr_kv_change write = write_of("key", "1");
     write.condition = PYR_KV_IF_ABSENT;
     for (int turn = 0; turn < 2; turn++) {
         CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error), PYR_ERR_FAILED,
@@ -828,7 +828,7 @@ static void expect_reopened(struct fixture *fixture, int64_t version, int round)
 {
     close_table(fixture);
     open_table(fixture, PYR_SYNC_OS);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(fixture->kv, &stat);
     CHECK_INT(stat.snapshot_version, version);
     for (int number = 0; number < 1000; number++) {
@@ -902,7 +902,7 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
     enum { COUNT = 500 };
 
     static char keys[COUNT][TEXT_BYTES];
-    static struct pyr_kv_write writes[COUNT];
+    static struct pyr_kv_change writes[COUNT];
     static const char value[1000];
     for (int index = 0; index < COUNT; index++) {
         (void)snprintf(keys[index], sizeof keys[index], "job %d", number + index);

@@ -83,7 +83,7 @@ TEST(kv_cache, evicts_cold_keys_to_stay_within_its_limit)
     struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
     open_cache(&fixture, CACHE_BYTES);
     fill(&fixture);
-    struct pyr_kv_stat before;
+    struct pyr_kv_stats before;
     pyr_kv_stat(fixture.kv, &before);
     CHECK(before.keys > 2000 && before.keys < COLD / 2);
     CHECK_INT(before.hits, HOT * (COLD / READ_INTERVAL));
@@ -95,7 +95,7 @@ TEST(kv_cache, evicts_cold_keys_to_stay_within_its_limit)
 
     close_cache(&fixture);
     open_cache(&fixture, CACHE_BYTES);
-    struct pyr_kv_stat after;
+    struct pyr_kv_stats after;
     pyr_kv_stat(fixture.kv, &after);
     CHECK_INT(after.keys, before.keys);
     CHECK(has_key(&fixture, 0) && has_key(&fixture, COLD - 1));
@@ -111,7 +111,7 @@ TEST(kv_cache, rejects_large_values_and_keeps_the_newest_keys_in_less_memory)
     static const char large[CACHE_BYTES / 8 + 1];
     CHECK_ERR(pyr_kv_put(fixture.kv, "large", 5, large, sizeof large, &fixture.error),
               PYR_ERR_TOO_LARGE, fixture.error);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(fixture.kv, &stat);
     CHECK_INT(stat.changes_accepted, COLD);
     CHECK_INT(stat.changes_rejected, 1);
@@ -160,7 +160,7 @@ TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
                   PYR_ERR_INVALID);
 
         struct pyr_kv_info info;
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         CHECK_INT(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, nullptr), PYR_OK);
         pyr_kv_describe(fixture.kv, &info);
         pyr_kv_stat(fixture.kv, &stat);
@@ -196,8 +196,8 @@ TEST(kv_cache, grows_and_shrinks_to_the_target_hit_rate)
     const uint64_t limit = 4 * CACHE_BYTES;
     struct fixture fixture = {.dir = embed_path(case_dir(), "data"), .hit_percent = 90};
     struct prng prng = prng_of(case_seed(1), 0);
-    struct pyr_kv_stat grown;
-    struct pyr_kv_stat shrunk;
+    struct pyr_kv_stats grown;
+    struct pyr_kv_stats shrunk;
     open_cache(&fixture, limit);
 
     (void)run_lookups(&fixture, &prng, 8000, 100000);

@@ -15,7 +15,7 @@
 /* The clock is half an hour ahead of the wall clock, as after a boot with an unset one. */
 TEST(kv, counts_a_ttl_on_the_expiry_clock)
 {
-    const struct pyr_kv_write write = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 1200000};
+    const struct pyr_kv_change write = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 1200000};
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_store *store = embed_open_store(dir);
     struct pyr_kv *kv = nullptr;
@@ -51,10 +51,10 @@ static struct pyr_kv *open_filled(struct pyr_store *store, int count)
     options.sync = PYR_SYNC_OS;
     CHECK_OK(pyr_kv_open(store, "table", &options, &kv, &error), error);
     for (int number = 0; number < count; number++) {
-        const struct pyr_kv_write write = {.key = &number,
-                                           .key_bytes = sizeof number,
-                                           .value = "",
-                                           .ttl_ms = number % 2 * INT64_C(86400000)};
+        const struct pyr_kv_change write = {.key = &number,
+                                            .key_bytes = sizeof number,
+                                            .value = "",
+                                            .ttl_ms = number % 2 * INT64_C(86400000)};
         CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
     }
     return kv;
@@ -63,7 +63,7 @@ static struct pyr_kv *open_filled(struct pyr_store *store, int count)
 /* The first round allocates the times of the groups, and the second must read only one group. */
 TEST(kv, reports_an_expiry_to_the_watcher_of_an_idle_table)
 {
-    const struct pyr_kv_write lease = {.key = "lease", .key_bytes = 5, .value = "", .ttl_ms = 20};
+    const struct pyr_kv_change lease = {.key = "lease", .key_bytes = 5, .value = "", .ttl_ms = 20};
     const struct pyr_kv_range range = {.prefix = {"lease", 5}};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_kv *kv = open_filled(store, 30000);
@@ -101,10 +101,10 @@ TEST(kv, deletes_exactly_the_expired_keys)
     for (int round = 0; round < ROUNDS; round++) {
         for (int key = 0; key < (round + 1) * ROUND_KEYS; key += 1 + (key % (round + 2))) {
             int life = 1 + ((key / 7 + round) % 4);
-            const struct pyr_kv_write write = {.key = &key,
-                                               .key_bytes = sizeof key,
-                                               .value = "",
-                                               .ttl_ms = (life * HALF_HOUR_MS) - HALF_HOUR_MS / 2};
+            const struct pyr_kv_change write = {.key = &key,
+                                                .key_bytes = sizeof key,
+                                                .value = "",
+                                                .ttl_ms = (life * HALF_HOUR_MS) - HALF_HOUR_MS / 2};
             CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
             expires[key] = round + life;
         }
@@ -116,7 +116,7 @@ TEST(kv, deletes_exactly_the_expired_keys)
         for (int key = 0; key < ROUNDS * ROUND_KEYS; key++) {
             live += expires[key] > round + 1;
         }
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         pyr_kv_stat(kv, &stat);
         CHECK_INT(stat.keys, live);
     }
@@ -127,7 +127,7 @@ TEST(kv, deletes_exactly_the_expired_keys)
 /* A lease that has expired must not come back as a key that never expires. */
 TEST(kv, fails_a_transaction_whose_lease_has_expired)
 {
-    const struct pyr_kv_write lease = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 2400000};
+    const struct pyr_kv_change lease = {.key = "k", .key_bytes = 1, .value = "", .ttl_ms = 2400000};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_kv *kv = open_filled(store, 0);
     struct pyr_kv_txn *txn = nullptr;

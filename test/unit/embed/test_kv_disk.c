@@ -77,7 +77,7 @@ static void delete_keys(struct fixture *fixture, int first, int end)
  * @fill. */
 static void expect_keys(struct fixture *fixture, int first, int end, uint8_t fill)
 {
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     struct pyr_kv_reader *reader = nullptr;
     uint8_t value[VALUE_BYTES];
     memset(value, fill, sizeof value);
@@ -192,7 +192,7 @@ SLOW_TEST(kv_disk, keeps_a_requested_snapshot_until_it_is_stale)
     for (int round = 0; round < 3; round++) {
         close_table(&fixture);
         open_table(&fixture);
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         pyr_kv_stat(fixture.kv, &stat);
         CHECK_INT(stat.snapshot_version, round < 2 ? LOADED_KEYS : 0);
         put_keys(&fixture, 0, LOADED_KEYS / 6, 1);
@@ -204,9 +204,9 @@ SLOW_TEST(kv_disk, keeps_a_requested_snapshot_until_it_is_stale)
 SLOW_TEST(kv_disk, keeps_events_in_an_oversized_log)
 {
     static const uint8_t value[VALUE_BYTES];
-    const struct pyr_kv_write event = {.value = value,
-                                       .value_bytes = sizeof value,
-                                       .is_event = true};
+    const struct pyr_kv_change event = {.value = value,
+                                        .value_bytes = sizeof value,
+                                        .is_event = true};
     struct fixture fixture = make_fixture();
     open_table(&fixture);
     for (int count = 0; count < LOADED_KEYS; count++) {
@@ -236,8 +236,8 @@ static void put_and_expire(struct fixture *fixture)
 {
     static const uint8_t value[4 * VALUE_BYTES];
     for (int number = 0; number < (int)(2 * KV_DISK_BYTES_IGNORED / sizeof value); number++) {
-        const struct pyr_kv_write write = {&number, sizeof number, value,
-                                           .value_bytes = sizeof value, .ttl_ms = 1200000};
+        const struct pyr_kv_change write = {&number, sizeof number, value,
+                                            .value_bytes = sizeof value, .ttl_ms = 1200000};
         CHECK_OK(pyr_kv_write(fixture->kv, &write, 1, nullptr, &fixture->error), fixture->error);
     }
     embed_skip_half_an_hour(fixture->store);
@@ -336,13 +336,13 @@ static void write_keys(struct fixture *fixture, int count, uint8_t fill)
 {
     uint8_t value[VALUE_BYTES];
     char (*keys)[KEY_BYTES + 1] = calloc((size_t)count, sizeof *keys);
-    struct pyr_kv_write *writes = calloc((size_t)count, sizeof *writes);
+    struct pyr_kv_change *writes = calloc((size_t)count, sizeof *writes);
     CHECK(keys && writes);
     memset(value, fill, sizeof value);
     for (int number = 0; number < count; number++) {
         (void)snprintf(keys[number], sizeof *keys, "%016d", number);
         writes[number] =
-            (struct pyr_kv_write){keys[number], KEY_BYTES, value, .value_bytes = sizeof value};
+            (struct pyr_kv_change){keys[number], KEY_BYTES, value, .value_bytes = sizeof value};
     }
     struct pyr_receipt receipt;
     CHECK_OK(pyr_kv_write(fixture->kv, writes, (size_t)count, &receipt, &fixture->error),

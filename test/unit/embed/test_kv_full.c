@@ -28,14 +28,14 @@ static enum pyr_err write_batch(struct full_table *table, uint64_t first, size_t
 {
     static const uint8_t value[1000];
     uint8_t keys[BATCH][KEY_BYTES];
-    struct pyr_kv_write writes[BATCH];
+    struct pyr_kv_change writes[BATCH];
     for (uint64_t index = 0; index < BATCH; index++) {
         put_be64(keys[index], (first + index) * UINT64_C(0x9e3779b97f4a7c15));
         put_be64(keys[index] + sizeof first, first + index);
-        writes[index] = (struct pyr_kv_write){.key = keys[index],
-                                              .key_bytes = KEY_BYTES,
-                                              .value = bytes > 0 ? value : nullptr,
-                                              .value_bytes = bytes};
+        writes[index] = (struct pyr_kv_change){.key = keys[index],
+                                               .key_bytes = KEY_BYTES,
+                                               .value = bytes > 0 ? value : nullptr,
+                                               .value_bytes = bytes};
     }
     return pyr_kv_write(table->kv, writes, BATCH, nullptr, nullptr);
 }
@@ -52,8 +52,8 @@ static uint64_t fill_up(struct full_table *table, size_t bytes)
 
 static void check_reopens(struct full_table *table, const char *name)
 {
-    struct pyr_kv_stat before;
-    struct pyr_kv_stat after;
+    struct pyr_kv_stats before;
+    struct pyr_kv_stats after;
     pyr_kv_stat(table->kv, &before);
     pyr_kv_close(table->kv);
     open_full(table, name);

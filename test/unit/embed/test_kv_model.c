@@ -272,10 +272,10 @@ static void change(struct run *run, struct prng *prng)
     int at = (int)prng_below(prng, KEYS);
     struct pyr_kv_key key = key_of(at);
     bool is_deletion = prng_chance(prng, 1, 3);
-    const struct pyr_kv_write write = {.key = key.data,
-                                       .key_bytes = key.bytes,
-                                       .value = is_deletion ? nullptr : &run->now,
-                                       .value_bytes = is_deletion ? 0 : sizeof run->now};
+    const struct pyr_kv_change write = {.key = key.data,
+                                        .key_bytes = key.bytes,
+                                        .value = is_deletion ? nullptr : &run->now,
+                                        .value_bytes = is_deletion ? 0 : sizeof run->now};
     if (pyr_kv_write(run->kv, &write, 1, nullptr, nullptr) == PYR_OK) {
         run->list.value[at] = is_deletion ? 0 : run->now;
         run->list.written[at] = run->now;
@@ -286,7 +286,7 @@ static void change(struct run *run, struct prng *prng)
 static bool watch_begin(struct run *run, struct prng *prng)
 {
     const struct pyr_kv_range range = {.prefix = {WATCHED, strlen(WATCHED)}};
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(run->kv, &stat);
     run->copy = run->list;
     run->has_prefix = prng_chance(prng, 1, 2);

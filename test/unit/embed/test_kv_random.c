@@ -235,7 +235,7 @@ static struct content random_content(struct owner *owner)
 }
 
 static enum pyr_err write_in_transaction(struct owner *owner,
-                                         const struct pyr_kv_write *writes,
+                                         const struct pyr_kv_change *writes,
                                          int count,
                                          struct pyr_error *reterr)
 {
@@ -243,7 +243,7 @@ static enum pyr_err write_in_transaction(struct owner *owner,
 
     REQUIRE(pyr_kv_txn_begin(model->kv, &txn, reterr) == PYR_OK, "%s", reterr->message);
     for (int index = 0; index < count; index++) {
-        const struct pyr_kv_write *write = &writes[index];
+        const struct pyr_kv_change *write = &writes[index];
         const struct content *old = &owner->contents[owner->pending.keys[index]];
         struct pyr_kv_entry entry;
         int64_t from_ms = now_ms();
@@ -268,7 +268,7 @@ static void write_randomly(struct owner *owner)
 {
     static thread_local uint8_t values[CHANGES_MAX][VALUE_BYTES_MAX];
     struct pending *pending = &owner->pending;
-    struct pyr_kv_write writes[CHANGES_MAX];
+    struct pyr_kv_change writes[CHANGES_MAX];
     char names[CHANGES_MAX][KEY_BYTES_MAX];
     struct pyr_error error;
     int count = 1 + (int)prng_below(&owner->prng, CHANGES_MAX);
@@ -282,11 +282,11 @@ static void write_randomly(struct owner *owner)
         has_put = has_put || content.stamp != 0;
         fill_value(&content, values[index]);
         writes[index] =
-            (struct pyr_kv_write){.key = names[index],
-                                  .key_bytes = name_key(owner, first + index, names[index]),
-                                  .value = content.stamp != 0 ? values[index] : nullptr,
-                                  .value_bytes = content.bytes,
-                                  .ttl_ms = content.ttl_ms};
+            (struct pyr_kv_change){.key = names[index],
+                                   .key_bytes = name_key(owner, first + index, names[index]),
+                                   .value = content.stamp != 0 ? values[index] : nullptr,
+                                   .value_bytes = content.bytes,
+                                   .ttl_ms = content.ttl_ms};
     }
     pending->count = count;
 

@@ -138,7 +138,7 @@ TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
 TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
 {
     const char *dir = embed_path(case_dir(), "store");
-    struct pyr_kv_list *list = nullptr;
+    struct pyr_kv_names *list = nullptr;
     struct pyr_log *log = nullptr;
     CHECK_ERR(pyr_kv_list(case_dir(), &list, &error), PYR_ERR_NOT_FOUND, error);
     struct pyr_store *store = embed_open_store(dir);
@@ -167,7 +167,7 @@ TEST(kv_read_only, sees_the_writes_before_it_and_cannot_write)
     struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
     struct pyr_kv *view = nullptr;
     struct pyr_kv_watch *watch = nullptr;
-    const struct pyr_kv_write leases[] = {
+    const struct pyr_kv_change leases[] = {
         {.key = "short", .key_bytes = 5, .value = "", .ttl_ms = 1},
         {.key = "long", .key_bytes = 4, .value = "", .ttl_ms = HANG_TIMEOUT_MS}};
     put_text(kv, "ada", "1815");
@@ -281,7 +281,7 @@ static void *write_window(void *ctx)
     for (int64_t step = 1; !writer->is_stopping; step++) {
         int64_t old = step - WINDOW;
         size_t bytes = step % LARGE_EVERY == 0 ? LARGE_BYTES : PADDING_BYTES;
-        const struct pyr_kv_write writes[] = {
+        const struct pyr_kv_change writes[] = {
             {.key = &step, .key_bytes = sizeof step, .value = value, .value_bytes = bytes},
             {.key = &old, .key_bytes = sizeof old},
             {.key = "last", .key_bytes = 4, .value = &step, .value_bytes = sizeof step}};

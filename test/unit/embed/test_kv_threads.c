@@ -22,10 +22,10 @@ static void *add_loop(void *ctx)
 {
     struct shared *shared = ctx;
     for (int round = 0; round < ADDS; round++) {
-        const struct pyr_kv_write both[2] = {
+        const struct pyr_kv_change both[2] = {
             {.key = "x", .key_bytes = 1, .value = &round, .value_bytes = sizeof round},
             {.key = "y", .key_bytes = 1, .value = &round, .value_bytes = sizeof round}};
-        struct pyr_kv_write rejected = both[0];
+        struct pyr_kv_change rejected = both[0];
         rejected.condition = PYR_KV_IF_ABSENT;
         bool is_good =
             pyr_kv_add(shared->kv, "sum", 3, 1, nullptr, nullptr) == PYR_OK &&
@@ -84,7 +84,7 @@ SLOW_TEST(kv, supports_concurrent_writers_readers_and_snapshots)
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_close(shared.kv);
     CHECK_OK(pyr_kv_open(store, "table", nullptr, &shared.kv, &error), error);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(shared.kv, &stat);
     CHECK(stat.snapshot_version > 0);
     int64_t sum = 0;
@@ -213,7 +213,7 @@ static void join_threads(const pthread_t threads[THREADS], struct shared *shared
 /* Set the keys "x" and "y" of @kv to @value, in one write. */
 static bool write_pair(struct pyr_kv *kv, int value)
 {
-    const struct pyr_kv_write both[2] = {
+    const struct pyr_kv_change both[2] = {
         {.key = "x", .key_bytes = 1, .value = &value, .value_bytes = sizeof value},
         {.key = "y", .key_bytes = 1, .value = &value, .value_bytes = sizeof value}};
     return pyr_kv_write(kv, both, 2, nullptr, nullptr) == PYR_OK;
@@ -311,7 +311,7 @@ static void *write_numbers(void *ctx)
     struct table_writer *writer = ctx;
     while (writer->next < writer->end && !writer->has_failed) {
         const int keys[2] = {writer->next, writer->next + 1};
-        const struct pyr_kv_write writes[2] = {
+        const struct pyr_kv_change writes[2] = {
             {.key = &keys[0], .key_bytes = sizeof(int), .value = ""},
             {.key = &keys[1], .key_bytes = sizeof(int), .value = ""}};
         int count = writer->next % 3 == 0 ? 1 : 2;
@@ -371,7 +371,7 @@ TEST(kv, writes_to_different_tables_in_parallel)
 
     run_writers(writers, 2 * KEYS, THREADS);
     for (int index = 0; index < THREADS; index++) {
-        struct pyr_kv_stat stat;
+        struct pyr_kv_stats stat;
         pyr_kv_close(writers[index].kv);
         CHECK_OK(pyr_kv_open(store, names[index], &options, &writers[index].kv, &error), error);
         pyr_kv_stat(writers[index].kv, &stat);
@@ -434,7 +434,7 @@ TEST(kv, evicts_safely_with_concurrent_readers)
         CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     CHECK_INT(atomic_load(&shared.errors), 0);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(shared.kv, &stat);
     CHECK(stat.keys_evicted > CACHED_KEYS / 2);
     pyr_kv_close(shared.kv);

@@ -291,13 +291,13 @@ TEST(kv_txn, commits_events_atomically_with_changes)
     CHECK_ERR(pyr_kv_watch_next(watch, 0, &change, &fixture.error), PYR_ERR_TIMEOUT, fixture.error);
     pyr_kv_watch_close(watch);
 
-    struct pyr_kv_write invalid = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
+    struct pyr_kv_change invalid = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
     CHECK_ERR(pyr_kv_write(fixture.kv, &invalid, 1, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     pyr_kv_close(fixture.kv);
     CHECK_OK(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, &fixture.error),
              fixture.error);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(fixture.kv, &stat);
     CHECK_INT(stat.keys, 2);
     close_fixture(&fixture);
@@ -318,13 +318,13 @@ TEST(kv_txn, compacts_away_released_events)
              fixture.error);
     put(&fixture, "x", "1");
     struct pyr_receipt receipt = {0};
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     for (int round = 0; round < ROUNDS; round++) {
-        static struct pyr_kv_write events[EVENTS];
+        static struct pyr_kv_change events[EVENTS];
         for (int index = 0; index < EVENTS; index++) {
-            events[index] = (struct pyr_kv_write){.value = value,
-                                                  .value_bytes = sizeof value,
-                                                  .is_event = true};
+            events[index] = (struct pyr_kv_change){.value = value,
+                                                   .value_bytes = sizeof value,
+                                                   .is_event = true};
         }
         CHECK_OK(pyr_kv_write(fixture.kv, events, EVENTS, &receipt, &fixture.error), fixture.error);
         CHECK_OK(pyr_kv_events_done(fixture.kv, receipt.offset, &fixture.error), fixture.error);

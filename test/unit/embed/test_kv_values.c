@@ -112,9 +112,9 @@ static int count_scan(struct fixture *fixture, const struct pyr_kv_range *range)
     return count;
 }
 
-static struct pyr_kv_stat stat_of(struct fixture *fixture)
+static struct pyr_kv_stats stat_of(struct fixture *fixture)
 {
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(fixture->kv, &stat);
     return stat;
 }
@@ -130,7 +130,7 @@ TEST(kv_values, reads_values_from_the_log)
     expect_round(&fixture, 0, KEYS, 1);
     CHECK_INT(count_scan(&fixture, nullptr), KEYS);
     CHECK_INT(count_scan(&fixture, &group), KEYS / GROUPS);
-    struct pyr_kv_stat stat = stat_of(&fixture);
+    struct pyr_kv_stats stat = stat_of(&fixture);
     CHECK(stat.values_on_disk > KEYS / 2 && stat.values_evicted > 0 && stat.bytes <= LIMIT);
     CHECK(stat.misses > KEYS / 2);
 

@@ -23,7 +23,7 @@ TEST(embed_metrics, describe_the_store)
     struct pyr_store *store = nullptr;
     struct pyr_log *log = nullptr;
     struct pyr_error error = {0};
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     struct statvfs disk;
     char *text = nullptr;
     size_t bytes = 0;

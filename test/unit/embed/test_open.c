@@ -485,7 +485,7 @@ TEST(open, accepts_uint64_max_as_a_limit)
         for (int round = 0; round < 3; round++) {
             (void)embed_append(log, "kept");
         }
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 0);
         CHECK(stat.offset_end >= 3 * (start + 1));
@@ -501,7 +501,7 @@ enum { ACKS_BEFORE_KILL = 50 };
 static void append_and_print(void *ctx)
 {
     struct pyr_log *log = embed_open(ctx, nullptr);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     for (int64_t number = stat.offset_end;; number++) {
         embed_append_numbered(log, number, 1);
@@ -531,7 +531,7 @@ TEST(open, recovers_all_acknowledged_records_after_kill_9)
         (void)fclose(stream);
 
         struct pyr_log *log = embed_open(dir, nullptr);
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.offset_end == acknowledged + 1 || stat.offset_end == acknowledged + 2);
         struct pyr_recovery recovery;

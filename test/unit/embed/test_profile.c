@@ -158,7 +158,7 @@ TEST(store_profile, names_a_planted_leak_and_nothing_else)
 
 static void *planted_waiter(void *kv)
 {
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(kv, &stat);
     return nullptr;
 }
@@ -241,7 +241,7 @@ TEST(store_profile, explains_the_misses_of_a_table)
     CHECK(cell(&fixture, "caches", "table", nullptr, "evictions") >= missed);
     CHECK(cell(&fixture, "misses", "table", "evicted", "count") > missed * 8 / 10);
 
-    const struct pyr_kv_write write = {"brief", 5, "v", 1, .ttl_ms = 1};
+    const struct pyr_kv_change write = {"brief", 5, "v", 1, .ttl_ms = 1};
     CHECK_INT(pyr_kv_write(fixture.kv, &write, 1, nullptr, nullptr), PYR_OK);
     CHECK_INT(pyr_kv_put(fixture.kv, "kept", 4, "value", 5, nullptr), PYR_OK);
     while (pyr_kv_get(fixture.reader, "brief", 5, nullptr, nullptr) == PYR_OK) {

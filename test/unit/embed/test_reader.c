@@ -264,7 +264,7 @@ TEST(reader, reads_across_segments)
             CHECK_INT(embed_next_offset(reader), offset);
         }
 
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.segments > 10);
         CHECK(stat.bytes > 1000000);
@@ -353,7 +353,7 @@ TEST(reader, decompresses_batches)
         }
         CHECK_OK(pyr_reader_seek(reader, 150, &error), error);
         embed_expect(reader, 150, texts[150]);
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes < UINT64_C(100) * COUNT);
         pyr_reader_close(reader);

@@ -22,9 +22,9 @@ static struct pyr_store *open_scrubbing_store(const char *dir)
 }
 
 /* Wait for @count more scrub passes, and return the store's statistics. */
-static struct pyr_store_stat wait_for_passes(struct pyr_store *store, uint64_t count)
+static struct pyr_store_stats wait_for_passes(struct pyr_store *store, uint64_t count)
 {
-    struct pyr_store_stat stat;
+    struct pyr_store_stats stat;
     pyr_store_stat(store, &stat);
     uint64_t goal = stat.scrub_passes + count;
     for (int64_t waited_ms = 0; stat.scrub_passes < goal; waited_ms++) {
@@ -69,17 +69,17 @@ TEST(scrub, reports_corrupt_segments)
     case_forget_wal(dir);
     store = open_scrubbing_store(dir);
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
-    struct pyr_store_stat clean = wait_for_passes(store, 2);
+    struct pyr_store_stats clean = wait_for_passes(store, 2);
     CHECK_INT(clean.logs, 1);
     CHECK_INT(clean.scrub_corruptions + clean.scrub_errors, 0);
     CHECK_TEXT(clean.scrub_first_error, "");
-    struct pyr_log_stat log_stat;
+    struct pyr_log_stats log_stat;
     pyr_log_stat(log, &log_stat);
     CHECK(log_stat.scrub_bytes >= log_stat.bytes);
     CHECK_INT(log_stat.corrupt_segment, -1);
 
     corrupt_segment_file(dir);
-    struct pyr_store_stat stat = wait_for_passes(store, 2);
+    struct pyr_store_stats stat = wait_for_passes(store, 2);
 
     CHECK(stat.scrub_corruptions >= 1);
     CHECK_INT(stat.scrub_errors, 0);

@@ -28,7 +28,7 @@ static struct pyr_store *store_open(const char *dir, uint32_t shards, struct pyr
 
 static uint32_t shards_of(struct pyr_store *store)
 {
-    struct pyr_store_stat stat;
+    struct pyr_store_stats stat;
     pyr_store_stat(store, &stat);
     return stat.shards;
 }
@@ -62,7 +62,7 @@ TEST(shards, serve_many_threads_from_one_loop)
     CHECK_INT(shards_of(store), 3);
     CHECK(strstr(pyr_store_describe(store), ", 3 shards") != nullptr);
     for (int index = 0; index < LOGS; index++) {
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         CHECK_OK(pyr_log_sync(logs[index], &error), error);
         pyr_log_stat(logs[index], &stat);
         CHECK_INT(stat.offset_durable, WRITERS * ROUNDS);

@@ -30,7 +30,7 @@ TEST(store, serves_many_logs_and_threads)
 
     for (int index = 0; index < LOGS; index++) {
         CHECK_OK(pyr_log_sync(logs[index], &error), error);
-        struct pyr_log_stat stat;
+        struct pyr_log_stats stat;
         pyr_log_stat(logs[index], &stat);
         CHECK_INT(stat.offset_end, WRITERS * ROUNDS);
         CHECK_INT(stat.offset_durable, WRITERS * ROUNDS);
@@ -134,7 +134,7 @@ TEST(store, survives_waiters_that_time_out)
         CHECK_INT(threads[index].err, PYR_OK);
     }
 
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_durable, 500);
     pyr_log_close(log);
@@ -143,7 +143,7 @@ TEST(store, survives_waiters_that_time_out)
 TEST(store, reports_log_statistics)
 {
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), nullptr);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 0);
     CHECK_INT(stat.offset_end, 0);
@@ -233,7 +233,7 @@ static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
     struct pyr_kv *view = nullptr;
     struct pyr_error error;
     CHECK_OK(pyr_kv_open_as_of(kv, version, nullptr, &view, &error), error);
-    struct pyr_kv_stat stat;
+    struct pyr_kv_stats stat;
     pyr_kv_stat(view, &stat);
     CHECK_INT(stat.keys, 1);
     pyr_kv_close(view);
@@ -259,7 +259,7 @@ TEST(store, applies_a_size_limit_with_the_default_segment_size)
         CHECK_OK(pyr_log_append_start(log, &record, 1, nullptr, &error), error);
     }
     CHECK_OK(pyr_log_sync(log, &error), error);
-    struct pyr_log_stat stat = {0};
+    struct pyr_log_stats stat = {0};
     for (int64_t waited_ms = 0; stat.offset_first == 0; waited_ms += 10) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(10000);
@@ -288,7 +288,7 @@ TEST(store, runs_retention_and_compaction_while_idle)
     append_many(old, 4000);
     struct pyr_kv *kv = put_many(store, 4000);
 
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     /* The table's size limit allows for one active segment. */
     bool is_done = false;
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {

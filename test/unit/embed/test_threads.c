@@ -60,7 +60,7 @@ static void read_segments(const char *dir)
     }
     pyr_log_close(log);
     log = embed_open(dir, &options);
-    struct pyr_log_stat stat;
+    struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK(stat.segments >= SEGMENTS);
     struct pyr_reader *reader = nullptr;

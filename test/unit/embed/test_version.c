@@ -26,6 +26,25 @@ TEST(version, lists_commit_compiler_and_libraries)
     CHECK(strchr(details, '\n') == nullptr);
 }
 
+TEST(version, macros_are_those_of_the_build)
+{
+    char text[32];
+
+    snprintf(text, sizeof text, "%d.%d.%d", PYR_VERSION_NUMBER / 10000,
+             PYR_VERSION_NUMBER / 100 % 100, PYR_VERSION_NUMBER % 100);
+
+    CHECK_TEXT(text, pyr_version());
+}
+
+TEST(version, a_retry_is_safe_only_if_nothing_can_have_changed)
+{
+    CHECK(pyr_err_is_retryable(PYR_ERR_TIMEOUT));
+    CHECK(pyr_err_is_retryable(PYR_ERR_UNREACHABLE));
+    CHECK(!pyr_err_is_retryable(PYR_ERR_OUTCOME_UNKNOWN));
+    CHECK(!pyr_err_is_retryable(PYR_ERR_FAILED));
+    CHECK(!pyr_err_is_retryable(PYR_OK));
+}
+
 /* Also for unknown codes. */
 TEST(version, names_every_error)
 {

@@ -76,10 +76,10 @@ static void change_key(struct fixture *fixture, struct model *model, struct prng
     uint8_t key = (uint8_t)prng_below(prng, KEYS);
     uint8_t value = (uint8_t)prng_below(prng, FIELDS);
     bool is_deletion = prng_chance(prng, 1, 2);
-    const struct pyr_kv_write change = {.key = &key,
-                                        .key_bytes = 1,
-                                        .value = is_deletion ? nullptr : &value,
-                                        .value_bytes = !is_deletion};
+    const struct pyr_kv_change change = {.key = &key,
+                                         .key_bytes = 1,
+                                         .value = is_deletion ? nullptr : &value,
+                                         .value_bytes = !is_deletion};
     model->value[key] = is_deletion ? ABSENT : value;
     model->version[key] = is_deletion ? ABSENT : fixture->version_end;
     if (prng_chance(prng, 1, 2)) {
@@ -245,7 +245,7 @@ TEST(kv_engine, reports_the_uncommitted_change_that_an_outcome_depends_on)
     apply(&fixture, bytes_of_text("b"), bytes_of_text("1"));
     publish(&fixture);
     apply(&fixture, bytes_of_text("a"), (struct bytes){nullptr, 0});
-    struct pyr_kv_write deletion = {.key = "a", .key_bytes = 1};
+    struct pyr_kv_change deletion = {.key = "a", .key_bytes = 1};
     for (int is_conditional = 0; is_conditional < 2; is_conditional++) {
         deletion.condition = is_conditional ? PYR_KV_IF_PRESENT : PYR_KV_ALWAYS;
         CHECK_INT(kv_engine_begin(engine, 1, 1, nullptr), PYR_OK);
@@ -264,7 +264,7 @@ TEST(kv_engine, gives_a_ttl_only_to_a_new_counter)
     struct kv_engine *engine = &fixture.engine;
     open_engine(&fixture);
     int64_t now_ms = io_now_wall_ms(fixture.io);
-    struct pyr_kv_write change = {.key = "n", .key_bytes = 1, .ttl_ms = 3600000};
+    struct pyr_kv_change change = {.key = "n", .key_bytes = 1, .ttl_ms = 3600000};
     int64_t sum = 0;
     CHECK_INT(kv_engine_begin(engine, 2, now_ms, nullptr), PYR_OK);
     CHECK_INT(kv_engine_stage_add(engine, &change, 5, &sum, nullptr), PYR_OK);

@@ -4,6 +4,8 @@
  * metadata/result.c, metadata/image.c, metadata/query.c, metadata/index.c, metadata/check.c,
  * metadata/nodes.c, metadata/partitions.c and metadata/periodic.c.
  */
+#include <stdio.h>
+
 #include "io/budget.h"
 #include "lib/case.h"
 #include "metadata_case.h"
