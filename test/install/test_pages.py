@@ -92,5 +92,5 @@ class Libraries(Case):
         path = BUILD / "src" / "lib" / "libpyralog.so"
         self.assertIn("[libpyralog.so.1]", self.run_program(["readelf", "-d", path]))
         symbols = self.run_program(["nm", "-D", path])
-        self.assertIn("pyr_log_open@@PYRALOG_0.4", symbols)
+        self.assertIn("pyr_log_open@@PYRALOG_0.6", symbols)
         self.assertIn("pyr_sql_open@@PYRALOG_UNSTABLE_", symbols)
