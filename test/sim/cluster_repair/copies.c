@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides which records may be lost, from the bytes on the disks and from the damage that was done.
- * It asks the nodes nothing.
+ * It asks the nodes only where their logs end.
  *
  * A single node keeps each record of which it has an intact copy. A cluster keeps all records while
  * one replica is whole, and otherwise those whose damaged copies can be repaired by their hashes.
@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "base/endian.h"
+#include "partition/replica/internal.h"
 #include "record/iterator.h"
 #include "record/marker.h"
 #include "sim/cluster_repair/internal.h"
@@ -397,6 +398,19 @@ static uint32_t current_nodes(const struct run *run, enum sim_txn_log log)
     return nodes;
 }
 
+/* Return the nodes that have not received all entries that @wound has touched. */
+static uint32_t lagging_nodes(const struct run *run, const struct wound *wound)
+{
+    uint32_t nodes = 0;
+
+    for (int32_t number = 0; number < run->nodes && is_user_segment(wound->path); number++) {
+        if (run->states[number].durable_end[wound->log] < wound->raw_end) {
+            nodes |= NODE_BIT(number);
+        }
+    }
+    return nodes;
+}
+
 /* Return whether a replica of @log is whole: it is current, and no wound can have touched it. */
 static bool has_whole_replica(const struct run *run, enum sim_txn_log log)
 {
@@ -404,7 +418,7 @@ static bool has_whole_replica(const struct run *run, enum sim_txn_log log)
 
     for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
         if (is_wal(wound->path) || copies_log_of(wound->path) == log) {
-            nodes &= ~NODE_BIT(wound->node);
+            nodes &= ~(NODE_BIT(wound->node) | lagging_nodes(run, wound));
         }
     }
     return nodes != 0;
@@ -415,7 +429,8 @@ static bool is_provable(const struct run *run,
                         const struct wound *wound,
                         const struct copies *copies)
 {
-    uint32_t nodes = current_nodes(run, wound->log) & copies->as_written;
+    uint32_t nodes =
+        current_nodes(run, wound->log) & ~lagging_nodes(run, wound) & copies->as_written;
 
     for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
         bool is_near = other->log == wound->log && other->raw < wound->near_raw_end &&
@@ -558,6 +573,16 @@ static void forgo_torn_copies(struct run *run, int32_t number)
     }
 }
 
+void copies_note_durable_ends(struct run *run, int32_t number)
+{
+    for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
+        const struct replica *replica = run_replica(run, number, log);
+        if (replica) {
+            run->states[number].durable_end[log] = replica->partition->offset_durable;
+        }
+    }
+}
+
 void copies_audit(struct run *run)
 {
     for (struct run_record *record = run->records; record < run->records + run->record_count;
@@ -567,6 +592,7 @@ void copies_audit(struct run *run)
             record->txn->marker.in_wal = 0;
     }
     for (int32_t number = 0; number < run->nodes; number++) {
+        copies_note_durable_ends(run, number);
         audit_node(run, number);
         forgo_torn_copies(run, number);
         memset(run->states[number].raw_end, 0, sizeof run->states[number].raw_end);

@@ -53,6 +53,7 @@ void faults_take_down(struct run *run, int32_t number, bool is_crash)
     if (!cluster_sim_is_up(run->cluster, number)) {
         return;
     }
+    copies_note_durable_ends(run, number);
     if (is_crash) {
         crash_node(run, number);
     } else {

@@ -94,10 +94,12 @@ struct run_node {
     bool is_wal_broken; /* Recovery may use nothing of its WAL. */
     /* After a crash, the raw offset from which each log is replayed; otherwise INT64_MAX. */
     int64_t replay_start[SIM_TXN_LOGS];
-    int64_t
-        raw_end[SIM_TXN_LOGS]; /* The end of each log's records and markers at the last audit. */
-    struct sim_disk *earlier;  /* Its disk earlier in the episode, for stale files. */
-    struct pyr_error refusal;  /* Why its last start has failed. */
+    /* The end of each log's records and markers at the last audit. */
+    int64_t raw_end[SIM_TXN_LOGS];
+    /* The same for all entries, including internal ones, when the node was last seen running. */
+    int64_t durable_end[SIM_TXN_LOGS];
+    struct sim_disk *earlier; /* Its disk earlier in the episode, for stale files. */
+    struct pyr_error refusal; /* Why its last start has failed. */
 };
 
 struct run {
@@ -221,6 +223,9 @@ void copies_note_wound(struct run *run, struct wound wound);
 
 /** Find the records and markers that have no intact copy now. */
 void copies_audit(struct run *run);
+
+/** Note where the logs of node @number end. Call this before it goes down. */
+void copies_note_durable_ends(struct run *run, int32_t number);
 
 /** Return the position in the WAL file @path up to which its newest flush proves it durable. */
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path);
