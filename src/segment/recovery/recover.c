@@ -415,6 +415,12 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     if (keeps_damaged_tail(recovery_point, offset_base, status)) {
         TRY(rebuild_known_tail(recovery, &rebuild));
     } else {
+        if (status == SEGMENT_STATUS_BAD && offset_base < recovery_point->offset_end) {
+            /* After a crash, the next start would trust a new index that has failed the check. */
+            struct segment_rebuild trial = rebuild;
+            trial.is_dry_run = true;
+            TRY(rebuild_tail(recovery, &trial));
+        }
         TRY(rebuild_tail(recovery, &rebuild));
     }
     TRY(segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,

@@ -861,3 +861,71 @@ TEST(offset_map, keeps_its_keys_when_it_grows_or_cannot)
     offset_map_deinit(&map);
     gap_case_deinit(&fixture);
 }
+
+/* LOS-7. The gap reaches into a later epoch, so it takes a part of the placeholder after it. */
+TEST(segment_gap, is_made_final_before_a_placeholder_that_spans_two_epochs)
+{
+    uint8_t memory[CONTROL_BATCH_BYTES_MAX];
+    const struct bytes_mut internal = control_build((struct bytes_mut){memory, sizeof memory},
+                                                    &(struct control){.type = CONTROL_TOKEN}, 0);
+    struct gap_case fixture;
+    gap_case_init_empty(&fixture);
+    fixture.log.key = "damaged";
+    CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    for (fixture.log.key = "overwritten"; fixture.log.epoch < 4; fixture.log.epoch++) {
+        CHECK_INT(log_case_append_batch(&fixture.log, internal), PYR_OK);
+        CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
+    }
+    CHECK_INT(log_case_append(&fixture.log, BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.map_bytes = 1 << 16}),
+              SEGMENT_COMPACT_DONE);
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), BATCH_HEADER_BYTES, 0));
+    struct segment_drop drop = {.keeps_gaps = true};
+    (void)gap_case_read(&fixture, &drop.accepted);
+
+    CHECK_INT(gap_case_compact(&fixture, (struct segment_compact_options){.drop = &drop}),
+              SEGMENT_COMPACT_DONE);
+
+    gap_case_deinit(&fixture);
+}
+
+/* Return the end of the records that are lost after a start on @disk, which this destroys. */
+static int64_t loss_end_after_start(const struct gap_case *crashed, struct sim_disk *disk)
+{
+    struct gap_case fixture = {.disk = disk, .point = crashed->point};
+    struct segment_loss loss = {0};
+
+    fixture.sim = sim_create(&(struct sim_options){.disk = disk, .seed = 5});
+    log_case_init(&fixture.log, sim_io(fixture.sim), "/log", SEGMENT_BYTES);
+    CHECK_INT(gap_case_restart(&fixture), PYR_OK);
+    (void)gap_case_read(&fixture, &loss);
+    gap_case_deinit(&fixture);
+    return loss.end.value;
+}
+
+/* The hash at the start of the last segment is lost, so only a reassembly can keep its batches. */
+TEST(segment_gap, a_crash_during_a_reassembly_loses_no_more_records)
+{
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    gap_case_checkpoint(&fixture);
+    int64_t bases[3];
+    for (size_t index = 0; index < COUNT_OF(bases); index++) {
+        bases[index] = fixture.log.log->rows[index]->info.identity.offset_base;
+        const char *digest = log_case_path(&fixture.log, bases[index], SEGMENT_KIND_DIGEST);
+        CHECK_INT(io_remove(fixture.log.io, digest), 0);
+    }
+    CHECK(sim_disk_flip(fixture.disk, gap_case_path(&fixture, 0), BATCH_HEADER_BYTES, 0));
+
+    sim_record_start(fixture.disk);
+    CHECK_INT(gap_case_restart(&fixture), PYR_OK);
+    sim_record_stop(fixture.disk);
+
+    for (size_t event = 0; event < sim_record_count(fixture.disk); event++) {
+        struct sim_disk *image =
+            sim_record_image(fixture.disk, event, SIM_CRASH_ALL, 0, &(uint64_t){0});
+        CHECK(loss_end_after_start(&fixture, image) <= bases[2]);
+    }
+    gap_case_deinit(&fixture);
+}
