@@ -88,12 +88,10 @@ HEALING_MISTAKES = {
 }
 
 # The same for salvage.pml. Each entry names its bounds, in which W is 2.
-# The code lacks the rules SALVAGE_FIXES, which only a second salvage needs; see docs/internals/model.md.
-SALVAGE_FIXES = dict.fromkeys(("FIX_SOLE_VOTE", "FIX_DURABLE_CONFIG", "FIX_RECIPIENT"))
 SALVAGE_BOUNDS = {
     "once": {"ONCE": None, "EPOCHS": 4, "ENTRIES": 1, "RECORDS": 3},
-    "twice": {"EPOCHS": 3, "ENTRIES": 1, "RECORDS": 4, **SALVAGE_FIXES},
-    "twice-epochs": {"EPOCHS": 4, "ENTRIES": 0, "RECORDS": 4, **SALVAGE_FIXES},
+    "twice": {"EPOCHS": 3, "ENTRIES": 1, "RECORDS": 4},
+    "twice-epochs": {"EPOCHS": 4, "ENTRIES": 0, "RECORDS": 4},
 }
 SALVAGE_MISTAKES = {
     "RETIRE_ANY_EPOCH": ("once", "a replica retires although it has promised an epoch above the record's"),
@@ -103,7 +101,8 @@ SALVAGE_MISTAKES = {
     "SALVAGE_EARLY": ("once", "a keeper salvages before it is the only voter"),
     "SALVAGE_WITH_LEARNERS": ("twice", "a keeper salvages while it has learners"),
     "ADD_WHILE_SHRINKING": ("once", "a leader adds replicas while the partition shrinks"),
-    "SUCCESSOR_UNCHECKED": ("once", "a new replica takes the batches that are sent to the retired one"),
+    "ANY_RECIPIENT": ("twice-epochs", "a new replica takes the batches that a deposed leader sends to the retired one"),
+    "SOLE_VOTES": ("twice", "a sole keeper elects a learner that has the log from before the salvage"),
     "FORGET_RECORD": ("twice-epochs", "a restarted node acts on an older record than before"),
     "END_WITHOUT_VERSION": ("twice", "the controller accepts the END of an earlier salvage"),
 }
@@ -112,6 +111,7 @@ SALVAGE_PROGRESS_MISTAKES = {
     "NO_TAKEOVER": ("once", "a later leader that is not the keeper sends no BEGIN"),
     "KEEPER_BEGINS_ONCE": ("once", "a keeper that is elected again sends no BEGIN"),
     "BEGIN_WITHOUT_VOTE": ("twice-epochs", "a leader sends BEGIN although it votes in only one half of its configuration"),
+    "BEGIN_UNSYNCED_CONFIG": ("twice-epochs", "a keeper loses the configuration in which it votes, and is never elected"),
 }
 
 
@@ -169,9 +169,8 @@ def healing_cases():
 
 
 def salvage_cases():
-    def case_of(name, title, bounds, *flags, write_quorum=2, without=None):
-        defines = {key: value for key, value in SALVAGE_BOUNDS[bounds].items() if key != without}
-        return Case(name, title, 3, write_quorum, SALVAGE_MODEL, **defines, **dict.fromkeys(flags))
+    def case_of(name, title, bounds, *flags, write_quorum=2):
+        return Case(name, title, 3, write_quorum, SALVAGE_MODEL, **SALVAGE_BOUNDS[bounds], **dict.fromkeys(flags))
 
     found = [case_of(f"safe-salvage-{bounds}-2", "", bounds, "PROGRESS") for bounds in SALVAGE_BOUNDS]
     for bounds, quorum in itertools.product(SALVAGE_BOUNDS, (1, 3)):
@@ -185,16 +184,6 @@ def salvage_cases():
     found.append(case_of("reach-second-salvage", "a new replica is the keeper of a second salvage", "twice-epochs", "REACH_SECOND_SALVAGE"))
     for quorum in (1, 3):
         found.append(case_of(f"reach-stuck-{quorum}", "a shrinking partition gets no leader", "once", "PROGRESS", write_quorum=quorum))
-
-    # The known defects of the code.
-    title = "a sole keeper elects a learner that has the log from before the salvage"
-    found.append(case_of("reach-defect-sole-vote", title, "twice", without="FIX_SOLE_VOTE"))
-    title = "that learner commits an entry, and retires with it"
-    found.append(case_of("reach-defect-sole-vote-loss", title, "twice", "SKIP_HISTORY", without="FIX_SOLE_VOTE"))
-    title = "a keeper loses the configuration in which it votes, and is never elected"
-    found.append(case_of("reach-defect-durable-config", title, "twice-epochs", "PROGRESS", without="FIX_DURABLE_CONFIG"))
-    title = "a new replica copies the log of a deposed leader"
-    found.append(case_of("reach-defect-recipient", title, "twice-epochs", without="FIX_RECIPIENT"))
     return found
 
 

@@ -24,8 +24,8 @@
  * that number. A cleared phase has the same rules as GROWING.
  *
  * An identity is one bit, and a set of identities has one octal digit for each reassignment.
- * Messages are addressed to nodes, and only the responses name an identity. A new replica ignores
- * all requests until a peer has answered its rollback check.
+ * A request reaches the replica that its node has now, which takes only the batches that are meant
+ * for it. A new replica ignores all requests until a peer has answered its rollback check.
  *
  * Invariants:
  *   MODEL-11  A leader that is elected after a commit has the committed entry.
@@ -35,12 +35,8 @@
  *   MODEL-14  If W is 2 and the faults stop, the partition gets a leader and all of its replicas,
  *             even if failed elections have raised promised epochs.
  *
- * The code can violate these in a second salvage. Each FIX_ define adds a rule that the code
- * lacks, and the three together remove the violations.
- *
  * Defines: N (only 3), W, EPOCHS, RECORDS (at most 4), ENTRIES (0 or 1), ONCE (no second salvage),
- * PROGRESS (checks MODEL-14), SKIP_HISTORY (does not check MODEL-12), and the fixes and bugs listed
- * in test/model/README.md.
+ * PROGRESS (checks MODEL-14), and the bugs listed in test/model/README.md.
  * Reference: docs/internals/model.md.
  */
 #ifndef N
@@ -57,9 +53,6 @@
 #endif
 #ifndef ENTRIES
 #define ENTRIES 1
-#endif
-#ifndef SKIP_HISTORY
-#define SKIP_HISTORY 0
 #endif
 
 /* What the cluster may use beyond those bounds to finish after the last fault (MODEL-14). */
@@ -171,21 +164,22 @@ int ids;
 #define CAMPAIGNS(n) (r[n].rank > 0 && ((VOTERS(n) & r[n].id) != 0 || !IS_JOINT(n)))
 
 /* Whether replica n handles a request that is sent to the identities in set. */
-#ifdef FIX_RECIPIENT
-#define REACHES(set, n)                                                                            \
-    (HAS_NODE(set, n) && !r[n].is_checking && (r[n].promise > 0 || ((set) & r[n].id) != 0))
-#else
 #define REACHES(set, n) (HAS_NODE(set, n) && !r[n].is_checking)
-#endif
 
-#ifdef FIX_SOLE_VOTE
-#define MAY_VOTE(n) (MEMBERS(n) != r[n].id)
+#ifdef MISTAKE_ANY_RECIPIENT
+#define IS_RECIPIENT(n) true
 #else
+#define IS_RECIPIENT(n) ((r[i].probed & r[n].id) != 0)
+#endif
+#ifdef MISTAKE_SOLE_VOTES
 #define MAY_VOTE(n) true
+#else
+#define MAY_VOTE(n) (MEMBERS(n) != r[n].id)
 #endif
 #define GRANTS(n, c) (n != c && REACHES(VOTERS(c), n) && MAY_VOTE(n) && r[n].rank <= r[c].rank)
 #define MAY_APPEND(n)                                                                              \
-    (REACHES(r[i].probed, n) && r[n].promise <= r[i].promise && r[n].rank != r[i].rank)
+    (REACHES(r[i].probed, n) && IS_RECIPIENT(n) && r[n].promise <= r[i].promise &&                 \
+     r[n].rank != r[i].rank)
 
 inline sync(n) {
     r[n].is_unsynced = false;
@@ -276,7 +270,7 @@ inline commit() {
     if
     :: r[i].leads && r[i].has_entry && !committed && COMMITS ->
         printf("replica %d commits the entry\n", i);
-        assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
+        assert(r[i].history == last_history); /* MODEL-12 */
         committed = true
     :: else
     fi;
@@ -284,7 +278,7 @@ inline commit() {
     if
     :: r[i].leads && !r[i].is_settled && COMMITS ->
         printf("replica %d commits its configuration\n", i);
-        assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
+        assert(r[i].history == last_history); /* MODEL-12 */
         assert(!committed || r[i].has_entry); /* MODEL-11 */
 #ifdef REACH_REGROWTH
         assert(!committed || last_history == 0 || IS_JOINT(i) || COUNT(r[i].voters) < N);
@@ -370,10 +364,10 @@ inline finish() {
 #else
 #define VOTES_IN_EACH_HALF ((r[i].voters & r[i].old_voters & r[i].id) != 0)
 #endif
-#ifdef FIX_DURABLE_CONFIG
-#define MAY_USE_CONFIG (!HAS_UNSYNCED_CONFIG(i))
-#else
+#ifdef MISTAKE_BEGIN_UNSYNCED_CONFIG
 #define MAY_USE_CONFIG true
+#else
+#define MAY_USE_CONFIG (!HAS_UNSYNCED_CONFIG(i))
 #endif
 #define IS_PREPARED (r[i].leads && HAS_SYNCED_COMMITS && MAY_USE_CONFIG && VOTES_IN_EACH_HALF)
 
@@ -427,9 +421,7 @@ inline retire() {
     r[i].rank = 0;
     r[i].history = 0;
     r[i].has_entry = false;
-#ifndef MISTAKE_SUCCESSOR_UNCHECKED
     r[i].is_checking = IS_SHRINKING; /* In phase GROWING, the new replicas answer each other. */
-#endif
     started = started | r[i].id
 }
 
@@ -442,7 +434,7 @@ inline exclude() {
 
 inline salvage() {
     printf("replica %d salvages its log under record %d\n", i, v);
-    assert(SKIP_HISTORY || r[i].history == last_history); /* MODEL-12 */
+    assert(r[i].history == last_history); /* MODEL-12 */
 #ifdef REACH_TAKEOVER
     assert(!committed || records[v - 1].phase != SHRINKING || records[v - 1].keeper == i);
 #endif
@@ -462,7 +454,7 @@ inline salvage() {
 inline check() {
     assert(!committed || ANY_NODE(HOLDS)); /* MODEL-13 */
     for (j : 0 .. N - 1) {
-        assert(SKIP_HISTORY || !ANY_NODE(IS_STALE_MEMBER)) /* MODEL-12 */
+        assert(!ANY_NODE(IS_STALE_MEMBER)) /* MODEL-12 */
     }
     skip
 }
