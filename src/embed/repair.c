@@ -152,15 +152,9 @@ static enum pyr_err read_backup(struct repair *repair, struct pyr_error *reterr)
     struct pyr_log *log = repair->log;
 
     store_lock(log->store);
-    bool is_compacted = loss_compacted_end(log->partition, ranges->rows[0].first.value).value > 0;
+    enum pyr_err refusal = loss_check_fill(log->partition, ranges->rows[0].first.value, reterr);
     store_unlock(log->store);
-    if (is_compacted) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the damaged part of log '%s' has been compacted, so records from a backup "
-                       "could bring back deleted keys; restore the whole backup instead, or accept "
-                       "the loss",
-                       log->partition->name);
-    }
+    TRY(refusal);
 
     if (!repair->backup) {
         TRY(log_open_backup(log, repair->options.backup, &repair->backup, reterr));

@@ -131,26 +131,6 @@ TEST(replica_loss, starts_a_check_of_the_log_if_it_is_more_than_a_margin)
     trio_deinit();
 }
 
-/* LOS-2: compaction has reached only a part of the segment, so aborted batches may remain. */
-TEST(replica_loss, is_not_filled_if_it_may_hold_a_needed_abort_marker)
-{
-    struct replica *replica = begin_with_loss();
-
-    replica->partition->cleaned.end = 2;
-    /* A part that is not refused for its transactions is refused for its position. */
-    const struct fill_part part = {.position = 1,
-                                   .compacted_end = replica_loss_compacted_end(replica)};
-
-    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_INVALID);
-    loss_of(replica)->abort_count = 1;
-    CHECK_INT(replica_fill_loss(replica, &part, nullptr), PYR_ERR_INVALID);
-    CHECK_WITH(replica->state.producers.header.txns.is_used, true,
-               replica_fill_loss(replica, &part, nullptr) == PYR_ERR_UNSUPPORTED);
-
-    replica->partition->cleaned.end = 0;
-    trio_deinit();
-}
-
 /* Run only the handling of the loss, until it needs more than its own jobs. */
 static void measure(struct replica *replica)
 {

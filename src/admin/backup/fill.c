@@ -9,11 +9,6 @@
  * the damaged offsets, sends the backup's batches for them, and waits until the segment has been
  * rewritten.
  *
- * If the segment is compacted, the backup may have records that later ones have replaced or
- * deleted. The copies are then compacted here (LOS-4). The keys of the damaged records go into an
- * offset map, and all later records in the compacted part of the log update it. Those come from the
- * backup, which still has the tombstones that the log has purged, and then from the leader.
- *
  * A restored topic has a new id, and nothing records its source. But a restore copies a partition
  * from its start. So if the log has one of the backup's batches, it had all earlier ones too.
  */
@@ -24,7 +19,6 @@
 #include "admin/import/import.h"
 #include "io/grow.h"
 #include "metadata/records.h"
-#include "segment/compaction/compact_filter.h"
 
 enum {
     FILL_POLL_MS = 200,
@@ -47,10 +41,7 @@ struct fill {
     size_t copies_capacity;
     int64_t copied_count; /* The number of corrupt records that the backup's batches replace. */
     int64_t lost_count;   /* The number of damaged records that the backup lacks. */
-    /* The corrupt offsets of the segment being repaired, as reported by the leader. If that segment
-     * is compacted, `rewrite` compacts the backup's batches in the same way. */
-    const struct wire_fill_loss_response *damage;
-    struct segment_rewrite rewrite;
+    const struct wire_fill_loss_response *damage; /* The leader's list of the damaged offsets. */
     int64_t compared_offset; /* The offset of the batch that compare_batch_at() looks for. */
     bool has_same_batch;     /* The log has a batch that was compared. */
 };
@@ -83,11 +74,6 @@ static int64_t count_copied(const struct fill *fill, const struct batch_header *
         return 0;
     }
     return count_damaged(fill->damage, header->base_offset, batch_offset_end(header));
-}
-
-static enum pyr_err fill_no_memory(struct pyr_error *reterr)
-{
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the backup");
 }
 
 /* -- Reading -- */
@@ -135,47 +121,6 @@ static enum pyr_err visit_backup(struct fill *fill,
     return PYR_OK;
 }
 
-/* Call @visit for the batches of the live log, from the end of the backup up to @end. The leader
- * fails the fetch with PYR_ERR_OUT_OF_RANGE if compaction has removed a tombstone that the backup
- * lacks. */
-static enum pyr_err visit_log(struct fill *fill,
-                              int64_t end,
-                              fill_batch_fn *visit,
-                              struct pyr_error *reterr)
-{
-    struct client *client = fill->backup->client;
-    uint64_t deadline_ns = client_deadline_ns(client, 0);
-    struct wire_fetch fetch = {.offset = manifest_number(fill->partition, "end"),
-                               .bytes_max = FILL_PART_BYTES};
-
-    if (!fill->is_restored) { /* These values describe the log from which the backup was made. */
-        fetch.epoch = (int32_t)manifest_number(fill->partition, "epoch");
-        fetch.cleaned_to = manifest_number(fill->partition, "cleaned_to");
-    }
-    while (fetch.offset < end) {
-        struct client_call call;
-        enum pyr_err err = backup_fetch(fill->backup, fill->route.partition, fetch, &call, reterr);
-        const struct wire_fetch_response response = call.response.as.fetch_response;
-        if (err == PYR_OK) {
-            err = visit_verified(fill, call.response.payload, visit, reterr);
-        }
-        client_call_release(client, &call);
-        TRY(err);
-        if (response.offset_next > fetch.offset) {
-            fetch.offset = response.offset_next;
-            fetch.epoch = 0;
-            fetch.cleaned_to = response.cleaned_to;
-            deadline_ns = client_deadline_ns(client, 0);
-        } else if (io_now_mono_ns(fill->backup->io) > deadline_ns) {
-            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64,
-                           fetch.offset);
-        } else {
-            engine_sleep(client, FILL_POLL_MS);
-        }
-    }
-    return PYR_OK;
-}
-
 /* -- Sending -- */
 
 /* Send the batches collected in fill->copies to the leader. Retry for as long as it is busy. */
@@ -189,8 +134,7 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
             .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
                              .lost_max = fill->lost_count,
                              .position = fill->sent_bytes,
-                             .has_more = has_more,
-                             .compacted_end = fill->damage->compacted_end}};
+                             .has_more = has_more}};
         struct client_call call;
         enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
         const struct wire_fill_loss_response response = call.response.as.fill_loss_response;
@@ -212,31 +156,22 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
 }
 
 /* Add the backup's current batch in @iter to the next repair request to the leader, if it overlaps
- * the corrupt offsets. If the segment being repaired is compacted, compact the batch first. */
+ * the corrupt offsets. */
 static enum pyr_err collect_copy(struct fill *fill,
                                  const struct batch_iter *iter,
                                  struct pyr_error *reterr)
 {
-    struct bytes batch = iter->data;
+    const struct bytes batch = iter->data;
 
     if (count_copied(fill, &iter->header) == 0) {
         return PYR_OK;
-    }
-    if (fill->damage->compacted_end > 0) {
-        if (segment_rewrite_batch(&fill->rewrite, iter->data, &batch) != PYR_OK) {
-            return fill_no_memory(reterr);
-        }
-        if (batch.count == 0 || batch_header_of(batch).record_count == 0) {
-            return PYR_OK;
-        }
-        fill->copied_count += batch_header_of(batch).record_count;
     }
     if (fill->copies_bytes > 0 && fill->copies_bytes + batch.count > FILL_PART_BYTES) {
         TRY(send_copies(fill, true, reterr));
     }
     if (!IO_RESERVE(fill->backup->io, &fill->copies, &fill->copies_capacity,
                     fill->copies_bytes + batch.count)) {
-        return fill_no_memory(reterr);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the backup");
     }
     memcpy(fill->copies + fill->copies_bytes, batch.data, batch.count);
     if (fill->is_restored) {
@@ -256,15 +191,6 @@ static int64_t damage_end(const struct fill *fill)
 static int64_t damage_first(const struct fill *fill)
 {
     return fill->damage->ranges[0].first;
-}
-
-/* Return the end of the backup's records that decide what is filled in. */
-static int64_t used_end(const struct fill *fill)
-{
-    int64_t compacted_end =
-        MIN(fill->damage->compacted_end, manifest_number(fill->partition, "end"));
-
-    return MAX(damage_end(fill), compacted_end);
 }
 
 static bool has_topic_id(const struct fill *fill)
@@ -294,7 +220,7 @@ static enum pyr_err refuse_transaction(struct fill *fill,
                                        struct pyr_error *reterr)
 {
     bool is_used = batch_offset_end(&iter->header) > damage_first(fill) &&
-                   iter->header.base_offset < used_end(fill);
+                   iter->header.base_offset < damage_end(fill);
     if (is_used && batch_is_transactional(&iter->header)) {
         return refuse_restored(fill, "a restore may have left out its transactions", reterr);
     }
@@ -318,18 +244,18 @@ static enum pyr_err compare_batch_at(struct fill *fill,
     return is_absent ? PYR_OK : err;
 }
 
-/* Check that the topic was restored from this backup, at least up to used_end(). Compare the batch
- * at that offset, and then the backup's last one, in case the former is damaged or compacted. */
+/* Check that the topic was restored from this backup, at least up to damage_end(). Compare the batch
+ * at that offset, and then the backup's last one, in case the former is damaged. */
 static enum pyr_err check_restored(struct fill *fill, struct pyr_error *reterr)
 {
-    const int64_t offsets[] = {used_end(fill), manifest_number(fill->partition, "end") - 1};
+    const int64_t offsets[] = {damage_end(fill), manifest_number(fill->partition, "end") - 1};
 
-    TRY(visit_backup(fill, damage_first(fill), used_end(fill), refuse_transaction, reterr));
+    TRY(visit_backup(fill, damage_first(fill), damage_end(fill), refuse_transaction, reterr));
     fill->has_same_batch = false;
     for (size_t index = 0; index < COUNT_OF(offsets); index++) {
         int64_t offset = offsets[index];
         fill->compared_offset = offset;
-        if (offset + 1 >= used_end(fill)) {
+        if (offset + 1 >= damage_end(fill)) {
             TRY(visit_backup(fill, offset, offset + 1, compare_batch_at, reterr));
         }
         if (fill->has_same_batch) {
@@ -346,8 +272,8 @@ static enum pyr_err count_copy(struct fill *fill, const struct batch_iter *iter,
     return PYR_OK;
 }
 
-/* For a segment that is not compacted, count the damaged records that the backup has. Fail if it
- * has none and may be too old, or if it lacks some and --accept-loss was not given. */
+/* Count the damaged records that the backup has. Fail if it has none and may be too old, or if it
+ * lacks some and --accept-loss was not given. */
 static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 {
     int64_t first = damage_first(fill);
@@ -370,60 +296,6 @@ static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
                        fill->lost_count, first, end - 1);
     }
     return PYR_OK;
-}
-
-/* Update the map from keys to their latest offsets with the current batch of @iter. Only a batch
- * that overlaps the corrupt range being repaired adds new keys; other batches just update existing
- * ones. */
-static enum pyr_err map_batch(struct fill *fill,
-                              const struct batch_iter *iter,
-                              struct pyr_error *reterr)
-{
-    struct segment_rewrite *rewrite = &fill->rewrite;
-    int64_t offset = iter->header.base_offset;
-    int64_t end = MIN(batch_offset_end(&iter->header), fill->damage->compacted_end);
-
-    rewrite->adds_no_keys = count_copied(fill, &iter->header) == 0;
-    while (offset < end) {
-        bool is_full = offset_map_space(&rewrite->map) == 0;
-        if (is_full && offset_map_grow(&rewrite->map) != PYR_OK) {
-            return fill_no_memory(reterr);
-        }
-        if (segment_rewrite_map_keys(rewrite, iter->data, &offset) != PYR_OK) {
-            return fill_no_memory(reterr);
-        }
-    }
-    return PYR_OK;
-}
-
-/* For a corrupt segment that is compacted, find the latest offset of each key that the backup has
- * in the corrupt range. This needs all later records, because any missing one could be a tombstone
- * for such a key. So a gap is an error even with --accept-loss. */
-static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr)
-{
-    struct io *io = fill->backup->io;
-    int64_t compacted_end = fill->damage->compacted_end;
-    int64_t backup_end = manifest_number(fill->partition, "end");
-
-    /* A backup has only committed records, so tell compaction that no transaction was aborted. */
-    fill->rewrite = (struct segment_rewrite){.io = io, .aborts.range_end = INT64_MAX};
-    if (offset_map_init(&fill->rewrite.map, io, 0, io_random_seed(io)) != PYR_OK) {
-        return fill_no_memory(reterr);
-    }
-    enum pyr_err err = PYR_ERR_OUT_OF_RANGE;
-    if (backup_end >= damage_end(fill)) {
-        TRY(visit_backup(fill, damage_first(fill), compacted_end, map_batch, reterr));
-        err = visit_log(fill, compacted_end, map_batch, reterr);
-    }
-    if (err == PYR_ERR_OUT_OF_RANGE || err == PYR_ERR_CORRUPT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "the backup ends at offset %" PRId64
-                       ", and the compacted log has lost later "
-                       "records or tombstones, so the backup could bring back deleted keys; use a "
-                       "newer one, or run 'pyralog topic accept-loss'",
-                       backup_end);
-    }
-    return err;
 }
 
 /* -- Filling -- */
@@ -474,13 +346,9 @@ static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
     if (fill->is_restored) {
         TRY(check_restored(fill, reterr));
     }
-    if (fill->damage->compacted_end > 0) {
-        TRY(map_damaged_keys(fill, reterr));
-    } else {
-        TRY(check_coverage(fill, reterr));
-        if (fill->copied_count == 0) {
-            return drop_segment_damage(fill, reterr);
-        }
+    TRY(check_coverage(fill, reterr));
+    if (fill->copied_count == 0) {
+        return drop_segment_damage(fill, reterr);
     }
     TRY(visit_backup(fill, damage_first(fill), damage_end(fill), collect_copy, reterr));
     TRY(send_copies(fill, false, reterr));
@@ -506,7 +374,6 @@ static enum pyr_err fill_next_segment(struct fill *fill,
     if (err == PYR_OK && damage->range_count > 0) {
         fill->damage = damage;
         err = fill_segment(fill, reterr);
-        segment_rewrite_deinit(&fill->rewrite);
     }
     *ret_is_damaged = err == PYR_OK && damage->is_damaged;
     client_call_release(client, &call);

@@ -394,7 +394,8 @@ const struct args_command backup_fill_command = {
     .about = LINES(
         "Takes the damaged records that pyralog why reports from a backup, and puts them back at",
         "their offsets while the node runs. Newer records stay. The node needs free disk space",
-        "for a copy of the damaged segment."),
+        "for a copy of the damaged segment. The compacted part of a topic or table cannot be "
+        "filled."),
     OPTIONS(fill_table, struct backup_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog backup fill --topic=orders /mnt/backup"),

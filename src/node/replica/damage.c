@@ -199,9 +199,10 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         replica_check_log(hosted->replica);
     }
     enum pyr_err err = check_loss(hosted, &error);
-    /* A repair request normally carries copies of the lost batches. For a compacted segment it may
-     * carry none, if newer records with the same keys have superseded all the lost records. */
-    bool has_copies = request->batches.count > 0 || request->compacted_end > 0;
+    if (err == PYR_OK) {
+        err = replica_check_fill(hosted->replica, &error);
+    }
+    bool has_copies = request->batches.count > 0;
     if (err == PYR_OK && has_copies) {
         err = salvage_isolate(hosted, &error);
     }
@@ -209,7 +210,6 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         const struct fill_part part = {.batches = request->batches,
                                        .position = request->position,
                                        .has_more = request->has_more,
-                                       .compacted_end = {request->compacted_end},
                                        .lost_max = MAX(request->lost_max, 0)};
         err = replica_fill_loss(hosted->replica, &part, &error);
     }
@@ -221,7 +221,6 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
     response->has_taken_batches = err == PYR_OK && has_copies;
     if (ranges && err == PYR_OK) {
         list_ranges(ranges, op, response);
-        response->compacted_end = replica_loss_compacted_end(hosted->replica).value;
     }
     response->is_damaged = is_unfinished(hosted, err);
     op_complete(hosted->broker, op, STATUS_OK);

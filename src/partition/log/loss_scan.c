@@ -124,7 +124,9 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan)
 
 /* -- Rewriting -- */
 
-struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset)
+enum pyr_err loss_check_fill(const struct partition *partition,
+                             int64_t offset,
+                             struct pyr_error *reterr)
 {
     /* After segments are copied from a peer, `cleaned.end` can be one past their first offset even
      * if compaction never ran (see compaction_marks_accept). The `+ 1` below keeps such a segment
@@ -132,9 +134,13 @@ struct record_offset loss_compacted_end(const struct partition *partition, int64
     int64_t base =
         MAX(segment_log_segment_of(partition->segments, offset), partition->offset_start);
     if (base + 1 >= partition->cleaned.end) {
-        return (struct record_offset){0};
+        return PYR_OK;
     }
-    return segment_log_segment_end(partition->segments, partition->cleaned.end - 1);
+    return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                   "the damaged part of log '%s' has been compacted, so records from a backup "
+                   "could bring back deleted keys; restore the whole backup instead, or accept "
+                   "the loss",
+                   partition->name);
 }
 
 bool loss_prepare_drop(struct partition *partition, int64_t end)

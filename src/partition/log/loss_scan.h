@@ -68,15 +68,11 @@ static inline bool loss_scan_is_done(const struct loss_scan *scan)
 /** Release the segment of @scan, if it has one. The results stay valid. */
 void loss_scan_end(struct partition *partition, struct loss_scan *scan);
 
-/**
- * If the segment of @partition that contains the raw @offset is compacted, return the end of the
- * last compacted segment. Otherwise return 0.
- *
- * A repair from a backup needs this offset, because compaction never looks at the keys below it
- * again. The repair must not restore a record if a newer record with the same key lies below this
- * offset. Compaction would never remove the restored record, even if the newer one is a tombstone.
- */
-struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset);
+/** Check that a backup may fill the gaps of the segment that contains the raw @offset. Returns
+ * PYR_ERR_UNSUPPORTED if it is compacted, because an old record could bring back a deleted key. */
+enum pyr_err loss_check_fill(const struct partition *partition,
+                             int64_t offset,
+                             struct pyr_error *reterr);
 
 /** Return whether the corrupt segment of @partition that ends at offset @end may be rewritten now.
  * That requires a durable checkpoint from which crash recovery would start in a later segment. If

@@ -40,9 +40,6 @@
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
  *          next transaction would merge with it. No snapshot is saved or sent.
- *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
- *          far as the log is. The sender compacts them, because only its backup may still have the
- *          tombstones that the log has purged.
  *   LOS-7  a state is built only around final gaps. If other batches became readable again, the
  *          markers that were written meanwhile would not cover them.
  */
@@ -365,9 +362,9 @@ const struct segment_loss_ranges *replica_loss_ranges(const struct replica *repl
     return is_waiting ? &replica->loss->scan.ranges : nullptr;
 }
 
-struct record_offset replica_loss_compacted_end(const struct replica *replica)
+enum pyr_err replica_check_fill(const struct replica *replica, struct pyr_error *reterr)
 {
-    return loss_compacted_end(replica->partition, replica->loss->offset);
+    return loss_check_fill(replica->partition, replica->loss->offset, reterr);
 }
 
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
@@ -477,25 +474,15 @@ static enum pyr_err check_fill_part(const struct replica *replica,
 {
     const struct replica_loss *loss = replica->loss;
     const struct partition *partition = replica->partition;
-    const struct record_offset compacted_end = replica_loss_compacted_end(replica);
 
-    /* LOS-2: the corrupt batches may include an abort marker, which a backup cannot restore.
-     * Compaction has removed the batches of aborted transactions only below cleaned.end. Any
-     * aborted batches above that offset still need their marker. */
-    bool may_drop_needed_marker =
-        compacted_end.value > 0 && loss->scan.offset_end > partition->cleaned.end &&
-        loss->scan.found.abort_count > 0 && replica_may_have_transactions(replica);
-    bool may_lack_outcome =
-        part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers);
-    if (may_drop_needed_marker || may_lack_outcome) {
+    TRY(replica_check_fill(replica, reterr));
+    if (part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the damage in log '%s' may include the outcome of a transaction, which a "
                        "backup cannot bring back; accept the loss, which aborts that transaction",
                        partition->name);
     }
-    bool is_outdated = part->compacted_end.value != compacted_end.value &&
-                       !MUTANT(fill_ignores_compaction); /* LOS-4 */
-    if (is_outdated || part->position < 0 || part->position > loss->stored_bytes) {
+    if (part->position < 0 || part->position > loss->stored_bytes) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the leader or the damage of log '%s' has changed during the fill; run the "
                        "command again",
@@ -520,7 +507,6 @@ enum pyr_err replica_fill_loss(struct replica *replica,
                        partition->name);
     }
     TRY(check_fill_part(replica, part, reterr));
-    ASSERT(part->compacted_end.value == replica_loss_compacted_end(replica).value); /* LOS-4 */
     if (batches.count > 0) {
         uint8_t *data = io_alloc_raw(io, batches.count, 1);
         if (!data) {
@@ -537,7 +523,6 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     } else {
         accept_records(loss, MIN(part->lost_max, loss->scan.found.record_count));
         loss->drop.permission.file_bytes = loss->stored_bytes;
-        loss->drop.permission.start = record_offset_max(loss->scan.start, part->compacted_end);
     }
     return PYR_OK;
 }

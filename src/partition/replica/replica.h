@@ -753,10 +753,8 @@ void replica_forget_loss(struct replica *replica);
  * a backup. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 
-/** Return the offset up to which the log is compacted, or 0 if the segment with unrepairable
- * records (see replica_loss()) is not compacted. A restore from a backup must compact its batches
- * up to that offset. replica_loss() must not be NULL. */
-struct record_offset replica_loss_compacted_end(const struct replica *replica);
+/** Like loss_check_fill(), for the segment of replica_loss(), which must not be NULL. */
+enum pyr_err replica_check_fill(const struct replica *replica, struct pyr_error *reterr);
 
 /* One part of the data that restores a segment's lost records from a backup. A large restore
  * arrives in several parts. */
@@ -769,9 +767,6 @@ struct fill_part {
     /* Maximum number of lost records that the backup may lack. If it lacks more, the restore
      * fails. */
     int64_t lost_max;
-    /* The sender has compacted the backup's batches up to this offset: it left out each record
-     * whose key has a newer record below this offset (LOS-4). */
-    struct record_offset compacted_end;
 };
 
 /** Restore unrepairable records (see replica_loss()) from a backup. The backup's batches arrive in

@@ -158,10 +158,6 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
         if (view.offset < *offset || record_is_null(view.key)) {
             continue;
         }
-        if (rewrite->adds_no_keys &&
-            offset_map_get(&rewrite->map, OFFSET_MAP_RECORD, view.key) < 0) {
-            continue;
-        }
         if (offset_map_space(&rewrite->map) == 0) {
             *offset = MUTANT(compaction_skips_rest_of_batch)
                           ? header.base_offset + header.last_offset_delta + 1

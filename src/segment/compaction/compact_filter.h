@@ -33,7 +33,6 @@
 struct segment_rewrite {
     struct io *io;
     struct offset_map map;
-    bool adds_no_keys;          /* Mapping only raises the offsets of the keys that the map has. */
     struct abort_search aborts; /* Decides the transactional batches below its `range_end`. */
     int64_t purge_horizon;
     int64_t marker_horizon;      /* Drop transaction markers below this offset. */

@@ -44,12 +44,18 @@ uint64_t offset_map_space(const struct offset_map *map)
     return limit - map->used;
 }
 
-/* Return the slot with @hash, or the empty slot where it belongs (linear probing). */
-static struct offset_map_entry *find_hash(const struct offset_map *map, const uint64_t *hash)
+/* Return the slot of @key, or the empty slot where it belongs (linear probing). Store its hash in
+ * @hash. */
+static struct offset_map_entry *find(const struct offset_map *map,
+                                     enum offset_map_kind kind,
+                                     struct bytes key,
+                                     uint64_t *hash)
 {
     ASSERT(map->rows);
     ASSERT(map->used < map->row_count);
 
+    hash[0] = checksum_hash64(map->seed + kind, key);
+    hash[1] = checksum_hash64(~map->seed - kind, key);
     uint64_t mask = map->row_count - 1;
     for (uint64_t step = 0;; step++) { /* A quarter of the slots is always empty. */
         struct offset_map_entry *row = &map->rows[(hash[0] + step) & mask];
@@ -57,34 +63,6 @@ static struct offset_map_entry *find_hash(const struct offset_map *map, const ui
             return row;
         }
     }
-}
-
-/* Like find_hash(), for @key, whose hash is stored in @hash. */
-static struct offset_map_entry *find(const struct offset_map *map,
-                                     enum offset_map_kind kind,
-                                     struct bytes key,
-                                     uint64_t *hash)
-{
-    hash[0] = checksum_hash64(map->seed + kind, key);
-    hash[1] = checksum_hash64(~map->seed - kind, key);
-    return find_hash(map, hash);
-}
-
-enum pyr_err offset_map_grow(struct offset_map *map)
-{
-    struct offset_map grown;
-
-    TRY(offset_map_init(&grown, map->io, 2 * map->row_count * sizeof *map->rows, map->seed));
-    for (uint64_t index = 0; index < map->row_count; index++) {
-        const struct offset_map_entry *row = &map->rows[index];
-        if (row->offset >= 0) {
-            *find_hash(&grown, row->hash) = *row;
-            grown.used++;
-        }
-    }
-    offset_map_deinit(map);
-    *map = grown;
-    return PYR_OK;
 }
 
 void offset_map_put(struct offset_map *map,

@@ -36,9 +36,6 @@ enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t byt
 /** Free the table. A zeroed @map is allowed. */
 void offset_map_deinit(struct offset_map *map);
 
-/** Double the size of @map. Fails only with PYR_ERR_NO_MEMORY, and then leaves it unchanged. */
-enum pyr_err offset_map_grow(struct offset_map *map);
-
 /** Return how many more keys fit in @map. */
 uint64_t offset_map_space(const struct offset_map *map);
 

@@ -745,31 +745,6 @@ TEST(segment_compact, fails_without_the_memory_to_decompress_a_batch)
     teardown(&fixture);
 }
 
-/* A repair from a backup maps the later batches only to see if they supersede its own keys. */
-TEST(segment_rewrite, can_map_only_the_keys_that_it_has)
-{
-    static uint8_t memory[BATCH_CAPACITY];
-    static struct fixture fixture;
-    setup(&fixture, ONE_BATCH);
-    struct segment_rewrite rewrite = {.io = fixture.io};
-    CHECK_INT(offset_map_init(&rewrite.map, fixture.io, 0, 1), PYR_OK);
-    const char *const keys[] = {"old", "new", "old"};
-    int64_t offset = 0;
-
-    for (size_t index = 0; index < COUNT_OF(keys); index++) {
-        fixture.log.key = keys[index];
-        const struct bytes batch =
-            log_case_batch(&fixture.log, (struct bytes_mut){memory, sizeof memory}, offset);
-        CHECK_INT(segment_rewrite_map_keys(&rewrite, batch, &offset), PYR_OK);
-        rewrite.adds_no_keys = true;
-    }
-
-    CHECK_INT(offset_map_get(&rewrite.map, OFFSET_MAP_RECORD, bytes_of_text("old")), offset - 1);
-    CHECK(offset_map_get(&rewrite.map, OFFSET_MAP_RECORD, bytes_of_text("new")) < 0);
-    segment_rewrite_deinit(&rewrite);
-    teardown(&fixture);
-}
-
 /* SEG-13: the batch keeps an obsolete record, so the tombstone of its key stays. Other batches are
  * still filtered, and the compaction completes. */
 TEST(segment_compact, keeps_a_batch_that_decompresses_past_the_batch_limit)

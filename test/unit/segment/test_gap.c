@@ -837,31 +837,6 @@ TEST(segment_mirror, keeps_a_copy_that_a_sync_cannot_open)
     gap_case_deinit(&fixture);
 }
 
-TEST(offset_map, keeps_its_keys_when_it_grows_or_cannot)
-{
-    struct offset_map map;
-    struct gap_case fixture;
-    gap_case_init(&fixture);
-    CHECK_INT(offset_map_init(&map, fixture.log.io, 0, 1), PYR_OK);
-    int64_t count = 3 * (int64_t)offset_map_space(&map);
-
-    for (int64_t key = 0; key < count; key++) {
-        if (offset_map_space(&map) == 0) {
-            io_testing_fail_allocation(fixture.log.io, 1);
-            CHECK_INT(offset_map_grow(&map), PYR_ERR_NO_MEMORY);
-            CHECK_INT(offset_map_grow(&map), PYR_OK);
-        }
-        offset_map_put(&map, OFFSET_MAP_RECORD, (struct bytes){(uint8_t *)&key, sizeof key}, key);
-    }
-
-    for (int64_t key = 0; key < count; key++) {
-        const struct bytes bytes = {(uint8_t *)&key, sizeof key};
-        CHECK_INT(offset_map_get(&map, OFFSET_MAP_RECORD, bytes), key);
-    }
-    offset_map_deinit(&map);
-    gap_case_deinit(&fixture);
-}
-
 /* LOS-7. The gap reaches into a later epoch, so it takes a part of the placeholder after it. */
 TEST(segment_gap, is_made_final_before_a_placeholder_that_spans_two_epochs)
 {

@@ -344,8 +344,7 @@ TEST(loss, a_backup_with_a_part_of_the_gap_drops_the_rest_only_if_allowed)
     cluster_sim_destroy(fixture.cluster);
 }
 
-/* LOS-4. test/cluster/test_fill_compacted.py tests the copies that `backup fill` chooses. */
-TEST(loss, a_compacted_segment_takes_only_copies_that_were_compacted_as_far)
+TEST(loss, a_compacted_segment_takes_no_copies_from_a_backup)
 {
     struct fixture fixture;
     fixture_start(&fixture, ASK_TOPIC,
@@ -357,16 +356,11 @@ TEST(loss, a_compacted_segment_takes_only_copies_that_were_compacted_as_far)
     CHECK(survey(&fixture).failed_count > 0);
     fixture_run_s(&fixture, 2);
     struct wire_message request = {.kind = WIRE_FILL_LOSS, .as.fill_loss.log = fixture.log};
-    int64_t compacted_end = fixture_ask(&fixture, request).as.fill_loss_response.compacted_end;
 
-    request.as.fill_loss.compacted_end = compacted_end - 1;
-    CHECK_INT(fixture_ask(&fixture, request).as.fill_loss_response.error, PYR_ERR_INVALID);
-    request.as.fill_loss.compacted_end = compacted_end;
-    CHECK(fixture_ask(&fixture, request).as.fill_loss_response.has_taken_batches);
+    CHECK_INT(fixture_ask(&fixture, request).as.fill_loss_response.error, PYR_ERR_UNSUPPORTED);
+
     fixture_run_s(&fixture, 20);
-
-    CHECK_INT(survey(&fixture).failed_count, 0);
-    CHECK_INT(fixture_partition(&fixture)->replica->counts.losses, 0);
+    CHECK(survey(&fixture).failed_count > 0);
     cluster_sim_destroy(fixture.cluster);
 }
 
