@@ -32,14 +32,28 @@ enum sim_txn_log copies_log_of(const char *path)
     return log;
 }
 
+static bool has_suffix(const char *path, const char *suffix)
+{
+    const char *dot = strrchr(path, '.');
+
+    return dot && strcmp(dot, suffix) == 0;
+}
+
 static bool is_wal(const char *path)
 {
-    return fnmatch("*.wal", path, 0) == 0;
+    return has_suffix(path, ".wal");
 }
 
 static bool is_user_segment(const char *path)
 {
-    return fnmatch("/data/topic_*/*.log", path, FNM_PATHNAME) == 0;
+    /* The first test only saves time. */
+    return has_suffix(path, ".log") && fnmatch("/data/topic_*/*.log", path, FNM_PATHNAME) == 0;
+}
+
+static bool next_file(const struct sim_disk *disk, size_t *cursor, char path[PATH_BYTES_MAX])
+{
+    return sim_disk_next_file(disk, cursor, (struct bytes_mut){(uint8_t *)path, PATH_BYTES_MAX}) >=
+           0;
 }
 
 /* -- Batches in a file -- */
@@ -479,8 +493,7 @@ static int64_t pass_segments(struct run *run, int32_t number, enum sim_txn_log l
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
     char path[PATH_BYTES_MAX];
 
-    for (size_t index = 0, count = sim_disk_file_count(disk); index < count; index++) {
-        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+    for (size_t cursor = 0; next_file(disk, &cursor, path);) {
         if (is_user_segment(path) && copies_log_of(path) == log) {
             end = pass_unbroken_batches(run, number, path, end);
         }
@@ -528,8 +541,7 @@ static void audit_node(struct run *run, int32_t number)
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
     char path[PATH_BYTES_MAX];
 
-    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
-        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+    for (size_t cursor = 0; next_file(disk, &cursor, path);) {
         if (!is_wal(path) && !is_user_segment(path)) {
             continue;
         }

@@ -517,17 +517,26 @@ static size_t path_before(const struct sim_disk *disk, uint32_t number, struct b
     return begin;
 }
 
+int64_t sim_disk_next_file(const struct sim_disk *disk, size_t *cursor, struct bytes_mut path)
+{
+    while (*cursor < disk->node_count) {
+        size_t number = (*cursor)++;
+        const struct node *node = disk->nodes[number];
+        if (node && !node->is_dir && disk->live[number].links > 0) {
+            size_t begin = path_before(disk, (uint32_t)number, path);
+            memmove(path.data, path.data + begin, path.count - begin);
+            return content_bytes(node->cached);
+        }
+    }
+    return -1;
+}
+
 int64_t sim_disk_file(const struct sim_disk *disk, size_t index, struct bytes_mut path)
 {
     for (size_t number = 0; number < disk->node_count; number++) {
         const struct node *node = disk->nodes[number];
-        if (!node || node->is_dir || disk->live[number].links == 0) {
-            continue;
-        }
-        if (index-- == 0) {
-            size_t begin = path_before(disk, (uint32_t)number, path);
-            memmove(path.data, path.data + begin, path.count - begin);
-            return content_bytes(node->cached);
+        if (node && !node->is_dir && disk->live[number].links > 0 && index-- == 0) {
+            return sim_disk_next_file(disk, &number, path);
         }
     }
     ASSERT(index == 0 && false);

@@ -72,6 +72,9 @@ size_t sim_disk_file_count(const struct sim_disk *disk);
 /** Write the path of file @index to @path, and return the file's length. The order is stable. */
 int64_t sim_disk_file(const struct sim_disk *disk, size_t index, struct bytes_mut path);
 
+/** Like sim_disk_file() for the file after *@cursor, which starts at 0. Returns -1 at the end. */
+int64_t sim_disk_next_file(const struct sim_disk *disk, size_t *cursor, struct bytes_mut path);
+
 /** Flip @bit (0 to 7) at byte @position of @path, durably and silently. Return false if there is no
  * such byte. */
 bool sim_disk_flip(struct sim_disk *disk, const char *path, int64_t position, uint32_t bit);
